@@ -25,7 +25,8 @@ class SealedChannel:
         self._socket = connection
         self._is_server = is_server
         self._sent = self._received = 0
-        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if connection.family != socket.AF_UNIX:
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         connection.settimeout(timeout)
         own = os.urandom(NONCE_BYTES)
         deadline = time.monotonic() + timeout

@@ -138,6 +138,8 @@ class DataStatus(Value, frozen=True):
     An original reports all, but only while it runs without an answer from some neighbour.
     """
     lineage_generation: Counter = 0
+    has_local_copy: bool = False
+    """For the original: whether it keeps its own restore points, and needs no standby."""
 
     @property
     def rank(self) -> tuple[int, int]:

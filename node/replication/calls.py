@@ -19,7 +19,14 @@ from edge.remote.bodies import (
     VolumeVersion,
 )
 from node.replication import podman_volumes, startup, versions
-from node.replication.engine.jobs import BACKUPS_FOLDER, DATA_FOLDER, STORE_FOLDER, RemoveFilesJob
+from node.replication.engine.jobs import (
+    BACKUPS_FOLDER,
+    DATA_FOLDER,
+    STORE_FOLDER,
+    InspectJob,
+    RemoveFilesJob,
+)
+from node.replication.inputs import UnitInput
 from node.replication.machine import UnitMachine
 from node.replication.orders import InspectOrder
 from node.replication.records import UnitRecord
@@ -108,7 +115,17 @@ class CopyCommands:
         self._slow_check = (slow, coordinator.loop.clock() + SLOW_CHECK_LIFETIME)
         if inputs and inputs.record and await self._has_files_again(inputs.record):
             request = replace(request, allow_empty=True)
+        if inputs and not request.allow_empty and (source := await self._find_fallback(inputs)):
+            return await self.promote(replace(request, source=source))
         return coordinator.promote(request)
+
+    async def _find_fallback(self, inputs: UnitInput) -> VolumeVersion | None:
+        """Return the intact local copy of a unit without standbys whose files have vanished."""
+        if not (inputs.keeps_points and inputs.record and inputs.record.history.vanished):
+            return None
+        name = (await self._service.local_copy_folder(inputs.record.unit)).name
+        copy = (await self._service.require(name, InspectJob())).snapshot
+        return VolumeVersion(kind="copy", id=name) if copy and not copy.is_damaged else None
 
     async def _has_files_again(self, record: UnitRecord) -> bool:
         """Return whether vanished volumes were restored, or their disk was mounted late."""

@@ -99,7 +99,9 @@ def _waits_outside_unit(decided: DecidedUnit, replicas: Collection[Replica]) -> 
     reason = decided.machine.decision.wait or decided.machine.decision.stop
     waits: dict[str, str] = {}
     for user in replicas:
-        if user.deployment != unit.deployment or user.slot in unit.slots or "@" in user.slot:
+        if user.deployment != unit.deployment or user.slot in unit.slots:
+            continue
+        if ("@" in user.slot) != unit.is_per_device:
             continue
         if named_volumes(user.workload).isdisjoint(unit.volumes):
             continue
@@ -139,7 +141,7 @@ def limit_failover(
     received: set[Slot] = set()
     holders: dict[Slot, tuple[str, ...]] = {}
     sides: dict[Slot, Side] = {}
-    for each in (each for each in decided if not each.inputs.is_detached):
+    for each in (e for e in decided if not (e.inputs.is_detached or e.inputs.unit.is_per_device)):
         machine = each.machine
         inputs = each.inputs
         state = machine.state

@@ -188,7 +188,9 @@ class DataCoordinator(Struct, kw_only=True):
         unit = offer.snapshot.unit
         inputs = self._refresh_input(site, spec)
         offers.require_acceptable(site, spec, inputs, sender, offer)
-        others = (each for each in self.records.values() if each.unit.id != unit.id)
+        others = (
+            e for e in self.records.values() if e.unit.id != unit.id and not e.unit.is_per_device
+        )
         is_in_use = any(each.role != "copy" and each.unit.shares_volume(unit) for each in others)
         if unit.id in self._regrouping | self.reserved or (is_in_use and spec.settings):
             raise TemporaryError("is busy with its own version of the data")
@@ -534,6 +536,8 @@ class DataCoordinator(Struct, kw_only=True):
     def _announce(self) -> None:
         bodies: dict[str, bytes] = {}
         for name, inputs in sorted(self.inputs.items()):
+            if inputs.unit.is_per_device:
+                continue
             if notice := reporting.build_notice(self.machines[name], inputs):
                 details = reporting.build_details(self.machines[name], inputs)
                 bodies |= notices.encode_entries(inputs.unit, notice, details)

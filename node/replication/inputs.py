@@ -9,7 +9,7 @@ from edge.model import Condition, Failover
 from edge.model.replication import MoveState, Replicate
 from node.failover.claims import Side
 from node.lease.copy_notes import CopyList
-from node.replication.models import Unit
+from node.replication.models import Snapshot, Unit
 from node.replication.notices import DataHold, Notice, NoticeDetails
 from node.replication.orders import Order
 from node.replication.records import Cause, UnitRecord
@@ -97,6 +97,28 @@ class MoveRequest(Struct, frozen=True, kw_only=True):
     """Why the unit cannot move at all, or ""."""
 
 
+class RestoreProgress(Struct, frozen=True):
+    """How far the automatic restore of a backup has come."""
+
+    text: str = ""
+    is_blocked: bool = False
+    starts_empty: bool = False
+    staged: Snapshot | None = None
+    """The backup, once it is complete and durable in the staging folder."""
+
+
+class BackupState(Struct, frozen=True, kw_only=True):
+    """The state of a unit's backups on this device."""
+
+    is_enabled: bool = False
+    due_at: float = float("inf")
+    is_uploading: bool = False
+    """Whether restic may be reading the local copy, even if it has been cancelled."""
+    is_permitted: bool = False
+    """Whether the hub knows of no device with the data."""
+    restore: RestoreProgress = RestoreProgress()
+
+
 class UnitInput(Struct, frozen=True, kw_only=True):
     """Everything that one decision depends on; times are in seconds since boot."""
 
@@ -173,6 +195,14 @@ class UnitInput(Struct, frozen=True, kw_only=True):
     """A random number, for an epoch that may begin in this step."""
     next_tail: int = 1
     """The number of a tail that this step may set aside."""
+    local_interval: float | None = None
+    """For a unit without standbys: the seconds between syncs to its local copy."""
+    backup: BackupState = BackupState()
+
+    @property
+    def keeps_points(self) -> bool:
+        """Return whether the primary itself takes the restore points."""
+        return self.local_interval is not None
 
     def name(self, device: str) -> str:
         return self.names.get(device, device)
@@ -254,7 +284,7 @@ class UnitDecision(Struct, frozen=True, kw_only=True):
     wait: str = ""
     """Why the replicas may not start, or ""."""
     recovery: Condition | None = None
-    """The promotion that would end the wait, if only an operator can end it."""
+    """The promotion that would end the wait, if only an operator can; or a restore's state."""
     stop: str = ""
     """Why they must stop, or ""."""
     is_waiting: bool = False
@@ -274,3 +304,9 @@ class UnitDecision(Struct, frozen=True, kw_only=True):
     """Whether the decision may change within a second without any event."""
     wake_at: float | None = None
     """When the next sync is due."""
+    upload: Snapshot | None = None
+    """The local copy, for as long as it should be uploaded."""
+    backup_problem: str = ""
+    """Why the backup that is due has failed before its upload."""
+    is_restoring: bool = False
+    """Whether a backup should be looked for, and staged."""

@@ -187,7 +187,7 @@ class UnitMachine(Struct, kw_only=True):
         self.order = None
         assert order is not None  # noqa: S101 - the driver reports each order once
         if isinstance(order, SendOrder):
-            if result.problem and order.peer not in inputs.reachable:
+            if result.problem and not (order.local or order.peer in inputs.reachable):
                 result = replace(result, problem=UNREACHABLE, is_remote=True)
         elif not isinstance(order, ReceiveOrder | CompareOrder):
             self.problem = result.problem

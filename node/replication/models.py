@@ -54,6 +54,11 @@ class Unit(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return deployment_of(self.slots[0])
 
     @property
+    def is_per_device(self) -> bool:
+        """Return whether other devices have data of their own under the same volume names."""
+        return all("@" in each for each in self.slots)
+
+    @property
     def key(self) -> str:
         """Return a short form of the ID, for gossip and as a folder name."""
         return hashlib.sha256(self.id.encode()).hexdigest()[:20]
@@ -101,6 +106,8 @@ class Marks(Struct, frozen=True, kw_only=True, omit_defaults=True):
     update_series: EpochId = 0
     salt: EpochId = 0
     """Keeps apart two series of updates that began from the same workloads."""
+    history: EpochId = 0
+    """With `backup`: a random number that changes when the data may lack writes of its backups."""
 
     def with_new_series(self, salt: int) -> "Marks":
         return replace(self, salt=salt, update_series=self.update_series ^ self.salt ^ salt)

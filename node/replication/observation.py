@@ -8,6 +8,8 @@ from msgspec.structs import replace
 from edge import conditions
 from edge.conditions import FAILING_STATES
 from edge.model import ReplicaStatus
+from edge.model.backup_status import RestorePermit
+from edge.model.replication import MAX_SYNC_INTERVAL
 from edge.names import Slot, deployment_of
 from edge.placement import data_moves, volumes
 from edge.placement.takeover_order import rendezvous_hash
@@ -109,7 +111,27 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             lacks_lease=bool(anchor and anchor.is_strict and not self._is_leased(anchor.slot)),
             recorded_copies=self.rules.leasing.recorded_copies(Slot(spec.anchors[0]), self.now),
             has_hub=self.has_hub,
+            local_interval=self._local_interval(spec),
         )
+
+    def _local_interval(self, spec: UnitSpec) -> float | None:
+        devices = {*self.failover.view.peers, *self.failover.nodes}
+        if spec.settings is None or (spec.settings.copies and devices - {self.agent.ledger.me}):
+            return None
+        is_explicit = any(each.replicate for each in spec.workloads.values())
+        return spec.settings.every if is_explicit else MAX_SYNC_INTERVAL
+
+    def restore_permit(self, slot: str) -> RestorePermit | None:
+        """Return the permit to restore a replica's volumes, or to create them empty."""
+        assignment = self.agent.ledger.assignment
+        if (place := self.agent.assigned.get(slot)) is None:
+            return None
+        for permit in assignment.restores if assignment else ():
+            if (permit.slot, permit.term) == (slot, place.term):
+                return permit
+        from_hub = (each.slot for each in (assignment.replicas if assignment else ()))
+        is_new_offline = place.term <= 1 and slot not in {*from_hub, *self.failover.planned}
+        return RestorePermit(slot=slot, term=place.term) if is_new_offline else None
 
     def anonymous_volume_users(self) -> set[str]:
         """Return the replicas that have a volume for a ``VOLUME`` path of their image here."""
@@ -137,6 +159,8 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
     def announcements_about(self, spec: UnitSpec, trusted: Collection[str]) -> list[Announcement]:
         """Return the credible announcements about a unit's data, each device's best one last."""
         unit = spec.unit
+        if unit.is_per_device:
+            return []
         key = spec.unit.key
         ledger = self.agent.ledger
         is_unique = spec.settings or not spec.workloads
@@ -173,6 +197,8 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
 
     def _owner(self, spec: UnitSpec) -> tuple[str, int]:
         """Return the device that a unit's replicas belong to, and its term."""
+        if spec.unit.is_per_device:
+            return self.agent.ledger.me, 0
         slot = Slot(spec.anchors[0])
         ownership = self.rules.ownership
         if device := ownership.owner_device_id(slot):
@@ -181,6 +207,8 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
 
     def _owners(self, spec: UnitSpec, announced: Collection[Announcement]) -> Iterator[str]:
         """Yield the owner, and those of later terms that the hub, voters or neighbours name."""
+        if spec.unit.is_per_device:
+            return
         slot = Slot(spec.anchors[0])
         owner, term = self._owner(spec)
         named = [self.failover.planned.get(slot), self.rules.leasing.conflicting_holder(slot)]

@@ -24,6 +24,8 @@ def match_offer(
     sent = offer.snapshot.unit
     deployments = site_units.deployments_in_use(site)
     local = [each for each in specs if each.settings and each.unit.shares_volume(sent)]
+    if any(each.unit.is_per_device for each in local):
+        raise TemporaryError("has data of its own in these volumes")
     named = [each for each in local if each.unit.id == sent.id]
     spec = units.describe_unit(sent, deployments)
     if not local or (named and not offer.follows_volumes):

@@ -28,6 +28,14 @@ class SyncOffer(Struct, frozen=True, kw_only=True):
     takeovers: Annotated[tuple[Takeover, ...], Meta(max_length=32)] = ()
 
 
+class LocalSync(Struct, frozen=True, kw_only=True):
+    """The options of a sync to the device's own copy (`node.replication.local_copy`)."""
+
+    takes_points: bool
+    is_for_backup: bool
+    copy_age: float | None
+
+
 class SendOrder(Struct, frozen=True, kw_only=True):
     """Sync to a neighbour. The offer's volumes are filled in from Podman."""
 
@@ -41,6 +49,8 @@ class SendOrder(Struct, frozen=True, kw_only=True):
     """Whether an update waits to make this sync a restore point, so quick hashes are confirmed."""
     marker: str = ""
     """The file in which the sync is noted before the neighbour commits it."""
+    local: LocalSync | None = None
+    """Set if ``peer`` is this device."""
 
 
 class ReceiveOrder(Struct, frozen=True):

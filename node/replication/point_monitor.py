@@ -1,4 +1,4 @@
-"""Has the replication process expire restore points, and reports those that it drops early."""
+"""Expires restore points, reports those that are dropped early, and deletes unused folders."""
 
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
@@ -7,6 +7,7 @@ from typing import Any
 from msgspec import Struct
 
 from edge.errors import EdgeError
+from node.replication import local_copy
 from node.replication.coordinator import DataCoordinator
 from node.replication.engine.jobs import (
     POINTS_FOLDER,
@@ -28,7 +29,10 @@ class PointMonitor(Struct):
     coordinator: DataCoordinator
     run_job: Callable[[str, Job], Awaitable[JobResult]]
     spawn: Callable[[Coroutine[Any, Any, None]], None]
+    list_local_copies: Callable[[], Awaitable[set[str]]]
     has_points: bool = False
+    _unused: set[str] = set()
+    """The local copies that no unit needed at the last check."""
     _check_at: float = 0.0
     _reported: set[str] = set()
     _is_cleaned: bool = False
@@ -37,7 +41,7 @@ class PointMonitor(Struct):
         loop = self.coordinator.loop
         if loop.clock() >= self._check_at:
             self._check_at = loop.clock() + CHECK_INTERVAL
-            if self.has_points or loop.store.has_replication():
+            if self.has_points or self._unused or loop.store.has_replication():
                 self.spawn(self._check())
 
     async def list_points(self) -> tuple[PointInfo, ...]:
@@ -54,10 +58,27 @@ class PointMonitor(Struct):
     async def _check(self) -> None:
         with suppress(EdgeError):  # it is repeated
             points = await self.list_points()
+            await self._remove_unused_local_copies()
             await self._remove_abandoned_exports()
-            if not (points or self.coordinator.records or self.coordinator.has_tails):
+            if not (
+                points or self._unused or self.coordinator.records or self.coordinator.has_tails
+            ):
                 # While this file exists, the daemon loads replication at its start.
                 self.coordinator.loop.store.disk.save(HISTORY_FILE, None)
+
+    async def _remove_unused_local_copies(self) -> None:
+        """Delete a copy at the second check, as an edit may leave it unused for a moment."""
+        existing = await self.list_local_copies()
+        unused = set(existing)
+        for inputs in self.coordinator.inputs.values():
+            record = inputs.record
+            is_needed = inputs.keeps_points or inputs.backup.is_enabled
+            if record and record.role != "copy" and is_needed:
+                unused.discard(local_copy.folder_name(record.unit, existing))
+        expired = unused & self._unused
+        self._unused = unused
+        if expired and self.coordinator.is_started:
+            await self.run_job(min(expired), DeleteJob())
 
     async def _remove_abandoned_exports(self) -> None:
         """Delete what a `promote --from` had staged when the previous daemon ended."""

@@ -11,6 +11,7 @@
 from msgspec import Struct, field
 from msgspec.structs import replace
 
+from edge.model.replication import Replicate
 from edge.rollout.health_timer import HealthTimer
 from node.failover.claims import Side
 from node.lease.copy_notes import CopyList
@@ -19,12 +20,14 @@ from node.replication.copy_lists import CopyListWriter
 from node.replication.divergence import ForkDetector
 from node.replication.inputs import PeerData, RecordChange, UnitDecision, UnitInput
 from node.replication.lineage import Lineage
+from node.replication.local_copy import LocalCopyPlan, LocalCopyRules
 from node.replication.models import Marks, Snapshot, SyncMode
 from node.replication.moves import Move, MoveGoal
 from node.replication.orders import (
     CheckOrder,
     DeleteOrder,
     DiskCheck,
+    LocalSync,
     Order,
     OrderResult,
     SendOrder,
@@ -88,6 +91,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     _created: dict[str, str] | None = None
     _sides: SideTracker = field(default_factory=SideTracker)
     _copy_list: CopyListWriter = field(default_factory=CopyListWriter)
+    _local_copy: LocalCopyRules = field(default_factory=LocalCopyRules)
 
     def list_copies(self, inputs: UnitInput) -> CopyList:
         """Return what the voters should know about the copies."""
@@ -154,7 +158,12 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         elif result.created is not None:
             self._created = result.created
         elif order.offer.mode == "snapshot" and inputs.settings:
-            self.schedule.record(order.peer, result, inputs.now, inputs.settings.every)
+            if order.local is None:
+                self.schedule.record(order.peer, result, inputs.now, inputs.settings.every)
+            else:
+                self.schedule.record_local(result, inputs.now)
+                if order.local.is_for_backup:
+                    self._local_copy.record(result, inputs.now)
             is_stale = inputs.record and order.offer.snapshot.marks != inputs.record.history.marks
             if is_stale or (is_update_waiting(inputs) and not order.is_for_point):
                 self.schedule.expedite(inputs.now)
@@ -163,7 +172,11 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
 
     def is_wanted(self, order: SendOrder, inputs: UnitInput) -> bool:
         """Return whether a sync in progress should go on."""
-        if order.peer not in inputs.reachable or order.peer not in inputs.receivers:
+        if order.local:
+            is_delaying_point = is_update_waiting(inputs) and not inputs.keeps_points
+            if is_delaying_point or (inputs.record and self._goal(inputs, inputs.record)):
+                return False
+        elif order.peer not in inputs.reachable or order.peer not in inputs.receivers:
             return False
         if order.offer.mode == "snapshot":
             # It would otherwise pass the new revision's writes off as the state before them.
@@ -208,7 +221,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         self.schedule.forget_copies()
         self._has_run = True
         text = "a volume was deleted, so the standbys keep their copies as diverged"
-        marks = replace(record.history.marks, finished=())
+        marks = replace(record.history.marks, finished=(), history=0)
         history = replace(record.history, marks=marks, finished=0, divergence=UNKNOWN_DIVERGENCE)
         return RecordChange(replace(new, lineage=lineage, history=history), text)
 
@@ -220,6 +233,8 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         if inputs.settings:
             can_sync = not (self.move or record.peer)
             marks = updates.next_marks(inputs, record, self.schedule, can_sync=can_sync)
+        if inputs.backup.is_enabled and not marks.history:
+            marks = replace(marks, history=inputs.new_epoch)
         local = inputs.local
         if local.writer and (local.writer <= marks.applied or not inputs.settings):
             marks = replace(marks, writer=local.writer)
@@ -362,11 +377,14 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
             return RecordChange(replace(record, failure=None))
         is_unverified = record.history.marks.is_unverified
         is_proven = inputs.exists and not (is_on_trial or is_unverified)
+        plan = self._local_copy.step(inputs, record.history.marks, self.schedule)
         decision = UnitDecision(
             move="starting" if is_on_trial else "failed" if record.failure else "",
             target=record.failure.target if record.failure else "",
             is_settled=is_proven and self.schedule.is_complete(standbys, count),
             is_timed=is_on_trial or (self._health.is_running and is_unverified),
+            upload=plan.upload,
+            backup_problem=plan.backup_problem,
         )
         self._has_run |= inputs.local.is_running
         if self._has_run and not (inputs.local.is_running or inputs.is_busy):
@@ -377,23 +395,52 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         if settings is None:
             return self._forget_if_unneeded(inputs, record) or decision
         self._needed_at = inputs.now
+        order, wake_at = self._next_sync(inputs, record, settings, plan)
+        return replace(decision, order=order, wake_at=wake_at)
+
+    def _next_sync(
+        self, inputs: UnitInput, record: UnitRecord, settings: Replicate, plan: LocalCopyPlan
+    ) -> tuple[SendOrder | None, float | None]:
+        """Return the sync that is due, or else the time of the next one."""
+        can_sync = not (inputs.is_busy or record.peer)
+        if plan.sync_at <= inputs.now and can_sync:
+            return self._sync_locally(inputs, record, plan), None
         every = settings.every
-        if inputs.reachable.intersection(standbys, inputs.absent_on_purpose):
+        if inputs.reachable.intersection(record.standbys, inputs.absent_on_purpose):
             every = min(every, TRIAL_SYNC_INTERVAL)
         due = self.schedule.due_times(inputs, _answering(inputs, record), every)
         first = min(due, key=due.__getitem__, default="")
-        if first and due[first] <= inputs.now and not (inputs.is_busy or is_on_trial):
+        if first and due[first] <= inputs.now and can_sync:
             if not _lacks_points(inputs, record, first):
-                return replace(decision, order=self._send(inputs, record, first, "snapshot"))
+                return self._send(inputs, record, first, "snapshot"), None
             self.schedule.record(first, OrderResult(problem=NO_POINT), inputs.now, settings.every)
-        return replace(decision, wake_at=due.get(first))
+        wake_at = min((plan.sync_at, *due.values()))
+        return None, wake_at if wake_at < float("inf") else None
+
+    def _sync_locally(
+        self, inputs: UnitInput, record: UnitRecord, plan: LocalCopyPlan
+    ) -> SendOrder:
+        order = self._send(inputs, record, inputs.me, "snapshot")
+        taken_at = self.schedule.local.taken_at
+        return replace(
+            order,
+            # With standbys, the marker must describe what one of them has.
+            marker=order.marker if inputs.keeps_points else "",
+            is_for_point=order.is_for_point or plan.is_for_backup,
+            local=LocalSync(
+                takes_points=inputs.keeps_points,
+                is_for_backup=plan.is_for_backup,
+                copy_age=None if taken_at is None else inputs.now - taken_at,
+            ),
+        )
 
     def _forget_if_unneeded(
         self, inputs: UnitInput, record: UnitRecord
     ) -> RecordChange | UnitDecision | None:
         """Drop the record of an unreplicated unit. That of a deleted deployment stays for reuse."""
         local = inputs.local
-        is_dormant = not inputs.exists and record.standbys and local.has_volumes is not False
+        has_history = record.standbys or record.history.marks.history
+        is_dormant = not inputs.exists and has_history and local.has_volumes is not False
         is_awaited = inputs.exists and _is_needed_by_neighbour(inputs, record)
         is_awaited |= local.is_assigned and record.history.marks.is_unverified
         # After a move, the jobs' own records have yet to take over these marks.
@@ -416,7 +463,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         history = record.history
         has_notice = inputs.notice_of(peer) is not None
         # Release 0.3.0 refuses volumes that no workload mounts.
-        is_capable = has_notice and not inputs.is_old_release(peer)
+        is_capable = peer == inputs.me or (has_notice and not inputs.is_old_release(peer))
         unit = record.unit if is_capable else replace(record.unit, unmounted=())
         cause = self.move.goal.cause if self.move else ""
         offer = SyncOffer(

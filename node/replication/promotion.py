@@ -82,7 +82,11 @@ def choose_version(
     history = replace(
         new.history,
         marks=replace(
-            marks.with_new_series(lineage.epoch), is_unverified=False, writer=0, finished=()
+            marks.with_new_series(lineage.epoch),
+            is_unverified=False,
+            writer=0,
+            finished=(),
+            history=0,
         ),
         is_chosen=True,
         is_staged=True,

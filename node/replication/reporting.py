@@ -5,7 +5,7 @@ from msgspec.structs import replace
 from edge import conditions
 from edge.model import Condition, ReplicaStatus
 from edge.model.replication import DataStatus, EpochStatus
-from node.replication import notices
+from node.replication import local_copy, notices
 from node.replication.inputs import UnitInput
 from node.replication.lineage import Position, epoch_hash
 from node.replication.machine import UnitMachine
@@ -13,6 +13,7 @@ from node.replication.notices import Notice, NoticeDetails, device_hash
 from node.replication.primary import PrimaryRules
 from node.replication.records import UnitRecord
 from node.replication.standby import StandbyRules
+from node.replication.standbys import NO_VOLUMES
 
 MAX_PROBLEM_CHARS = 2000
 
@@ -202,12 +203,18 @@ def _with_copies(
     if not (isinstance(state, PrimaryRules) and settings):
         return status
     problem = state.schedule.problem(inputs, standbys, settings.copies)
+    is_behind = state.schedule.is_behind(standbys, settings, inputs.now)
+    if has_local_copy := local_copy.replaces_standbys(inputs, record):
+        local = state.schedule.local
+        is_behind = local.failures > 1 and local.problem != NO_VOLUMES
+        problem = local_copy.describe_problem(local.problem) if is_behind else ""
     return replace(
         status,
         generation=record.lineage.generation,
         copies=state.schedule.copies(inputs, standbys),
         problem=f"cannot check its volumes: {machine.problem}" if machine.problem else problem,
-        is_behind=state.schedule.is_behind(standbys, settings, inputs.now),
+        is_behind=is_behind,
+        has_local_copy=has_local_copy,
         marked_revision=machine.updates.marked_revision,
         marked_lag=machine.updates.lag,
     )

@@ -18,7 +18,7 @@ from edge.placement.volumes import named_volumes
 from node.containers.stored_volumes import StoredVolume
 from node.failover.loop import FailoverLoop
 from node.lazy_service import OptionalService
-from node.replication import orders, podman_volumes, standbys, tails
+from node.replication import local_copy, orders, podman_volumes, standbys, tails
 from node.replication.coordinator import DataCoordinator
 from node.replication.copy_times import CopyTimes
 from node.replication.engine import jobs
@@ -76,7 +76,7 @@ class ReplicationService(OptionalService):
             has_hub=has_hub,
             report_every=settings.uplink_profile.report_every / REPORTS_PER_INTERVAL,
         )
-        self.points = PointMonitor(self.coordinator, self.require, self.spawn)
+        self.points = PointMonitor(self.coordinator, self.require, self.spawn, self._local_copies)
         self._pruner = TailPruner(self.coordinator, self.volumes, on_volumes_changed, self.require)
 
     def annotate(self, statuses: tuple[ReplicaStatus, ...]) -> tuple[ReplicaStatus, ...]:
@@ -301,31 +301,73 @@ class ReplicationService(OptionalService):
         snapshot = replace(
             order.offer.snapshot, volumes=tuple(each.spec for each in local.values())
         )
+        order = replace(order, offer=replace(order.offer, snapshot=snapshot))
+        if order.local:
+            job = self._send_job(unit, order, local, os.urandom(32))
+            result = await self._sync_locally(unit, job, order.offer, order.local)
+            return self._describe_sync(unit, snapshot, result)
         try:
             async with asyncio.timeout(HANDSHAKE_TIMEOUT):
                 session = await self._connect(unit, order.peer)
-                answer = await session.make_offer(
-                    order.peer, replace(order.offer, snapshot=snapshot)
-                )
+                answer = await session.make_offer(order.peer, order.offer)
         except (OSError, EdgeError) as error:
             return OrderResult(problem=_describe_connection_error(error), is_remote=True)
         if answer.refusal:
             is_refused = not answer.is_temporary
             return OrderResult(problem=answer.refusal, is_remote=True, is_refused=is_refused)
-        job = jobs.SendJob(
+        job = self._send_job(unit, order, local, session.key("data"))
+        result = await self._run_job(unit, job, session.connection)
+        if job.mode == "final" and not result.problem:
+            await self.require(unit.key, jobs.DeleteJob())  # makes room for the volumes' demotion
+        return self._describe_sync(unit, snapshot, result)
+
+    def _send_job(
+        self, unit: Unit, order: SendOrder, local: dict[str, LocalVolume], key: bytes
+    ) -> jobs.SendJob:
+        return jobs.SendJob(
             peer=order.peer,
-            key=session.key("data"),
+            key=key,
             volumes={name: each.folder for name, each in local.items()},
             mode=order.offer.mode,
             writers=self._writers(self._users(unit)),
             verify=order.verify,
             is_for_point=order.is_for_point,
             marker=order.marker,
-            position=snapshot.position,
+            position=order.offer.snapshot.position,
         )
-        result = await self._run_job(unit, job, session.connection)
-        if job.mode == "final" and not result.problem:
-            await self.require(unit.key, jobs.DeleteJob())  # makes room for the volumes' demotion
+
+    async def _sync_locally(
+        self, unit: Unit, job: jobs.SendJob, offer: orders.SyncOffer, options: orders.LocalSync
+    ) -> JobResult:
+        """Run both ends of a sync in the replication process."""
+        folder = await self.local_copy_folder(offer.snapshot.unit)
+        receive = jobs.ReceiveJob(
+            key=job.key,
+            snapshot=offer.snapshot,
+            copy_age=options.copy_age,
+            needs_point=offer.needs_point and options.takes_points,
+            takes_points=options.takes_points,
+            sources=tuple(job.volumes.values()),
+        )
+        request = JobRequest(store=str(folder.parent), name=folder.name, job=receive)
+        sender, receiver = socket.socketpair()
+        self._sockets[unit.id] = [sender, receiver]
+        async with asyncio.TaskGroup() as tasks:
+            receiving = tasks.create_task(self._process.run(request, receiver))
+            receiving.add_done_callback(lambda _: receiver.close())
+            result = await self._run_job(unit, job, sender)
+            sender.close()
+        return replace(result, is_remote=False)
+
+    async def local_copy_folder(self, unit: Unit) -> Path:
+        name = local_copy.folder_name(unit, await self._local_copies())
+        return await self.volumes.store_folder() / name
+
+    async def _local_copies(self) -> set[str]:
+        store = await self.volumes.store_folder()
+        return {each.name for each in store.glob(f"{local_copy.FOLDER_PREFIX}*")}
+
+    def _describe_sync(self, unit: Unit, snapshot: Snapshot, result: JobResult) -> OrderResult:
         known = self._omitted.setdefault(unit.id, set())
         notes = tuple(
             f"not copied: {k}, such as {v}" for k, v in result.omitted.items() if k not in known

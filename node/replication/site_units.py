@@ -51,10 +51,12 @@ def find_units(
     running = list(units.replicated_units(deployments, slots))
     running += _outgoing_units(replicas, deployments, running)
     names = {e.unit.deployment for e in running} | {e.unit.deployment for e in records}
+    groupings = list(_per_device_groupings(site, deployments, records, joinable))
     for name in sorted(names & deployments.keys()):
-        own = [each for each in records if each.unit.deployment == name]
+        own = [e for e in records if e.unit.deployment == name and not e.unit.is_per_device]
         specs = [each for each in running if each.unit.deployment == name]
-        grouping = _grouping(site, deployments[name], specs, own, joinable)
+        groupings.append(_grouping(site, deployments[name], specs, own, joinable))
+    for grouping in groupings:
         result.specs.update(grouping.parts())
         if change := grouping.next_change():
             result.regroups.append(change)
@@ -106,7 +108,7 @@ def _deployments_in_use(
 
 def combine_revisions(newest: Deployment, running: list[tuple[Deployment, Workload]]) -> Deployment:
     """Combine the revisions of a deployment's replicas, which are sorted oldest first."""
-    replicated = [each for each in running if each[1].replicate]
+    replicated = [each for each in running if each[1].replication]
     with_data = [each for each in running if volumes.named_volumes(each[1])]
     latest, _ = (replicated or with_data or running)[-1]
     if not newest.fallback:  # it is due at once, and may ask for a move
@@ -210,6 +212,25 @@ def _grouping(
     )
 
 
+def _per_device_groupings(
+    site: SiteObservation,
+    deployments: Mapping[str, Deployment],
+    records: Collection[UnitRecord],
+    joinable: Collection[str],
+) -> Iterator[Grouping]:
+    """Yield this device's per-device units, which share no history with any other unit."""
+    running = list(units.replicated_units(deployments, site.agent.assigned, is_per_device=True))
+    for name in sorted({each.unit.deployment for each in running}):
+        specs = [each for each in running if each.unit.deployment == name]
+        yield Grouping(
+            specs=specs,
+            records=[e for e in records if e.unit.is_per_device and _overlaps(e.unit, specs)],
+            announcements=(),
+            mounted=frozenset(volumes.all_named_volumes(deployments[name].workloads)),
+            joinable=joinable,
+        )
+
+
 def _idle_units(
     declared: list[UnitSpec], running: list[UnitSpec], records: list[UnitRecord]
 ) -> Iterator[UnitSpec]:
@@ -242,7 +263,8 @@ def _add_move_requests(
         known = result.specs.get(name)
         spec = known if known and known.settings else local
         request = units.find_move_request(spec, deployment, node, agent.assigned, ledger.names)
-        can_hand_over = spec.settings and spec.anchors[0] in failover.movable
+        has_standbys = spec.settings and spec.settings.copies
+        can_hand_over = has_standbys and spec.anchors[0] in failover.movable
         if is_leaving and can_hand_over and not (request and request.is_due):
             request = MoveRequest(number=0)
         if request is None or spec.is_part:

@@ -11,7 +11,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.model.replication import Replicate
-from node.replication import copy_lists, outdated, restore_points, waiting
+from node.replication import copy_lists, outdated, restore_points, restoring, waiting
 from node.replication.inputs import PeerData, RecordChange, UnitDecision, UnitInput
 from node.replication.lineage import Lineage
 from node.replication.models import Snapshot
@@ -79,7 +79,8 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
         if self.copy and (result := self._step_complete(inputs, record, original, self.copy)):
             return result
         decision = self._wait(inputs, record, original)
-        if self._is_unneeded(inputs, record):
+        is_abandoned = self.copy is None and restoring.may_restore(inputs)
+        if is_abandoned or self._is_unneeded(inputs, record):
             return replace(decision, order=DeleteOrder())
         is_needed = inputs.settings or self.copy or record.has_moved or original.lost_at is None
         return decision if is_needed or not inputs.has_met_peers else UnitDecision()
@@ -183,7 +184,7 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
         name = inputs.name(source.device)
         if inputs.local.is_fully_assigned and not copy.is_damaged:
             new = replace(
-                promotion(inputs, record, copy),
+                promotion(inputs, record, copy, has_all_writes=True),
                 peer=source.device,
                 may_return=source.notice.may_return,
                 return_reason=self._return_reason,
@@ -243,8 +244,19 @@ def step_without_data(inputs: UnitInput, original: OriginalTracker) -> RecordCha
         return RecordChange(new_primary(inputs))
     if not inputs.has_awaited_site or local.has_volumes is None:
         return UnitDecision(wait=CHECKING)
+    return _step_first_start(inputs, original, is_known=is_known)
+
+
+def _step_first_start(
+    inputs: UnitInput, original: OriginalTracker, *, is_known: bool
+) -> RecordChange | UnitDecision:
+    local = inputs.local
+    if restoring.may_restore(inputs):
+        return restoring.step_restore(inputs, new_primary(inputs))
     is_complete = local.has_volumes and not local.missing_volumes
-    if not is_known and (is_complete or not local.has_moved):
+    is_new = inputs.unit.is_per_device or not local.has_moved
+    needs_permit = inputs.backup.is_enabled and not local.has_volumes
+    if not (is_known or needs_permit) and (is_complete or is_new):
         return RecordChange(new_primary(inputs))
     return waiting.wait_for_data(inputs, original)
 
@@ -284,16 +296,19 @@ def new_primary(inputs: UnitInput) -> UnitRecord:
     )
 
 
-def promotion(inputs: UnitInput, record: UnitRecord, copy: Snapshot) -> UnitRecord:
+def promotion(
+    inputs: UnitInput, record: UnitRecord, copy: Snapshot, *, has_all_writes: bool = False
+) -> UnitRecord:
     """Return the record with which a copy begins to become the original."""
     generation = outdated.next_generation(inputs, copy.lineage.generation)
     cause = inputs.cause("an unused volume that a promoted copy replaced")
+    marks = copy.marks if has_all_writes else replace(copy.marks, history=0)
     return UnitRecord(
         unit=record.unit,
         role="promoting",
         lineage=copy.lineage.branch(copy.sync, inputs.new_epoch, generation, inputs.copy_epochs),
         snapshot=copy,
-        history=outdated.as_current(inputs, History(is_linked=True, marks=copy.marks, cause=cause)),
+        history=outdated.as_current(inputs, History(is_linked=True, marks=marks, cause=cause)),
     )
 
 

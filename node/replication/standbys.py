@@ -81,28 +81,35 @@ class StandbySchedule(Struct):
     inherited: tuple[str, ...] = ()
     """The standbys from before the daemon started, which probably have a copy."""
     states: dict[str, StandbyState] = field(default_factory=dict)
+    local: StandbyState = field(default_factory=StandbyState)
+    """The syncs to this device's own copy."""
     _fresh_after: float = float("-inf")
 
     def expedite(self, since: float) -> None:
         """Make a sync due at once for each standby whose copy is from before ``since``."""
         if since > self._fresh_after:
             self._fresh_after = since
-            for state in self.states.values():
+            for state in (*self.states.values(), self.local):
                 state.retry_at = 0.0
 
     def is_catching_up(self, inputs: UnitInput, standbys: Collection[str]) -> bool:
         """Return whether an expedited sync is outstanding, and may succeed."""
-        states = (self._state(e) for e in standbys if e in inputs.reachable)
+        states = self._point_keepers(inputs, inputs.reachable.intersection(standbys))
         able = (e for e in states if not e.is_refused and e.problem != NO_VOLUMES)
         return any(each.taken_at is None or each.taken_at < self._fresh_after for each in able)
 
-    def lag(self, standbys: Collection[str], since: float, now: float) -> float | None:
+    def _point_keepers(self, inputs: UnitInput, standbys: Collection[str]) -> list[StandbyState]:
+        if inputs.keeps_points and inputs.local.has_volumes:
+            return [self.local]
+        return [*map(self._state, standbys)]
+
+    def lag(self, inputs: UnitInput, standbys: Collection[str], since: float) -> float | None:
         """Return the age of the newest copy: 0 if it is from after ``since``, None if unknown."""
-        times = (self._state(each).taken_at for each in standbys)
+        times = (each.taken_at for each in self._point_keepers(inputs, standbys))
         newest = max((each for each in times if each is not None), default=None)
         if newest is None:
             return None
-        return 0.0 if newest >= since else round(now - newest, 1)
+        return 0.0 if newest >= since else round(inputs.now - newest, 1)
 
     def newest_sync_at(self, standbys: Collection[str]) -> float:
         """Return when the newest copy was current; minus infinity if that is unknown."""
@@ -151,18 +158,19 @@ class StandbySchedule(Struct):
         states = {e: self._state(e) for e in standbys if e in inputs.reachable}
         return {device: state.due_at(every, self._fresh_after) for device, state in states.items()}
 
+    def local_due_at(self, inputs: UnitInput) -> float:
+        """Return when the local copy needs a sync for its restore points."""
+        if inputs.local_interval is None or not inputs.local.has_volumes:
+            return float("inf")
+        return self.local.due_at(inputs.local_interval, self._fresh_after)
+
+    def record_local(self, result: OrderResult, now: float) -> None:
+        """Record the end of a sync to the local copy."""
+        self.local = _after_sync(self.local, result, now, MAX_PAUSE_RETRY_DELAY)
+
     def record(self, device: str, result: OrderResult, now: float, every: float) -> None:
         """Record the end of a sync."""
-        state = self.states.setdefault(device, StandbyState())
-        if not result.problem:
-            self.states[device] = StandbyState(taken_at=result.taken_at)
-            return
-        state.failures += 1
-        state.problem = result.problem
-        state.is_refused = result.is_refused
-        state.failing_since = (state.failing_since or now) if result.is_remote else None
-        state.failed_pauses += result.has_pause_failed
-        state.retry_at = now + _retry_delay(state, result, every)
+        self.states[device] = _after_sync(self._state(device), result, now, every)
 
     def forget_copies(self) -> None:
         """Note that the standbys' copies are not of the current data."""
@@ -208,6 +216,18 @@ class StandbySchedule(Struct):
             why = describe_refusals(inputs, {**others, **inputs.refusals})
             problems.append(f"its data has {len(standbys)} of {count} copies: {why}")
         return "; ".join(problems)
+
+
+def _after_sync(state: StandbyState, result: OrderResult, now: float, every: float) -> StandbyState:
+    if not result.problem:
+        return StandbyState(taken_at=result.taken_at)
+    state.failures += 1
+    state.problem = result.problem
+    state.is_refused = result.is_refused
+    state.failing_since = (state.failing_since or now) if result.is_remote else None
+    state.failed_pauses += result.has_pause_failed
+    state.retry_at = now + _retry_delay(state, result, every)
+    return state
 
 
 def _retry_delay(state: StandbyState, result: OrderResult, every: float) -> float:

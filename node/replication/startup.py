@@ -101,5 +101,8 @@ def _wait_for_vanished(inputs: UnitInput, volumes: tuple[str, ...]) -> UnitDecis
     if name := waiting.better_copy(inputs, None):
         remedy = f"to start from the copy on {name}"
         return waiting.wait_for_promotion(problem, remedy, inputs.promotion(name))
+    if inputs.keeps_points:
+        remedy = "to start from the last local copy"
+        return waiting.wait_for_promotion(problem, remedy, inputs.promotion())
     remedy = "bring a standby online, or to start without them"
     return waiting.wait_for_promotion(problem, remedy, inputs.promotion(option="--empty"))

@@ -21,7 +21,7 @@ class SyncHealth(Struct):
     _succeeded_at: dict[str, float] = field(default_factory=dict)
 
     def begin(self, unit_id: str, order: Order, now: float) -> None:
-        if isinstance(order, SendOrder | ReceiveOrder):
+        if isinstance(order, ReceiveOrder) or (isinstance(order, SendOrder) and not order.local):
             self._began_at[unit_id] = now
 
     def finish(self, unit_id: str, result: OrderResult, now: float) -> None:

@@ -19,4 +19,4 @@ def is_needed(ledger: Ledger, revisions: Iterable[Deployment]) -> bool:
     if node is not None and control_labels.drain_mode(node.labels) is not None:
         return True
     workloads = (each for deployment in revisions for each in deployment.workloads)
-    return any(each.replicate or control_labels.has_move_request(each) for each in workloads)
+    return any(each.replication or control_labels.has_move_request(each) for each in workloads)

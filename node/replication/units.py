@@ -7,7 +7,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import control_labels
+from edge import backups, control_labels
 from edge.documents import Deployment, Node
 from edge.model import ReplicaPlace, ValueTable, Workload
 from edge.model.replication import Replicate
@@ -43,6 +43,12 @@ class UnitSpec(Struct, frozen=True, kw_only=True):
         services = tuple(slot for slot, each in self.workloads.items() if each.run is None)
         return services or self.unit.slots
 
+    @property
+    def backup_slot(self) -> str:
+        """Return the replica whose workload has the unit's `backup` table, or ""."""
+        owner = backups.find_owner(self.workloads.values())
+        return next((slot for slot, each in self.workloads.items() if each is owner), "")
+
     def uses_data(self, slot: str) -> bool:
         """Return False for a replica that only accompanies those with the replicated volumes."""
         workload = self.workloads.get(slot)
@@ -58,20 +64,23 @@ def describe_unit(unit: Unit, deployments: Mapping[str, Deployment]) -> UnitSpec
     settings = None
     for workload in workloads.values():
         settings = (
-            settings or workload.replicate or data_moves.replication_settings(deployment, workload)
+            settings
+            or workload.replication
+            or data_moves.replication_settings(deployment, workload)
         )
     return UnitSpec(unit=unit, workloads=workloads, settings=settings)
 
 
 def replicated_units(
-    deployments: Mapping[str, Deployment], slots: Iterable[str]
+    deployments: Mapping[str, Deployment], slots: Iterable[str], *, is_per_device: bool = False
 ) -> Iterator[UnitSpec]:
-    """Yield the replicated units among some replicas of a site."""
+    """Yield the replicated units among some replicas of a site, or the per-device ones."""
+    slots = [slot for slot in slots if ("@" in slot) == is_per_device]
     for deployment, members in _by_deployment(deployments, slots):
-        if any(each.replicate for each in deployment.workloads):
-            for group in _groups(deployment, {s: e for s, e in members.items() if "@" not in s}):
+        if any(each.replication for each in deployment.workloads):
+            for group in _groups(deployment, members):
                 spec = describe_unit(_unit(deployment, group), deployments)
-                if spec.settings:
+                if spec.settings and not (is_per_device and spec.settings.copies):
                     yield spec
 
 
@@ -90,7 +99,7 @@ def declared_units(
 
     A replicated `together` group also has its ``placed`` replicas, which need the same data.
     """
-    is_one_unit = deployment.together and any(each.replicate for each in deployment.workloads)
+    is_one_unit = deployment.together and any(each.replication for each in deployment.workloads)
     slots = [slot for slot in placed if is_one_unit and "@" not in slot]
     for workload in deployment.workloads:
         separator = slot_kinds.replica_id_separator(workload)
@@ -123,7 +132,7 @@ def groups_alike(one: Deployment, other: Deployment) -> bool:
 
 
 def describe_revision(deployment: Deployment, site: str) -> RevisionInfo:
-    workloads = [replace(each, replicas=1, prefer={}) for each in deployment.workloads]
+    workloads = [replace(each, replicas=1, prefer={}, backup=None) for each in deployment.workloads]
     if all(each.reach == "site" for each in workloads):  # else other sites may write to the data
         workloads = [replace(e, value_tables=_values_for_site(e, site)) for e in workloads]
     digest = hashlib.sha256(msgspec.json.encode(workloads, order="deterministic")).digest()

@@ -78,7 +78,7 @@ class UpdateGate(Struct):
         schedule.expedite(self._since)
         if can_sync and not is_overdue and schedule.is_catching_up(inputs, standbys):
             return marks
-        self.lag = schedule.lag(standbys, self._since, inputs.now)
+        self.lag = schedule.lag(inputs, standbys, self._since)
         self.marked_revision = wanted
         series = self._series(marks, new)
         return replace(

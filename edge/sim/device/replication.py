@@ -14,9 +14,9 @@ from edge.sim.device.context import DaemonContext
 from edge.sim.device.volumes import SimCopy
 from node.containers.stored_volumes import StoredVolume
 from node.lazy_service import OptionalService
-from node.replication import orders, restore_points, role_changes, standbys
+from node.replication import local_copy, orders, restore_points, role_changes, standbys
 from node.replication.coordinator import DataCoordinator
-from node.replication.models import Snapshot, Unit, VolumeSpec
+from node.replication.models import NO_SPACE, Snapshot, Unit, VolumeSpec
 from node.replication.orders import Order, OrderResult, SendOrder
 
 STEP_SECONDS = (0.01, 0.6)
@@ -158,13 +158,16 @@ class SimDriver(OptionalService):
         if not local and order.offer.mode == "snapshot":
             self.finish(unit, OrderResult(problem=standbys.NO_VOLUMES))
             return
+        volumes = tuple(VolumeSpec(name=each) for each in local)
+        snapshot = replace(order.offer.snapshot, volumes=volumes)
+        order = replace(order, offer=replace(order.offer, snapshot=snapshot))
+        if order.local:
+            self.finish(unit, self._sync_locally(order, order.local))
+            return
         receiver = self.context.connect(order.peer)
         if receiver is None:
             self.finish(unit, BROKEN)
             return
-        volumes = tuple(VolumeSpec(name=each) for each in local)
-        snapshot = replace(order.offer.snapshot, volumes=volumes)
-        order = replace(order, offer=replace(order.offer, snapshot=snapshot))
         transfer = SimTransfer(sender=self, receiver=receiver, order=order)
         try:
             receiver.coordinator.accept(self.context.spec.id, order.offer, transfer)
@@ -184,6 +187,24 @@ class SimDriver(OptionalService):
                 self.context.storage.sent[order.marker] = (snapshot.position, dict(files))
             delay = self.rng.uniform(*STEP_SECONDS)
             kernel.after(delay, partial(self._complete, unit, transfer, copy))
+
+    def _sync_locally(self, order: SendOrder, options: orders.LocalSync) -> OrderResult:
+        if self.context.disk.is_full:
+            return OrderResult(problem=NO_SPACE)
+        storage = self.context.storage
+        snapshot = order.offer.snapshot
+        unit = snapshot.unit
+        volumes = storage.find_volumes(unit.deployment, unit.all_volumes)
+        files = {name: volume.files for name, volume in volumes.items()}
+        folder = local_copy.folder_name(unit, storage.local_copies)
+        if order.marker:
+            storage.write_marker(order.marker, unit, snapshot.position)
+        if options.takes_points:
+            self._take_points(storage.local_copies.get(folder, SimCopy()), snapshot)
+        now = self.context.kernel.now
+        storage.local_copies[folder] = SimCopy(files=files, snapshot=snapshot, taken_at=now)
+        self._drop_surplus_points(snapshot)
+        return OrderResult(snapshot=snapshot, taken_at=self.local_time(now))
 
     def _complete(self, unit: Unit, transfer: SimTransfer, copy: SimCopy) -> None:
         """Commit a sync if both ends are still there. The acknowledgement may be lost."""

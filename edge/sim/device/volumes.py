@@ -75,6 +75,8 @@ class SimStorage:
     """By deployment and volume name. Diverged volumes are among them."""
     copies: dict[str, SimCopy] = field(default_factory=dict)
     """By folder name, which is a `Unit.key`."""
+    local_copies: dict[str, SimCopy] = field(default_factory=dict)
+    """The primaries' own copies, by folder name. They do not count as instances of a row."""
     points: dict[str, SimCopy] = field(default_factory=dict)
     """Restore points by ID. Drop one that exceeds its bounds in `DataOracle.allow_loss`."""
     markers: dict[str, tuple[Position, frozenset[str]]] = field(default_factory=dict)

@@ -58,6 +58,9 @@ class ReceiveJob(Struct, frozen=True, kw_only=True, tag=True):
     """Whether to fail with `NO_POINT` rather than lose the `guarding_point`."""
     freezes_points: bool = False
     """Whether to give the restore points their own base now, so that a promotion is quick."""
+    takes_points: bool = True
+    sources: tuple[str, ...] = ()
+    """For a local copy: the volumes' folders, so that a first sync that cannot fit never begins."""
 
 
 class CheckJob(Struct, frozen=True, kw_only=True, tag=True):
@@ -131,6 +134,10 @@ class InspectJob(Struct, frozen=True, tag=True):
     """Finish an interrupted sync, and return the copy's snapshot."""
 
 
+class SealJob(Struct, frozen=True, tag=True):
+    """Check the copy that a restore has written, make it durable, and return its snapshot."""
+
+
 class RenameJob(Struct, frozen=True, tag=True):
     """Move a folder over a missing or empty one. If the source is missing, that is done already."""
 
@@ -160,7 +167,7 @@ class RemoveFilesJob(Struct, frozen=True, kw_only=True, tag=True):
 
 
 SpareJob = PrepareJob | DropSparesJob | CloneSizeJob
-MaintenanceJob = InspectJob | RenameJob | MarkJob | DeleteJob | RegroupJob
+MaintenanceJob = InspectJob | SealJob | RenameJob | MarkJob | DeleteJob | RegroupJob
 Job = (
     SendJob
     | ReceiveJob

@@ -162,6 +162,8 @@ class JobRunner:
             case jobs.InspectJob():
                 copy.recover()
                 points.drop_if_damaged(copy)
+            case jobs.SealJob():
+                copy.seal()
             case jobs.RenameJob(source, target):
                 _rename(Path(source), Path(target))
             case jobs.MarkJob(snapshot):

@@ -197,6 +197,7 @@ def _receive(
         channel.send(RESET, b"", FRAME_TIMEOUT)
         for items in snapshots.batches(store.listing()):
             channel.send(LISTING, operations.encode_batch(items), FRAME_TIMEOUT)
+    taker.require_room()
     current = store.snapshot
     is_same = current and job.snapshot == replace(current, sync=job.snapshot.sync, taken_at=0.0)
     is_pending = store.has_pending_changes or not is_same

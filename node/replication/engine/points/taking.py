@@ -6,13 +6,15 @@ or by an older release, therefore never has to know about restore points.
 
 import time
 from contextlib import suppress
+from pathlib import Path
 
 from msgspec.structs import replace
 
 from edge.errors import StoreError
+from edge.units import MIB
 from node.replication import restore_points
 from node.replication.engine import copy_store, snapshots
-from node.replication.engine.copy_store import CopyStore, NoSpaceError
+from node.replication.engine.copy_store import CopyStore, Growth, NoSpaceError
 from node.replication.engine.jobs import ReceiveJob
 from node.replication.engine.operations import Operation
 from node.replication.engine.points import catalogue, freezing, trees
@@ -35,6 +37,20 @@ class PointTaker:
         self._points = points
         self._folder = points.folder(job.snapshot.unit.deployment)
         self._began_at = snapshots.seconds_since_boot()
+
+    def require_room(self) -> None:
+        """Fail before an incomplete local copy fills the disk that its workload writes to."""
+        copy = self._copy
+        if copy.snapshot or not self._job.sources:
+            return
+        size = sum(trees.volume_size(e.parent, e.name) for e in map(Path, self._job.sources))
+        growth = Growth(max(0, size - trees.volume_size(copy.folder, copy.data.name)))
+        self._points.make_room(growth)
+        try:
+            copy_store.require_space(copy.folder, growth)
+        except NoSpaceError as error:
+            copy.delete()
+            raise NoSpaceError(f"{error}; the volumes have {size // MIB} MiB") from error
 
     def receive(self, encoded: bytes, batch: list[Operation]) -> None:
         """Store a batch of changes; on a full disk, at the expense of restore points."""
@@ -124,7 +140,7 @@ class PointTaker:
 
     def _due_points(self) -> tuple[RestorePoint, ...]:
         current = self._copy.snapshot
-        if current is None or not current.volumes:
+        if current is None or not (current.volumes and self._job.takes_points):
             return ()
         return restore_points.due_points(current, self._job.snapshot)
 

@@ -1,0 +1,58 @@
+"""The rules for a unit with `backup` whose data is on no device."""
+
+from msgspec.structs import replace
+
+from edge import conditions
+from node.replication.inputs import RecordChange, UnitDecision, UnitInput
+from node.replication.models import Marks, Snapshot, Unit, VolumeSpec
+from node.replication.records import UnitRecord
+
+SEARCHING = "looking for a backup of its volumes"
+
+
+def may_restore(inputs: UnitInput) -> bool:
+    """Return whether both the hub and the neighbours know of no version of the data."""
+    local = inputs.local
+    if not (inputs.backup.is_permitted and local.is_assigned and local.has_volumes is False):
+        return False
+    return inputs.has_awaited_site and not any(each.notice.has_data for each in inputs.peers)
+
+
+def step_restore(inputs: UnitInput, new: UnitRecord) -> RecordChange | UnitDecision:
+    """Wait for the restore, and promote its result. ``new`` is the record of an empty start."""
+    progress = inputs.backup.restore
+    # A neighbour that has just come back may be about to announce newer data.
+    if inputs.reachable <= inputs.in_contact:
+        if progress.staged:
+            return RecordChange(_promotion(inputs, new, progress.staged), progress.text)
+        if progress.starts_empty:
+            return RecordChange(new, progress.text)
+    code = "blocked" if progress.is_blocked else "running"
+    return UnitDecision(
+        wait=progress.text or SEARCHING,
+        recovery=conditions.create(conditions.RESTORE, code),
+        is_waiting=True,
+        is_restoring=True,
+    )
+
+
+def usable_volumes(unit: Unit, backup: Snapshot) -> tuple[VolumeSpec, ...]:
+    """Return the volumes of a backup that a unit has now, whatever it was called then."""
+    return tuple(e for e in backup.volumes if e.name in unit.volumes or e.slot in unit.slots)
+
+
+def _promotion(inputs: UnitInput, new: UnitRecord, backup: Snapshot) -> UnitRecord:
+    generation = max(new.lineage.generation, backup.lineage.generation + 1)
+    lineage = replace(new.lineage, generation=generation)
+    volumes = usable_volumes(inputs.unit, backup)
+    # A fleet that was set up again counts its revisions from 1, so the number alone proves nothing.
+    newest = inputs.newest
+    is_current = (backup.marks.applied, backup.marks.spec) == (newest.number, newest.spec)
+    history = replace(
+        new.history,
+        marks=Marks(finished=backup.marks.finished if is_current else ()),
+        is_staged=True,
+        cause=inputs.cause("an unused volume that a restored backup replaced"),
+    )
+    snapshot = Snapshot(unit=inputs.unit, volumes=volumes, lineage=lineage, sync=0)
+    return replace(new, role="promoting", lineage=lineage, snapshot=snapshot, history=history)
