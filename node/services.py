@@ -296,7 +296,11 @@ class ServiceRegistry:
         daemon = self._daemon
         loop = daemon.failover.failover_loop
         service = ReplicationService(
-            loop, daemon.settings, lambda: daemon.hub.is_connected, self._on_volumes_changed
+            loop,
+            daemon.settings,
+            lambda: daemon.hub.is_connected,
+            self._on_volumes_changed,
+            self.backups.load,
         )
         loop.data = service.coordinator
         loop.wakeup.set()

@@ -60,6 +60,19 @@ class SimAsyncLoop(asyncio.BaseEventLoop):
         self.after(0.0, begin)
         return result
 
+    def start_task(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        """Like `spawn`, for code in the loop that needs the task at once."""
+
+        def finish(task: asyncio.Task[None]) -> None:
+            self._tasks.remove(task)
+            if not task.cancelled():
+                task.result()
+
+        task = super().create_task(work)
+        task.add_done_callback(finish)
+        self._tasks.append(task)
+        return task
+
     def cancel_tasks(self) -> None:
         """Unwind the tasks of an ended process."""
         self._queue = deque(e for e in self._queue if not isinstance(e, asyncio.TimerHandle))

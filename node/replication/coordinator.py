@@ -32,6 +32,7 @@ from node.replication import (
     tails,
     units,
 )
+from node.replication.backups import BackupRunner
 from node.replication.constraints import DecidedUnit
 from node.replication.handover_log import HandoverLog
 from node.replication.inputs import RecordChange, RevisionInfo, UnitDecision, UnitInput
@@ -74,6 +75,7 @@ class DataCoordinator(Struct, kw_only=True):
 
     loop: FailoverLoop
     driver: VolumeDriver
+    backups: BackupRunner
     link: LinkTracker
     rng: Random
     has_hub: Callable[[], bool]
@@ -155,6 +157,7 @@ class DataCoordinator(Struct, kw_only=True):
                 del self.machines[name]
                 self.inputs.pop(name, None)
         decided = [self._step_unit(site, spec) for _, spec in sorted(specs.items())]
+        self.backups.follow(decided, self.reserved)
         self._expire_handovers(now)
         self._announce()
         self.decision = constraints.limit_replicas(
@@ -271,7 +274,9 @@ class DataCoordinator(Struct, kw_only=True):
         site = self._site
         if site and site.stored is not None:
             find = units.local_units if request.source else units.replicated_units
-            for spec in find(site.agent.ledger.deployments, request.slots):
+            deployments = site.agent.ledger.deployments
+            per_device = units.replicated_units(deployments, request.slots, is_per_device=True)
+            for spec in (*find(deployments, request.slots), *per_device):
                 if _has_volume(spec.unit, request.deployment, request.volume):
                     return self._refresh_input(site, spec)
         kind = "workload" if request.source else "replicated workload"
@@ -406,7 +411,7 @@ class DataCoordinator(Struct, kw_only=True):
         if unit.id not in self.machines:
             original = OriginalTracker(lost_at=site.now, writes_ended_at=site.now)
             self.machines[unit.id] = UnitMachine(original=original)
-        self.inputs[unit.id] = replace(
+        inputs = replace(
             site.unit_input(spec, record),
             request=self._units.requests.get(unit.id),
             newest=self._newest_revision(unit.deployment),
@@ -414,6 +419,8 @@ class DataCoordinator(Struct, kw_only=True):
             new_epoch=self._new_epoch(),
             next_tail=self.tail_log.last_number + 1,
         )
+        backup = self.backups.observe(inputs, is_reserved=unit.id in self.reserved)
+        self.inputs[unit.id] = replace(inputs, backup=backup)
         return self.inputs[unit.id]
 
     def _newest_revision(self, name: str) -> RevisionInfo:

@@ -5,7 +5,8 @@ from collections.abc import Mapping
 from msgspec import Struct
 
 from edge.conditions import Promotion
-from edge.model import Condition, Failover
+from edge.model import Condition, Failover, Workload
+from edge.model.backup_status import RestorePermit
 from edge.model.replication import MoveState, Replicate
 from node.failover.claims import Side
 from node.lease.copy_notes import CopyList
@@ -107,16 +108,22 @@ class RestoreProgress(Struct, frozen=True):
     """The backup, once it is complete and durable in the staging folder."""
 
 
-class BackupState(Struct, frozen=True, kw_only=True):
+class BackupInput(Struct, frozen=True, kw_only=True):
     """The state of a unit's backups on this device."""
 
-    is_enabled: bool = False
+    slot: str = ""
+    workload: Workload | None = None
+    """The replica and the workload with the `backup` table."""
     due_at: float = float("inf")
     is_uploading: bool = False
     """Whether restic may be reading the local copy, even if it has been cancelled."""
-    is_permitted: bool = False
-    """Whether the hub knows of no device with the data."""
+    permit: RestorePermit | None = None
+    """Set if the hub knows of no device with the data."""
     restore: RestoreProgress = RestoreProgress()
+
+    @property
+    def is_enabled(self) -> bool:
+        return self.workload is not None
 
 
 class UnitInput(Struct, frozen=True, kw_only=True):
@@ -197,7 +204,7 @@ class UnitInput(Struct, frozen=True, kw_only=True):
     """The number of a tail that this step may set aside."""
     local_interval: float | None = None
     """For a unit without standbys: the seconds between syncs to its local copy."""
-    backup: BackupState = BackupState()
+    backup: BackupInput = BackupInput()
 
     @property
     def keeps_points(self) -> bool:

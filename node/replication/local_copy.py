@@ -105,6 +105,8 @@ def _may_upload(inputs: UnitInput, copied: Marks, marks: Marks) -> bool:
     local = inputs.local
     if not (inputs.backup.is_enabled and local.is_assigned and local.has_volumes):
         return False
+    if inputs.is_part or not marks.history:
+        return False
     is_current = (copied.revision, copied.history) == (marks.revision, marks.history)
     return is_current and not (inputs.lacks_lease or inputs.primary or is_update_waiting(inputs))
 

@@ -23,7 +23,7 @@ from node.failover.models import FailoverInput
 from node.failover.state_machine import GOSSIP_PROPAGATION_DELAY, STARTUP_WAIT, FailoverStateMachine
 from node.reconcile.holds import DATA_STOP_HOLD
 from node.replication import admission
-from node.replication.inputs import LocalReplicas, PeerData, UnitInput
+from node.replication.inputs import BackupInput, LocalReplicas, PeerData, UnitInput
 from node.replication.models import Unit
 from node.replication.notices import Announcement, device_hash
 from node.replication.records import UnitRecord
@@ -112,7 +112,14 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             recorded_copies=self.rules.leasing.recorded_copies(Slot(spec.anchors[0]), self.now),
             has_hub=self.has_hub,
             local_interval=self._local_interval(spec),
+            backup=self._backup(spec),
         )
+
+    def _backup(self, spec: UnitSpec) -> BackupInput:
+        if not (slot := spec.backup_slot):
+            return BackupInput()
+        permit = self._restore_permit(slot)
+        return BackupInput(slot=slot, workload=spec.workloads[slot], permit=permit)
 
     def _local_interval(self, spec: UnitSpec) -> float | None:
         devices = {*self.failover.view.peers, *self.failover.nodes}
@@ -121,7 +128,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         is_explicit = any(each.replicate for each in spec.workloads.values())
         return spec.settings.every if is_explicit else MAX_SYNC_INTERVAL
 
-    def restore_permit(self, slot: str) -> RestorePermit | None:
+    def _restore_permit(self, slot: str) -> RestorePermit | None:
         """Return the permit to restore a replica's volumes, or to create them empty."""
         assignment = self.agent.ledger.assignment
         if (place := self.agent.assigned.get(slot)) is None:

@@ -13,6 +13,7 @@ from node.replication.engine.jobs import (
     POINTS_FOLDER,
     STAGED_FOLDER,
     DeleteJob,
+    InspectJob,
     Job,
     JobResult,
     PointInfo,
@@ -28,7 +29,7 @@ class PointMonitor(Struct):
 
     coordinator: DataCoordinator
     run_job: Callable[[str, Job], Awaitable[JobResult]]
-    spawn: Callable[[Coroutine[Any, Any, None]], None]
+    spawn: Callable[[Coroutine[Any, Any, None]], object]
     list_local_copies: Callable[[], Awaitable[set[str]]]
     has_points: bool = False
     _unused: set[str] = set()
@@ -36,13 +37,20 @@ class PointMonitor(Struct):
     _check_at: float = 0.0
     _reported: set[str] = set()
     _is_cleaned: bool = False
+    _has_staged: bool = False
 
     def check_if_due(self) -> None:
         loop = self.coordinator.loop
         if loop.clock() >= self._check_at:
             self._check_at = loop.clock() + CHECK_INTERVAL
-            if self.has_points or self._unused or loop.store.has_replication():
+            if self.has_points or self._unused or self._has_staged or loop.store.has_replication():
                 self.spawn(self._check())
+
+    async def note_staging(self) -> None:
+        """Wait for a clean-up in progress, and plan another one in case a restore is abandoned."""
+        await self.run_job(STAGED_FOLDER, InspectJob())  # a folder's jobs run one at a time
+        self._is_cleaned = False
+        self._has_staged = True
 
     async def list_points(self) -> tuple[PointInfo, ...]:
         """Return the points, including recently dropped ones; raise `EdgeError` on failure."""
@@ -81,9 +89,11 @@ class PointMonitor(Struct):
             await self.run_job(min(expired), DeleteJob())
 
     async def _remove_abandoned_exports(self) -> None:
-        """Delete what a `promote --from` had staged when the previous daemon ended."""
+        """Delete what a `promote --from` or a restore has staged, and has not promoted."""
         coordinator = self.coordinator
         is_promoting = any(each.role == "promoting" for each in coordinator.records.values())
-        if not (self._is_cleaned or is_promoting or coordinator.reserved):
+        is_staging = coordinator.reserved or coordinator.backups.uses_staging
+        if not (self._is_cleaned or is_promoting or is_staging):
             await self.run_job(STAGED_FOLDER, DeleteJob())
             self._is_cleaned = True
+            self._has_staged = False

@@ -13,7 +13,7 @@ SEARCHING = "looking for a backup of its volumes"
 def may_restore(inputs: UnitInput) -> bool:
     """Return whether both the hub and the neighbours know of no version of the data."""
     local = inputs.local
-    if not (inputs.backup.is_permitted and local.is_assigned and local.has_volumes is False):
+    if not (inputs.backup.permit and local.is_assigned and local.has_volumes is False):
         return False
     return inputs.has_awaited_site and not any(each.notice.has_data for each in inputs.peers)
 

@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
 from random import SystemRandom
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
@@ -19,6 +19,7 @@ from node.containers.stored_volumes import StoredVolume
 from node.failover.loop import FailoverLoop
 from node.lazy_service import OptionalService
 from node.replication import local_copy, orders, podman_volumes, standbys, tails
+from node.replication.backups import BackupRunner
 from node.replication.coordinator import DataCoordinator
 from node.replication.copy_times import CopyTimes
 from node.replication.engine import jobs
@@ -31,10 +32,13 @@ from node.replication.orders import DiskCheck, Order, OrderResult, ReceiveOrder,
 from node.replication.podman_volumes import LocalVolume, PodmanVolumes
 from node.replication.point_monitor import PointMonitor
 from node.replication.process import ReplicationProcess
-from node.replication.role_changes import RoleChanger
+from node.replication.role_changes import RoleChanger, staging_folder
 from node.replication.tail_pruner import TailPruner
 from node.runs import clock
 from node.settings import Settings
+
+if TYPE_CHECKING:
+    from node.backup.manager import BackupManager
 
 HANDSHAKE_TIMEOUT = 15.0
 ADMISSION_TIMEOUT = 3.0
@@ -47,7 +51,7 @@ REPORTS_PER_INTERVAL = 10
 
 
 class ReplicationService(OptionalService):
-    """The real `Driver`. It also accepts neighbours' syncs and takes snapshots for backups."""
+    """The real `Driver` and `BackupHost`. It also accepts syncs, and takes snapshots."""
 
     def __init__(
         self,
@@ -55,6 +59,7 @@ class ReplicationService(OptionalService):
         settings: Settings,
         has_hub: Callable[[], bool],
         on_volumes_changed: Callable[[], None],
+        load_backups: Callable[[], "BackupManager"],
     ) -> None:
         self._loop = loop
         self._agent = loop.agent
@@ -71,6 +76,7 @@ class ReplicationService(OptionalService):
         self.coordinator = DataCoordinator(
             loop=loop,
             driver=self,
+            backups=BackupRunner(loop, self, load_backups),
             link=LinkTracker(LinkProbe(loop.wakeup.set), loop.store.disk),
             rng=SystemRandom(),
             has_hub=has_hub,
@@ -143,11 +149,12 @@ class ReplicationService(OptionalService):
 
         self.spawn(delete())
 
-    def spawn(self, work: Coroutine[Any, Any, None]) -> None:
+    def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Run work in the background; an exception becomes an event."""
         task = asyncio.get_running_loop().create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._end_task)
+        return task
 
     def _end_task(self, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
@@ -340,6 +347,7 @@ class ReplicationService(OptionalService):
         self, unit: Unit, job: jobs.SendJob, offer: orders.SyncOffer, options: orders.LocalSync
     ) -> JobResult:
         """Run both ends of a sync in the replication process."""
+        await self.coordinator.backups.remove_stale_helpers()
         folder = await self.local_copy_folder(offer.snapshot.unit)
         receive = jobs.ReceiveJob(
             key=job.key,
@@ -362,6 +370,18 @@ class ReplicationService(OptionalService):
     async def local_copy_folder(self, unit: Unit) -> Path:
         name = local_copy.folder_name(unit, await self._local_copies())
         return await self.volumes.store_folder() / name
+
+    async def clear_staging(self, unit: Unit) -> Path:
+        name = staging_folder(unit)
+        await self.points.note_staging()
+        await self.require(name, jobs.DeleteJob())
+        await self.require(name, jobs.MarkJob(None))
+        return await self.volumes.store_folder() / name
+
+    async def seal_staging(self, unit: Unit) -> Snapshot:
+        snapshot = (await self.require(staging_folder(unit), jobs.SealJob())).snapshot
+        assert snapshot is not None  # noqa: S101 - or the job has failed
+        return snapshot
 
     async def _local_copies(self) -> set[str]:
         store = await self.volumes.store_folder()

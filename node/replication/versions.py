@@ -10,7 +10,7 @@ from edge.errors import ConfigError, EdgeError
 from edge.placement import data_moves
 from edge.remote.bodies import PromoteVolumeRequest, VolumeVersion
 from node.containers import set_aside, stored_volumes
-from node.replication import podman_volumes, promotion, role_changes
+from node.replication import podman_volumes, promotion, restoring, role_changes
 from node.replication.engine.jobs import DeleteJob, ExportJob
 from node.replication.inputs import UnitInput
 from node.replication.models import Unit, VolumeSpec
@@ -32,7 +32,7 @@ async def wait_until(is_done: Callable[[], object], seconds: float) -> bool:
 
 def export_job(deployment: str, volumes: tuple[str, ...], version: VolumeVersion) -> ExportJob:
     """Return the job that writes out volumes of a restore point or a copy."""
-    if not version.id.isalnum() or version.kind == "volumes":
+    if not version.id.isalnum() or version.kind not in {"point", "copy"}:
         raise ConfigError(f"cannot find version {version.id!r}; see `edgectl volumes`")
     if version.kind == "point":
         return ExportJob(deployment, volumes, point=version.id)
@@ -62,6 +62,9 @@ class VersionPromoter:
             raise ConfigError(f"{self._problem}: {promotion.BUSY}")
         coordinator.reserved.add(unit.id)
         try:
+            coordinator.loop.wakeup.set()  # the next step cancels any upload or restore
+            if not await wait_until(lambda: not coordinator.backups.activities(unit), IDLE_TIMEOUT):
+                raise ConfigError(f"{self._problem}: {promotion.BUSY}")
             is_own_copy = self._source.kind == "copy" and self._source.id == unit.key
             text = await (self._promote_copy(unit) if is_own_copy else self._promote_other(unit))
         finally:
@@ -87,6 +90,8 @@ class VersionPromoter:
                 specs, empty = await self._describe_volumes(unit)
                 is_whole = {*unit.volumes} <= {*empty, *(each.name for each in specs)}
                 request = replace(request, allow_empty=request.allow_empty or is_whole)
+            elif self._source.kind == "backup":
+                specs = await self._restore_backup()
             else:
                 job = export_job(unit.deployment, unit.all_volumes, self._source)
                 result = await self._service.require(staging, replace(job, slots=unit.slots))
@@ -98,6 +103,15 @@ class VersionPromoter:
         except (EdgeError, asyncio.CancelledError):
             self._service.discard_folder(staging)
             raise
+
+    async def _restore_backup(self) -> tuple[VolumeSpec, ...]:
+        inputs = self._coordinator.require_unit(self._request)
+        if not inputs.backup.is_enabled:
+            raise ConfigError(f"{self._problem}: its workload has no `backup` table")
+        if not self._source.id.isalnum():
+            raise ConfigError(f"cannot find backup {self._source.id!r}; see `edgectl volumes`")
+        backup = await self._coordinator.backups.stage(inputs, self._source.id)
+        return restoring.usable_volumes(inputs.unit, backup)
 
     async def _describe_volumes(self, unit: Unit) -> tuple[tuple[VolumeSpec, ...], set[str]]:
         """Return the chosen volumes under their new names, and those that the version had empty."""

@@ -65,7 +65,7 @@ def test_device_whose_standby_is_down_does_not_count_as_alone():
 
 
 def test_per_device_replicas_keep_separate_data_through_a_stop_and_an_update():
-    manifest = edited(ALONE, every="node")
+    manifest = edited(ALONE, every="*", replicas=0)
     stopped = edited(ALONE, replicas=0)
     edits = (deploy(stopped, 20), deploy(manifest, 40), deploy(manifest.with_update("2"), 55))
     simulation = run_site(manifest, *edits, until=75)

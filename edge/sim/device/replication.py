@@ -1,14 +1,17 @@
 """Performs the orders of the real replication rules on simulated volumes."""
 
-from collections.abc import Callable
+from asyncio import Task
+from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field
 from functools import partial
+from pathlib import Path
 from random import Random
 from types import SimpleNamespace
+from typing import Any
 
 from msgspec.structs import replace
 
-from edge.errors import EdgeError, TemporaryError
+from edge.errors import EdgeError, RuntimeFailure, TemporaryError
 from edge.model import ReplicaStatus
 from edge.sim.device.context import DaemonContext
 from edge.sim.device.volumes import SimCopy
@@ -45,6 +48,7 @@ class SimDriver(OptionalService):
     rng: Random
     later: Callable[[float, Callable[[], None]], None]
     """Runs an action after so many seconds, if the daemon is still alive."""
+    start_task: Callable[[Coroutine[Any, Any, None]], Task[None]]
     is_alive: Callable[[], bool]
     on_volumes_changed: Callable[[], None]
     coordinator: DataCoordinator = field(init=False)
@@ -73,6 +77,23 @@ class SimDriver(OptionalService):
     def cancel(self, unit: Unit) -> None:
         if transfer := self._transfers.get(unit.id):
             transfer.is_cancelled = True
+
+    def spawn(self, work: Coroutine[Any, Any, None]) -> Task[None]:
+        return self.start_task(work)
+
+    async def local_copy_folder(self, unit: Unit) -> Path:
+        return Path(local_copy.folder_name(unit, self.context.storage.local_copies))
+
+    async def clear_staging(self, unit: Unit) -> Path:
+        folder = role_changes.staging_folder(unit)
+        self.context.storage.copies.pop(folder, None)
+        return Path(folder)
+
+    async def seal_staging(self, unit: Unit) -> Snapshot:
+        copy = self.context.storage.copies.get(role_changes.staging_folder(unit), SimCopy())
+        if copy.snapshot is None:
+            raise RuntimeFailure("cannot use the backup: some of its files are missing")
+        return copy.snapshot
 
     def _after_step(self, action: Callable[[], None]) -> None:
         self.later(self.rng.uniform(*STEP_SECONDS), action)

@@ -17,6 +17,7 @@ from node.failover.service import FailoverService
 from node.failover.state_store import FailoverStore
 from node.floating.lan import Lan
 from node.floating.service import FloatingAddressService
+from node.replication.backups import BackupRunner
 from node.replication.coordinator import DataCoordinator
 from node.replication.link import LinkState, LinkTracker
 from node.reporter import StatusReporter
@@ -115,12 +116,14 @@ class SimServices(ServiceRegistry):
             context=self._context,
             rng=self._context.kernel.seeded_rng(f"replication {self._context.instance}"),
             later=self._thread.after,
+            start_task=self._thread.start_task,
             is_alive=self._thread.is_alive,
             on_volumes_changed=self._on_volumes_changed,
         )
         loop.data = driver.coordinator = DataCoordinator(
             loop=loop,
             driver=driver,
+            backups=BackupRunner(loop, driver, self.backups.load),
             link=LinkTracker(partial(_read_link, self._context.interface), loop.store.disk),
             rng=driver.rng,
             has_hub=lambda: daemon.hub.is_connected,

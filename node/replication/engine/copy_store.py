@@ -152,10 +152,10 @@ class CopyStore:
         """Accept a copy that another program has written into the folder, or raise."""
         entries = [*self.folder.iterdir(), *self.data.glob("*")]
         if any(each.is_symlink() for each in entries) or self.is_interrupted():
-            raise StoreError("it is not a backup of volumes")
+            raise StoreError("cannot use the backup: it is not a copy of volumes")
         self.recover()
         if self.snapshot is None or self.snapshot.is_damaged:
-            raise StoreError("some of its files are missing or changed")
+            raise StoreError("cannot use the backup: some of its files are missing or changed")
         sync_file_system(self.data)
 
     def read_snapshot(self) -> Snapshot | None:
