@@ -58,6 +58,7 @@ from hub.api.audit_routes import AuditRoutes
 from hub.api.blob_routes import BlobRoutes
 from hub.api.bundle_routes import BundleRoutes
 from hub.api.call_routes import RemoteCallRoutes
+from hub.api.loss_routes import LossRoutes
 from hub.api.metrics_route import MetricsRoutes
 from hub.api.openapi import (
     LONG_POLL_LIMIT_TEXT,
@@ -147,6 +148,7 @@ class Api:
         self.certificates = CertificateRoutes(writer)
         self.audit = AuditRoutes(writer.database)
         self.blobs = BlobRoutes(writer)
+        self.losses = LossRoutes(writer)
         self.series = SeriesRoutes(writer)
         self.metrics = MetricsRoutes(writer, info.version, self._admit)
         self.app = Starlette(
@@ -717,6 +719,7 @@ ROUTE_GROUPS = (
     BundleRoutes,
     CertificateRoutes,
     DashboardLinkRoutes,
+    LossRoutes,
     MetricsRoutes,
     RemoteCallRoutes,
     SeriesRoutes,

@@ -592,6 +592,8 @@ def _batch(
     if decided is None:
         return batch
     meta = outcomes.encode_rolled_back(decided.rolled_back)
+    if decided.losses is not None:
+        meta.update(decided.losses.encode())
     if decided.plan.finished_runs is not None:
         meta[FINISHED_RUNS_META_KEY] = json.encode(decided.plan.finished_runs).decode()
     return replace(

@@ -29,6 +29,7 @@ EXPECTED = {
     ],
     "operator": [
         "DELETE /v1/certificates/{name}",
+        "DELETE /v1/nodes/{node}/lost-volumes/{deployment}/{volume}",
         "DELETE /v1/links/{name}",
         "DELETE /v1/series",
         "GET /v1/nodes/{name}/calls/{call}",
