@@ -34,6 +34,12 @@ RECOVERY = "recovery"
 
 ``promote`` has the values of a `Promotion`. With ``restore``, there is no copy to promote.
 """
+BACKUP = "backup"
+"""``stored`` or ``none``: whether the unit has a backup. Set by the hub.
+
+``since`` is the Unix time of the last success, or from which one was expected, and ``stale_at`` the
+time by which the next is. ``problem`` and ``other_history`` are those of `BackupStatus`.
+"""
 RESTORE = "restore"
 """The replica waits for a backup. The code is ``running``, or ``blocked`` after a failure."""
 UNVERIFIED = "unverified"
@@ -122,6 +128,11 @@ def unverified_code(replica: HasConditions) -> str:
     """Return the code of a replica's condition `UNVERIFIED`, or ""."""
     condition = find(replica, UNVERIFIED)
     return condition.code if condition else ""
+
+
+def is_restoring(replica: HasConditions) -> bool:
+    """Return whether a replica's backup is being downloaded, for which no deadline runs."""
+    return find(replica, RESTORE, "running") is not None
 
 
 def is_broken_service(status: ReplicaStatus) -> bool:

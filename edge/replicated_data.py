@@ -88,6 +88,8 @@ def find_replicated_units(
     """
     for device in devices:
         for status in (each for each in device.data if each.role == "primary"):
+            if status.has_local_copy:
+                continue
             owners = [e for e in status.slots if _sets_replicate(deployments, e)]
             owners += [e for e in status.slots if e in places and _sets_replicate(previous, e)]
             slot = next(iter(owners), None)
@@ -152,7 +154,8 @@ def recovery_advice(
 ) -> Recovery | None:
     """Return how to start a replica whose replicated or moved data has no online original."""
     if names := replicated.replicated_volumes(deployment, slot):
-        return replicated.find_recovery(reports, slot, names)
+        is_backed_up = replicated.has_backup(deployment, slot)
+        return replicated.find_recovery(reports, slot, names, is_backed_up=is_backed_up)
     # Without replication, each replica has its own volume of that name.
     moved = [each for each in reports if slot in each.status.slots]
     workload = deployment.workloads_by_name.get(workload_of(slot))
@@ -162,9 +165,9 @@ def recovery_advice(
 
 
 def _sets_replicate(deployments: Mapping[str, Deployment], slot: str) -> bool:
-    """Return whether a replica is of the workload that stands for its replicated unit."""
+    """Return whether a replica is of the workload that stands for a unit with standbys."""
     deployment = deployments.get(deployment_of(slot))
-    if deployment is None:
+    if deployment is None or not replicated.has_standbys(deployment, slot):
         return False
     workload = deployment.workloads_by_name.get(workload_of(slot))
     return workload is not None and replicating_workload(deployment, workload) is workload

@@ -54,6 +54,8 @@ AlertKind = Literal[
     "metrics-delayed",
     "redundancy-lost",
     "rollout-failed",
+    "backup-stale",
+    "backup-failed",
 ]
 """The kinds of alert. Never rename or remove one, because external programs match on them."""
 CRITICAL_KINDS = frozenset(

@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from edge.api.alerts import AlertRow
 from edge.health import (
     addresses,
+    backups,
     deployments,
     devices,
     disks,
@@ -69,6 +70,7 @@ _CHECKS = (
     lost_volumes.check_losses,
     volumes.check_lost_data,
     volumes.check_replication,
+    backups.check_backups,
     volumes.check_diverged,
     volumes.check_moves,
     replicas.check_drains,

@@ -153,6 +153,9 @@ class Kind(Enum):
     REPLICATION_BLOCKED = _Names("replication", "replication-lag")
     """All online neighbours have too many diverged volumes, so waiting does not help."""
     FIRST_SYNC = _Names("replication", "replication-lag")
+    BACKUP_STALE = _Names("backups", "backup-stale")
+    BACKUP_FAILED = _Names("backups", "backup-failed")
+    BACKUP_NOT_RESTORED = _Names("backups", "data-left-behind")
     MOVE_FAILED = _Names("moves")
     DRAIN_UNFINISHED = _Names("moves")
 

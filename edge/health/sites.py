@@ -183,7 +183,7 @@ def _is_needed_for_takeover(rows: FleetRows, down: NodeRow) -> bool:
         return False
     names = {name for each in running for name in _replicated_deployments(rows, each)}
     workloads = (each for name in names for each in rows.effective[name].workloads)
-    return any(each.replication and each.failover != "none" for each in workloads)
+    return any(e.replicate and e.replicate.copies and e.failover != "none" for e in workloads)
 
 
 def _replicated_deployments(rows: FleetRows, device: NodeRow) -> list[str]:
@@ -191,6 +191,6 @@ def _replicated_deployments(rows: FleetRows, device: NodeRow) -> list[str]:
     names = set()
     for slot in (slot for status in device.data or () for slot in status.slots):
         deployment = rows.effective.get(deployment_of(slot))
-        if deployment and replicated.replicated_volumes(deployment, slot):
+        if deployment and replicated.has_standbys(deployment, slot):
             names.add(deployment.name)
     return sorted(names)

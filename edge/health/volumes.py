@@ -43,7 +43,9 @@ def _vanished_volumes(rows: FleetRows) -> Iterator[Problem]:
         if name not in rows.ledger.deployments:
             continue
         nearby = [each for each in reports if each.site == holder.site]
-        recovery = replicated.find_recovery(nearby, status.slots[0], status.volumes)
+        slot = status.slots[0]
+        is_backed_up = replicated.has_backup(rows.ledger.deployments[name], slot)
+        recovery = replicated.find_recovery(nearby, slot, status.volumes, is_backed_up=is_backed_up)
         unit = f"{name}/{min(status.volumes, default='VOLUME')}@{holder.node}"
         names = " or ".join(status.volumes[:MAX_NAMED_VOLUMES])
         names += " or another" if status.volumes[MAX_NAMED_VOLUMES:] else ""
@@ -156,7 +158,7 @@ def _stale_originals(rows: FleetRows) -> Iterator[Problem]:
 
 def _is_ahead(other: DataStatus, original: DataStatus) -> bool:
     is_related = deployment_of(other.slots[0]) == deployment_of(original.slots[0])
-    if not is_related or {*other.volumes}.isdisjoint(original.volumes):
+    if not is_related or "@" in original.slots[0] or {*other.volumes}.isdisjoint(original.volumes):
         return False
     generation = max(other.generation, other.lineage_generation)
     if generation != original.lineage_generation or other.role != "copy":
@@ -183,6 +185,7 @@ def check_replication(rows: FleetRows) -> Iterator[Problem]:
     """Yield replicated workloads with a copy that is missing or older than ``max_lag``."""
     if not replicated_data.uses_replication((*rows.effective.values(), *rows.previous.values())):
         return
+    yield from _failed_local_copies(rows)
     devices = _device_data(rows, rows.devices.values())
     for unit in replicated_data.find_expected_units(
         rows.effective, devices, rows.replicas, rows.previous
@@ -195,7 +198,7 @@ def check_replication(rows: FleetRows) -> Iterator[Problem]:
         site = unit.device.site
         if not unit.copies and len(rows.devices_by_site.get(site, ())) == 1:
             summary = f"{unit.slot} has no copy: {unit.device.name} is the only device at its site"
-            advice = f"add a device at site {site}, or deploy without `replicate` there"
+            advice = f"add a device at site {site}, or set `copies = 0` in `replicate`"
         yield Problem(
             kind,
             deployment_subject(unit.slot, site),
@@ -204,6 +207,22 @@ def check_replication(rows: FleetRows) -> Iterator[Problem]:
             advice,
             can_start_alert=unit.device.is_reporting,
         )
+
+
+def _failed_local_copies(rows: FleetRows) -> Iterator[Problem]:
+    """Yield the units without standbys whose own device cannot keep restore points."""
+    for device in rows.devices.values():
+        for status in (e for e in device.data or () if e.has_local_copy and e.is_behind):
+            slot = status.slots[0]
+            if deployment_of(slot) in rows.effective:
+                yield Problem(
+                    Kind.NO_COPY,
+                    deployment_subject(slot, device.site),
+                    "error",
+                    f"{slot} on {device.name} gets no restore points: {status.problem}",
+                    f"edgectl describe node {device.name}",
+                    can_start_alert=device.reporting,
+                )
 
 
 def _classify_lag(rows: FleetRows, unit: ReplicatedUnit) -> Kind | None:

@@ -181,7 +181,10 @@ class VolumeIndex:
         """Return how to start a replicated workload without its original."""
         names = _replicated_volumes(_members(ask, slot))
         reports = self._reports.for_replica(slot)
-        return replicated.find_recovery(reports, slot, names) if names else None
+        if not names:
+            return None
+        is_backed_up = any(each.workload.backup for each in (ask, *ask.beside))
+        return replicated.find_recovery(reports, slot, names, is_backed_up=is_backed_up)
 
     def _replicated(self, members: Members) -> list[ReplicaDataLocation]:
         """Return the devices with a unit's replicated data, the best first.

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from edge import conditions
 from edge.conditions import Promotion
-from edge.model import Condition
+from edge.model import Condition, Workload
 from edge.model.replication import DataStatus
 from edge.names import NodeName, deployment_of, site_and_number, workload_of
 from edge.placement import data_moves, volumes
@@ -39,14 +39,15 @@ class ReportIndex:
         """Index the reports."""
         self._reports: dict[tuple[str, str | None], list[Holder]] = {}
         for report in reports:
-            for site in (None, report.site):
-                key = (deployment_of(report.status.slots[0]), site)
+            for scope in (None, report.site, f"@{report.node}"):
+                key = (deployment_of(report.status.slots[0]), scope)
                 self._reports.setdefault(key, []).append(report)
 
     def for_replica(self, slot: str) -> Sequence[Holder]:
         """Return the reports that may be about a replica's data."""
         site, _ = site_and_number(slot)
-        return self._reports.get((deployment_of(slot), site or None), ())
+        _, separator, node = slot.partition("@")
+        return self._reports.get((deployment_of(slot), site or separator + node or None), ())
 
 
 class Recovery(Struct, frozen=True, kw_only=True):
@@ -57,6 +58,8 @@ class Recovery(Struct, frozen=True, kw_only=True):
     promotion: Promotion
     has_copy: bool = True
     """Whether an online device has data to promote; if not, a backup must be restored first."""
+    advice: str = ""
+    """The next command, if it is not the promotion."""
 
     @property
     def command(self) -> str:
@@ -65,7 +68,7 @@ class Recovery(Struct, frozen=True, kw_only=True):
 
     def to_conditions(self) -> tuple[Condition, ...]:
         """Return the conditions of the replica that waits for this recovery."""
-        advice = conditions.advise(self.promotion.command)
+        advice = conditions.advise(self.advice or self.promotion.command)
         if self.has_copy:
             return self.promotion.to_condition(self.state), advice
         return conditions.create(conditions.RECOVERY, "restore"), advice
@@ -78,11 +81,29 @@ class Recovery(Struct, frozen=True, kw_only=True):
 
 def replicated_volumes(deployment: Request, slot: str) -> frozenset[str]:
     """Return the named volumes of a replica's unit; none if the unit is not replicated."""
+    return volumes.all_named_volumes(_unit(deployment, slot))
+
+
+def _unit(deployment: Request, slot: str) -> Sequence[Workload]:
     for owner in (each for each in deployment.workloads if each.replication):
         unit = data_moves.replicated_workloads(deployment, owner)
         if any(each.name == workload_of(slot) for each in unit):
-            return volumes.all_named_volumes(unit)
-    return frozenset()
+            return unit
+    return ()
+
+
+def may_have_data(slot: str, node: str) -> bool:
+    """Return False for another device's per-device replica, whose volumes only share the names."""
+    return slot.partition("@")[2] in {"", node}
+
+
+def has_standbys(deployment: Request, slot: str) -> bool:
+    """Return whether a replica's volumes are copied to other devices."""
+    return any(each.replicate and each.replicate.copies for each in _unit(deployment, slot))
+
+
+def has_backup(deployment: Request, slot: str) -> bool:
+    return any(each.backup for each in _unit(deployment, slot))
 
 
 def describes(status: DataStatus, slot: str, names: Collection[str]) -> bool:
@@ -102,6 +123,7 @@ def find_holders(reports: Iterable[Holder], slot: str, names: Collection[str]) -
         each
         for each in reports
         if (each.status.role != "none" or each.status.hold) and describes(each.status, slot, names)
+        if may_have_data(slot, each.node)
     ]
 
     def preference(holder: Holder) -> tuple[bool, bool, bool, bool, object]:
@@ -119,7 +141,9 @@ def is_outdated(holder: Holder, holders: Iterable[Holder]) -> bool:
     return bool(own.hold) or any(0 < own.generation < each.generation for each in rivals)
 
 
-def find_recovery(reports: Sequence[Holder], slot: str, names: Collection[str]) -> Recovery | None:
+def find_recovery(
+    reports: Sequence[Holder], slot: str, names: Collection[str], *, is_backed_up: bool = False
+) -> Recovery | None:
     """Return the remedy if the original of one of a replica's volumes is unavailable.
 
     It names a volume of which an online device has a copy, if there is one.
@@ -132,7 +156,7 @@ def find_recovery(reports: Sequence[Holder], slot: str, names: Collection[str]) 
             continue
         recovery = _describe_recovery(holders, f"{deployment_of(slot)}/{name or 'VOLUME'}")
         if not recovery.has_copy:
-            uncopied[name] = recovery
+            uncopied[name] = _with_backup_remedy(recovery, holders) if is_backed_up else recovery
         elif uncopied:
             missing = f"no online device has a copy of volume {join_truncated(uncopied)}"
             return replace(recovery, state=f"{recovery.state}, and {missing}")
@@ -180,6 +204,19 @@ def _describe_recovery(holders: Sequence[Holder], volume: str) -> Recovery:
         promotion = replace(promotion, option="--allow-damaged")
     start = f"start from {source} with `{promotion.command}`, which leaves behind {loss}"
     return Recovery(state=state, remedy=wait + start, promotion=promotion)
+
+
+def _with_backup_remedy(recovery: Recovery, holders: Sequence[Holder]) -> Recovery:
+    """A device restores by itself only once all devices that had the data are revoked."""
+    loss = "which leaves all later writes behind"
+    if any(each.is_online for each in holders):
+        remedy = f"choose a backup or restore point in `edgectl volumes` and promote it, {loss}"
+        return replace(recovery, remedy=remedy, advice="edgectl volumes")
+    names = join_truncated(each.node for each in holders)
+    command = f"edgectl node replace {holders[0].node}"
+    action = f"replace {'it' if len(holders) == 1 else 'them all'} (`{command}`)"
+    remedy = f"bring back {names}, or {action} to restore the last backup, {loss}"
+    return replace(recovery, remedy=remedy, advice=command)
 
 
 def _is_better(other: Holder, copy: Holder, holders: Sequence[Holder]) -> bool:

@@ -43,6 +43,8 @@ DELAYS: Mapping[Kind, float] = {
     Kind.REPLICA_UNHEALTHY: 30.0,
     Kind.REPLICA_UNSCHEDULABLE: 5 * MINUTE,  # the operator may fix it first
     Kind.REPLICATION_LAG: 2 * MINUTE,  # to choose a standby after a deploy, a failover or a move
+    Kind.BACKUP_STALE: 30 * MINUTE,  # a device that was off makes up its run first
+    Kind.BACKUP_FAILED: HOUR,  # a retry may succeed
     Kind.VOLUME_STALE: MINUTE,
     Kind.NO_COPY: 2 * MINUTE,
     Kind.FIRST_SYNC: 10 * MINUTE,  # it transfers the whole volume

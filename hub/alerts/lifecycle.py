@@ -66,6 +66,8 @@ GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = {
     ),
     "replication-lag": ("replicas lack a recent copy of their volumes", "edgectl doctor"),
     "data-lost": ("volumes were lost with revoked devices", "edgectl doctor"),
+    "backup-stale": ("replicas lack a recent backup", "edgectl doctor"),
+    "backup-failed": ("replicas have a problem with their backups", "edgectl doctor"),
     "volume-vanished": ("volumes lost all of their files", "edgectl doctor"),
     "disk-filling": ("devices are low on disk space", "edgectl get nodes -o wide"),
     "flapping": ("devices or replicas are flapping", "edgectl events"),

@@ -43,6 +43,7 @@ from edge.text_utils import join_truncated
 from edge.trust import approvers
 from edge.upgrades.states import UpgradeState
 from hub.api import takeover_reasons
+from hub.api.backup_conditions import with_backups
 from hub.api.exclusivity import with_exclusivity
 from hub.api.takeover_reasons import FailoverCandidates
 from hub.fleet import replication
@@ -237,7 +238,7 @@ def replica_rows(view: FleetView, deployment: str = "") -> tuple[ReplicaRow, ...
         if deployment in {"", deployment_of(each.slot)}
     ]
     rows = replication.with_recovery_advice(rows, view.ledger, view.statuses, view.cache.history)
-    rows = list(with_exclusivity(rows, view))
+    rows = with_backups(list(with_exclusivity(rows, view)), view)
     return tuple(sorted(rows, key=lambda row: (slot_order(row.slot), row.node)))
 
 

@@ -63,6 +63,7 @@ class RolloutReplica(Struct, frozen=True, kw_only=True):
     """Whether it is a failing service, including one that is left running while unhealthy."""
     is_switching: bool = False
     """Whether its previous container serves while the present one starts."""
+    is_restoring: bool = False
     is_outside_hours: bool = False
     """Whether its operating hours keep it stopped, so that it cannot be tested."""
     unverified: str = ""

@@ -261,9 +261,11 @@ def _is_timed(inputs: RolloutInput, windows: WindowStartTimes) -> bool:
         return False
     if replicas_awaiting_hours(inputs):
         return False
+    active = active_units(inputs, windows)
+    if any(unit.is_restoring for unit in active):
+        return False
     is_closed = any(at != inputs.now for at in windows.values())
-    is_active = bool(active_units(inputs, windows))
-    return is_active or not (is_closed or offline_pending_replicas(inputs))
+    return bool(active) or not (is_closed or offline_pending_replicas(inputs))
 
 
 def replicas_awaiting_hours(inputs: RolloutInput) -> list[RolloutReplica]:

@@ -11,7 +11,7 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from edge import substitution
-from edge.conditions import FAILING_STATES, is_broken_service, unverified_code
+from edge.conditions import FAILING_STATES, is_broken_service, is_restoring, unverified_code
 from edge.documents import Control, Deployment, schemas
 from edge.model import Failure, ReplicaPlace, ReplicaStatus
 from edge.names import NodeName, Slot, deployment_of, parts_of, site_and_number, workload_of
@@ -186,6 +186,7 @@ def status_fields_used_by_rollouts(statuses: Iterable[ReplicaStatus]) -> set[tup
             is_broken_service(s),
             _is_paused(s),
             _is_switching(s),
+            is_restoring(s),
             unverified_code(s),
         )
         for s in statuses
@@ -232,6 +233,7 @@ def _unit(
         is_failing=status is not None and is_replica_failing(status),
         is_broken=status is not None and is_broken_service(status),
         is_switching=status is not None and _is_switching(status),
+        is_restoring=status is not None and is_restoring(status),
         is_outside_hours=has_hours and status is not None and _is_paused(status),
         unverified=unverified_code(status) if status and running == newest.version else "",
         proved=is_proved and failure is None,

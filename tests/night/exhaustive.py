@@ -214,6 +214,12 @@ EXHAUSTIVE_PARTS = {
         integration("image_store release_transfer"),
         ("hub/blobs", "edge/blobs", "node/upgrade"),
     ),
+    "backups": Part(
+        20,
+        "replaced devices restore PostgreSQL and SQLite from their backups",
+        integration("backup_replacements"),
+        ("node/backup", "hub/placement/restores.py", "hub/fleet/backup_records.py"),
+    ),
     "series-history": Part(
         5, "application metrics at the hub", integration("series_history"), ("hub/series",)
     ),

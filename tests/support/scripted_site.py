@@ -67,6 +67,7 @@ class Site:
         """Actions to take while a command waits, one for each poll."""
         self.listed, self.calls, self.archive = {}, [], blob_hub.layer(b"rows")
         self.points = {}
+        self.backups = {}
         self.features = [REPLICATION_FEATURE]
 
     @property
@@ -130,7 +131,11 @@ class Site:
 
     def open_call(self, _fleet, node, name, body):
         listing = msgspec.json.encode(
-            {"volumes": self.listed.get(node, []), "points": self.points.get(node, [])}
+            {
+                "volumes": self.listed.get(node, []),
+                "points": self.points.get(node, []),
+                "backups": self.backups.get(node, []),
+            }
         )
         call = FakeCall({"volumes": listing, "volume-backup": self.archive}.get(name, b"done\n"))
         self.calls += [] if name == "volumes" else [(node, name, body, call)]

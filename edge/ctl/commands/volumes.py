@@ -27,9 +27,9 @@ FROM_OPTION = click.option(
 def manage_volumes(opts: GlobalOptions, nodes: tuple[str, ...]) -> None:
     """List volumes, including those of deleted deployments.
 
-    Each row is one version of a volume: the current data, a standby's copy, a restore point, or
-    data that was set aside. Pass its ID to `promote --from` or `backup --from`. TIME and AGE refer
-    to the snapshot of a copy or restore point, and otherwise to the last write.
+    Each row is one version of a volume: the current data, a standby's copy, a restore point, a
+    backup, or data that was set aside. Pass its ID to `promote --from`. TIME and AGE refer to the
+    snapshot of a copy, restore point or backup, and otherwise to the last write.
     """
     context = click.get_current_context()
     if context.invoked_subcommand:
@@ -39,7 +39,11 @@ def manage_volumes(opts: GlobalOptions, nodes: tuple[str, ...]) -> None:
         return
     with open_fleet(opts.context) as fleet:
         listing = volumes.list_volumes(fleet, nodes, has_sizes=True)
-    opts.print_result(listing, table.format_volumes(listing, fleet.now()))
+    shown = listing if nodes else table.with_newest_backups(listing)
+    text = table.format_volumes(shown, fleet.now())
+    if hidden := len(listing.backups) - len(shown.backups):
+        text += f"\n{pluralise(hidden, 'older backup')} not shown; --on NODE lists all"
+    opts.print_result(listing, text)
     for node, why in listing.unheard.items():
         terminal.print_message(f"the volumes of {node} are not listed: {why}")
 

@@ -23,7 +23,7 @@ from edge.ctl.waiting import watch
 from edge.ctl.waiting.moves import Move, MoveTracker
 from edge.ctl.waiting.promotion import PromotionTracker
 from edge.documents import Deployment
-from edge.placement import data_moves, slot_kinds
+from edge.placement import data_moves, replicated, slot_kinds
 from edge.placement.volumes import all_named_volumes
 from edge.remote.bodies import PromoteVolumeRequest, VolumeRequest
 from edge.units import MIB
@@ -76,7 +76,8 @@ def prepare_promotion(fleet: Fleet, request: PromoteVolumeRequest, node: str) ->
     workload = users.find_owner(deployment, request, rows.nodes)
     request = replace(request, slots=next((each.slots for each in holders), ()))
     site = next(row.site for row in rows.nodes if row.name == node)
-    replica = _find_replica(rows.replicas, deployment.name, workload.name, site)
+    candidates = [row for row in rows.replicas if replicated.may_have_data(row.slot, node)]
+    replica = _find_replica(candidates, deployment.name, workload.name, site)
     if replica is None:
         notes.append(f"{workload.name} has no replica at site {site}, so nothing starts")
         return PreparedPromotion(request=request, node=node, notes=tuple(notes))
@@ -157,9 +158,13 @@ def promote(fleet: Fleet, promotion: PreparedPromotion, timeout: float | None) -
 
 
 def _request_promotion(fleet: Fleet, request: PromoteVolumeRequest, node: str) -> None:
+    timeout: float | None = EXPORT_TIMEOUT if request.source else RESPONSE_TIMEOUT
+    if request.source and request.source.kind == "backup":
+        terminal.print_message(f"{node} is downloading the backup")
+        timeout = None  # a slow uplink may need days
     with call_client.open_call(fleet, node, "volume-promote", request) as stream:
         try:
-            response = stream.read_all(MIB, EXPORT_TIMEOUT if request.source else RESPONSE_TIMEOUT)
+            response = stream.read_all(MIB, timeout)
         except TimeoutError as error:
             problem = f"{node} did not confirm the promotion; see `edgectl volumes`"
             raise CommandExit(ExitCode.TIMED_OUT, problem) from error

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 import click
+from msgspec.structs import replace
 
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.fleet import device_rows, explanations
@@ -17,6 +18,7 @@ from edge.ctl.options import (
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import not_found
 from edge.errors import RequestError
+from edge.health.backups import describe_backups
 from edge.text_utils import replace_unprintable
 
 
@@ -63,7 +65,9 @@ def _explain_replicas(fleet: Fleet, name: str) -> Iterator[Explanation]:
         for node in explanations.devices_reacting_to_peers(events):
             events += fleet.hub.events(about={"node": node}).events
         unique = {each.id: each for each in events}.values()
-        yield from explanations.explain_replicas(own_rows, unique)
+        backups = {e.slot: text for e in own_rows if (text := describe_backups(e, fleet.now()))}
+        for explanation in explanations.explain_replicas(own_rows, unique):
+            yield replace(explanation, backup=backups.get(explanation.subject, ""))
     if not rows:
         yield from _explain_empty(fleet, name)
 
@@ -101,7 +105,7 @@ def _refusals(fleet: Fleet, row: NodeRow, replicas: tuple[ReplicaRow, ...]) -> d
 
 def _text(explanation: Explanation) -> str:
     """Format an explanation: the current state, what blocks progress, and the past events."""
-    notes = (explanation.waits_for, *explanation.elsewhere)
+    notes = (explanation.waits_for, *explanation.elsewhere, explanation.backup)
     waits = (f"  {each}" for each in notes if each)
     width = max((len(step.by) for step in explanation.steps), default=0)
     steps = (f"  {tables.format_time(e.at)}  {e.by:{width}}  {e.text}" for e in explanation.steps)

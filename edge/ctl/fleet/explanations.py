@@ -48,6 +48,8 @@ class Explanation(Struct, frozen=True, kw_only=True):
     elsewhere: tuple[str, ...] = ()
     """A status line for each other device that the replica is moving to or from."""
     steps: tuple[HistoryEntry, ...] = ()
+    backup: str = ""
+    """The problems of the replica's backups, or the age of the last one."""
 
 
 def replica_matches_name(row: ReplicaRow, name: str) -> bool:

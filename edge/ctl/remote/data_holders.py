@@ -9,6 +9,7 @@ from edge.ctl.fleet.fleet import Fleet
 from edge.documents import Deployment
 from edge.model.replication import DataStatus
 from edge.names import deployment_of, workload_of
+from edge.placement.replicated import may_have_data
 from edge.placement.volumes import named_volumes
 from edge.remote.bodies import VolumeRequest
 
@@ -58,7 +59,7 @@ def find_holders(
         for view in views
         for data in view.data or ()
         if view.site in sites and (data.role in {"primary", "copy"} or data.hold)
-        if _has_volume(data, volume, unrelated)
+        if _has_volume(data, volume, unrelated) and may_have_data(data.slots[0], node)
     )
 
 

@@ -15,9 +15,11 @@ from edge.ctl.remote import call_client, fanout
 from edge.ctl.rollout import current_revision
 from edge.ctl.volumes.rows import (
     STATE_REASONS,
+    BackupRow,
     FleetVolumes,
     PointRow,
     VolumeRow,
+    backup_rows,
     point_rows,
     volume_rows,
 )
@@ -182,6 +184,7 @@ def merge_device_volume_lists(
         errors[node] = why.removeprefix(f"{node}: ").removeprefix("cannot volumes: ")
     rows: list[VolumeRow] = []
     points: list[PointRow] = []
+    backups: list[BackupRow] = []
     for node, response in result.responses.items():
         try:
             listed = msgspec.convert(response, VolumeListing)
@@ -190,9 +193,13 @@ def merge_device_volume_lists(
         else:
             rows += volume_rows(listed, node, ledger, now)
             points += point_rows(listed, node, now)
+            backups += backup_rows(listed, node)
     rows.sort(key=lambda each: (each.name, each.is_copy))
     return FleetVolumes(
-        volumes=tuple(rows), unheard=dict(sorted(errors.items())), restore_points=tuple(points)
+        volumes=tuple(rows),
+        unheard=dict(sorted(errors.items())),
+        restore_points=tuple(points),
+        backups=tuple(backups),
     )
 
 

@@ -12,6 +12,7 @@ from edge.ctl.volumes.rows import FleetVolumes, PointRow
 from edge.documents import Deployment
 from edge.model.replication import DataStatus
 from edge.names import deployment_of
+from edge.placement import slot_kinds
 from edge.placement.volumes import all_named_volumes, named_volumes, writable_mount_sources
 from edge.text_utils import join_truncated, pluralise
 from edge.units import format_duration
@@ -63,10 +64,14 @@ def reported_data(name: str, nodes: Iterable[NodeRow]) -> list[tuple[NodeRow, Da
     return [(node, data) for node, data in reported if name in map(deployment_of, data.slots)]
 
 
-def with_neighbours(nodes: Sequence[NodeRow]) -> list[NodeRow]:
-    """Return the devices that are not alone at their site."""
+def expecting_points(nodes: Sequence[NodeRow]) -> list[NodeRow]:
+    """Leave out the devices that need a standby for restore points, but are alone at their site."""
     sizes = Counter(node.site for node in nodes)
-    return [node for node in nodes if sizes[node.site] > 1]
+    return [
+        node
+        for node in nodes
+        if sizes[node.site] > 1 or any(each.has_local_copy for each in node.data or ())
+    ]
 
 
 def lag_warnings(deployment: Deployment, nodes: Iterable[NodeRow]) -> Iterator[str]:
@@ -75,7 +80,7 @@ def lag_warnings(deployment: Deployment, nodes: Iterable[NodeRow]) -> Iterator[s
         is_marked = data.role == "primary" and data.marked_revision == deployment.version
         if not is_marked or data.marked_lag == 0:
             continue
-        cause = "could not sync" if data.copies else "had no standby for"
+        cause = "could not sync" if data.copies or data.has_local_copy else "had no standby for"
         problem = f"{node.name} {cause} {join_truncated(data.volumes or data.slots)}"
         effect = "it has no restore point, or one of unknown age"
         if data.marked_lag is not None:
@@ -87,10 +92,12 @@ def find_update_points(
     listing: FleetVolumes, deployment: Deployment, sites: Mapping[str, str]
 ) -> list[UpdatePoints]:
     """Return the points of each unit at each site; ``sites`` maps devices to their sites."""
+    per_device = all_named_volumes(filter(slot_kinds.is_per_device, deployment.workloads))
     by_volume: dict[tuple[str, str], list[PointRow]] = {}
     for point in listing.restore_points:
         if point.deployment == deployment.name and point.before == "update":
-            by_volume.setdefault((sites[point.node], point.volume), []).append(point)
+            scope = point.node if point.volume in per_device else sites[point.node]
+            by_volume.setdefault((scope, point.volume), []).append(point)
     mounted = all_named_volumes(deployment.workloads)
     units: list[list[PointRow]] = []
     for site, volume in sorted(by_volume, key=lambda key: (key[1] not in mounted, key)):

@@ -106,7 +106,39 @@ class PointRow(Struct, frozen=True, kw_only=True):
         return "before the workload's device booted"
 
 
-VersionRow = VolumeRow | PointRow
+class BackupRow(Struct, frozen=True, kw_only=True):
+    """One volume of a backup, which the device ``node`` can restore."""
+
+    deployment: str
+    volume: str
+    node: str
+    id: str
+    """The snapshot's short ID in restic."""
+    counter: int
+    """Orders the backups, even if their times are wrong."""
+    time: float
+    size: int
+    """The size of all volumes of the backup."""
+    revision: int
+    is_other_history: bool
+    key: str
+    """The snapshot's full ID."""
+
+    @property
+    def name(self) -> str:
+        return f"{self.deployment}/{self.volume}@{self.node}"
+
+    @property
+    def version_of(self) -> str:
+        return self.volume
+
+    @property
+    def reason(self) -> str:
+        note = ", from before the data was last replaced" if self.is_other_history else ""
+        return f"revision {self.revision}{note}"
+
+
+VersionRow = VolumeRow | PointRow | BackupRow
 
 
 class FleetVolumes(Struct, frozen=True, kw_only=True):
@@ -115,10 +147,11 @@ class FleetVolumes(Struct, frozen=True, kw_only=True):
     volumes: tuple[VolumeRow, ...]
     unheard: Mapping[str, str]
     restore_points: tuple[PointRow, ...] = ()
+    backups: tuple[BackupRow, ...] = ()
 
     @property
     def versions(self) -> tuple[VersionRow, ...]:
-        return (*self.volumes, *self.restore_points)
+        return (*self.volumes, *self.restore_points, *self.backups)
 
 
 def volume_rows(
@@ -175,6 +208,24 @@ def point_rows(listing: VolumeListing, node: str, now: float) -> Iterator[PointR
             dropped=point.dropped,
             key=point.id,
         )
+
+
+def backup_rows(listing: VolumeListing, node: str) -> Iterator[BackupRow]:
+    """Yield a row for each volume of the backups in a device's response, the newest first."""
+    for backup in sorted(listing.backups, key=lambda each: -each.counter):
+        for volume in backup.volumes:
+            yield BackupRow(
+                deployment=backup.deployment,
+                volume=volume,
+                node=node,
+                id=backup.id[:ID_LENGTH],
+                counter=backup.counter,
+                time=backup.taken_at,  # another device may have made it
+                size=backup.size,
+                revision=backup.revision,
+                is_other_history=backup.is_other_history,
+                key=backup.id,
+            )
 
 
 def _version_id(*parts: str) -> str:

@@ -1,11 +1,27 @@
 """Formats the table of `edgectl volumes`."""
 
+from collections import Counter
+
+from msgspec.structs import replace
+
 from edge import units
 from edge.ctl.output import tables
-from edge.ctl.volumes.rows import FleetVolumes, PointRow, VersionRow
+from edge.ctl.volumes.rows import BackupRow, FleetVolumes, PointRow, VersionRow, VolumeRow
 from edge.text_utils import join_truncated
 
 TITLES = ("VOLUME", "NODE", "ID", "SIZE", "STATE", "TIME (UTC)", "AGE", "USED BY", "SCOPE", "")
+BACKUPS_SHOWN = 3
+
+
+def with_newest_backups(listing: FleetVolumes) -> FleetVolumes:
+    """Keep a few backups of each volume, because a month of a whole fleet hides all else."""
+    counts: Counter[str] = Counter()
+    newest = []
+    for row in listing.backups:
+        counts[row.name] += 1
+        if counts[row.name] <= BACKUPS_SHOWN:
+            newest.append(row)
+    return replace(listing, backups=tuple(newest))
 
 
 def format_volumes(listing: FleetVolumes, now: float) -> str:
@@ -20,7 +36,7 @@ def format_volumes(listing: FleetVolumes, now: float) -> str:
             _state(row),
             tables.format_time(row.time) if row.time else "",
             _format_age(row, now),
-            "" if isinstance(row, PointRow) else join_truncated(row.used_by),
+            join_truncated(row.used_by) if isinstance(row, VolumeRow) else "",
             scopes.get(row.deployment, ""),
             _format_reason(row),
         )
@@ -33,27 +49,29 @@ def format_volume_size(row: VersionRow) -> str:
     return "unknown" if row.size is None else units.format_size(row.size)
 
 
-def _order(row: VersionRow) -> tuple[str, str, bool, float]:
+def _order(row: VersionRow) -> tuple[str, str, bool, str, float]:
+    if isinstance(row, BackupRow):
+        return row.deployment, row.volume, True, row.node, -row.counter
     is_other = _state(row) != "in-use"
-    return row.deployment, row.version_of, is_other, -(row.time or 0.0) if is_other else 0.0
+    return row.deployment, row.version_of, is_other, "", -(row.time or 0.0) if is_other else 0.0
 
 
 def _state(row: VersionRow) -> str:
     if isinstance(row, PointRow):
         return "dropped" if row.dropped else "restore-point"
-    return row.state
+    return "backup" if isinstance(row, BackupRow) else row.state
 
 
 def _format_reason(row: VersionRow) -> str:
     if isinstance(row, PointRow) and row.dropped:
         return f"the restore point {row.reason} was dropped: {row.dropped}"
-    if not isinstance(row, PointRow) and row.divergence in {"tail", "fork"}:
+    if isinstance(row, VolumeRow) and row.divergence in {"tail", "fork"}:
         return f"{row.divergence}, {row.reason}"
     return row.reason
 
 
 def _format_age(row: VersionRow, now: float) -> str:
-    if not isinstance(row, PointRow) and row.is_copy:
+    if isinstance(row, VolumeRow) and row.is_copy:
         if row.is_damaged:
             return "damaged"
         if row.age is None:

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator
 
 from edge.api.nodes import NodeRow
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
-from edge.ctl.volumes.rows import FleetVolumes, PointRow, VersionRow, VolumeRow
+from edge.ctl.volumes.rows import BackupRow, FleetVolumes, PointRow, VersionRow, VolumeRow
 from edge.model.replication import TAILS_FEATURE
 from edge.placement import data_moves
 from edge.remote.bodies import VolumeRequest, VolumeVersion
@@ -26,8 +26,10 @@ def find_version(listing: FleetVolumes, volume: VolumeRequest, version: str) -> 
 
 def newest_version(listing: FleetVolumes, volume: VolumeRequest) -> VersionRow | None:
     """Return the newest complete version of a volume, as far as the times are known."""
-    rows = filter(_is_complete, _versions_of(listing, volume))
-    return max(rows, key=lambda row: row.time or 0.0, default=None)
+    rows = list(filter(_is_complete, _versions_of(listing, volume)))
+    backups = [row for row in rows if isinstance(row, BackupRow)]  # the newest comes first
+    local = [row for row in rows if not isinstance(row, BackupRow)]
+    return max((*local, *backups[:1]), key=lambda row: row.time or 0.0, default=None)
 
 
 def require_complete(row: VersionRow, problem: str) -> None:
@@ -41,7 +43,9 @@ def require_complete(row: VersionRow, problem: str) -> None:
 
 
 def standby_source(row: VersionRow) -> VolumeVersion | None:
-    """Return how a device names a copy or a restore point; None for a Podman volume."""
+    """Return how a device names a copy, a restore point or a backup; None for a Podman volume."""
+    if isinstance(row, BackupRow):
+        return VolumeVersion(kind="backup", id=row.key)
     if isinstance(row, PointRow):
         return VolumeVersion(kind="point", id=row.key)
     return VolumeVersion(kind="copy", id=row.key) if row.is_copy else None
@@ -53,7 +57,7 @@ def promotion_source(
     """Return the whole version that a row belongs to; ``unit`` has the volumes to replace."""
     if source := standby_source(row):
         return source
-    assert isinstance(row, VolumeRow)  # noqa: S101 - a point has a standby source
+    assert isinstance(row, VolumeRow)  # noqa: S101 - the others have a standby source
     local = [
         each
         for each in listing.volumes
@@ -75,7 +79,7 @@ def describe_version(row: VersionRow, now: float) -> str:
     """Return a version's ID, device, age and reason as a phrase."""
     age = f"{format_duration(now - row.time)} old" if row.time else ""
     details = "; ".join(filter(None, (age, row.reason)))
-    kind = "restore point" if isinstance(row, PointRow) else "version"
+    kind = {PointRow: "restore point", BackupRow: "backup"}.get(type(row), "version")
     return f"{kind} {row.id} on {row.node}" + (f" ({details})" if details else "")
 
 
@@ -117,6 +121,8 @@ def _versions_of(listing: FleetVolumes, volume: VolumeRequest) -> list[VersionRo
 
 
 def _is_complete(row: VersionRow) -> bool:
+    if isinstance(row, BackupRow):
+        return True
     return not (row.dropped if isinstance(row, PointRow) else row.is_incomplete)
 
 

@@ -103,7 +103,7 @@ def _describe_recovery(
     is_replicated = any(each.replication for each in deployment.workloads)
     if not is_replicated and not failed_update.reported_data(deployment.name, nodes):
         advice = "`edgectl volumes restore --replace` goes back to a backup"
-        yield f"only replicated volumes have restore points; {advice}, and sets later writes aside"
+        yield f"restore points need `backup` or `replicate`; {advice}, and sets later writes aside"
         return
     yield from failed_update.lag_warnings(deployment, nodes)
     if fleet.restricted_key or not fleet.is_key_unlocked:
@@ -152,7 +152,11 @@ def _find_points(
         skipped[join_truncated(more)] = "too many devices; see `edgectl volumes`"
     if not names:
         return FleetVolumes(volumes=(), unheard=skipped), []
-    expected = sum(any(copy.node in names for copy in data.copies) for _, data in marked)
+    expected = sum(
+        any(copy.node in names for copy in data.copies)
+        or (node.name in names and data.has_local_copy)
+        for node, data in marked
+    )
     # A former standby, such as a drained one, keeps its restore points but reports no data.
     others = (e for e in nodes if e.reporting and e.site in sites and e.name not in holders)
     names += [each.name for each in others if VERSIONS_FEATURE in each.features]

@@ -93,7 +93,14 @@ class Update(RevisionStep, kw_only=True):
                 end = self._check_finished(view, rows.status, elapsed)
                 return end if end.state == "running" else replace(end, notices=notices)
         interval = SETTLE_POLL_INTERVAL if self.tracker and self.tracker.is_timing else None
-        return Progress("running", lines=rollout_text.progress_log_lines(view), recheck_in=interval)
+        return Progress(
+            "running",
+            lines=rollout_text.progress_log_lines(view),
+            recheck_in=interval,
+            is_active=any(
+                e.state == "waiting" and conditions.is_restoring(e) for e in rows.status.replicas
+            ),
+        )
 
     def _record_starts(self, view: RolloutView, status: Status) -> None:
         self._started |= {

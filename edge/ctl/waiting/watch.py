@@ -146,7 +146,7 @@ class _RevisionWatch:
             from edge.ctl.volumes import failed_update
 
             # The plan has already warned that a site of one device has no copy.
-            nodes = failed_update.with_neighbours(self._hub.nodes())
+            nodes = failed_update.expecting_points(self._hub.nodes())
             for line in failed_update.lag_warnings(self.deployment, nodes):
                 self._notify(line)
 

@@ -25,6 +25,7 @@ from hub.dashboard.parts import attention, headline
 from tests.edge.health.test_deployments import NIGHTLY, fleet
 from tests.edge.health.test_volumes import ReplicatingFleet, primary
 from tests.support import builders, rollout_hub
+from tests.support.backup_hub import BackupHub, record
 from tests.support.builders import DAY, NOW, signed
 from tests.support.fleets import received_report
 from tests.support.health import (
@@ -114,6 +115,10 @@ def revoked_voter(**workload):
     return hub(*map(signed, documents), replicas=(builders.status("web/web.1"),))
 
 
+def backups(**status):
+    return BackupHub().runs(**status).state
+
+
 STATES = {
     "healthy": (lambda: fleet({}), "", ""),
     "no broker": (without_broker, "error", "broker-unreachable"),
@@ -152,6 +157,10 @@ STATES = {
     "upgrade blocked": (lambda: upgrade("blocked"), "notice", "upgrade-stuck"),
     "upgrade aborted": (lambda: upgrade("failed", action="abort"), "notice", ""),
     "no copy": (lambda: ReplicatingFleet(primary(copies=())).state, "error", "replication-lag"),
+    "backed up": (lambda: backups(last=record()), "", ""),
+    "backup stale": (lambda: backups(last=record(taken_at=NOW - 2 * DAY)), "error", "backup-stale"),
+    "backup failed": (lambda: backups(problem="full"), "warning", "backup-failed"),
+    "backup not restored": (lambda: backups(other_history="ab"), "error", "data-left-behind"),
     "address held": (lambda: floating("holding", "standby"), "", ""),
     "address without a standby": (lambda: floating("holding", "no-subnet"), "notice", ""),
     "address without a candidate": (

@@ -2,12 +2,13 @@
 
 import pytest
 
+from edge import conditions
 from edge.documents import codec, schemas
 from edge.model import VolumeStatus
 from edge.model.backup_status import BackupStatus
 from edge.model.replication import DataStatus, Replicate
 from hub.store import records, state
-from tests.support import builders
+from tests.support import builders, rollout_hub
 from tests.support.backup_hub import DB, BackupHub, backed_up, record
 from tests.support.builders import DAY, HUB, NOW
 
@@ -129,3 +130,14 @@ def test_a_restarted_hub_has_the_record_of_a_revoked_device():
     hub.state = state.load_state(HUB.public, stored)
     hub.report("n1")
     assert hub.permits() == {"n1": record()}
+
+
+@pytest.mark.parametrize(("code", "phase"), [("running", "rolling"), ("blocked", "paused")])
+def test_only_a_running_restore_suspends_the_deadline_of_a_rollout(code, phase):
+    hub = rollout_hub.rolling()
+    restore = conditions.create(conditions.RESTORE, code)
+    status = builders.status("web/web@n1", 2, state="waiting", healthy=False, conditions=(restore,))
+    hub.report(rollout_hub.N1, status, schemas=(schemas.CONDITIONS_CAPABILITY,))
+    hub.decide()
+    hub.decide(after=DAY / 2)
+    assert hub.phase == phase

@@ -10,7 +10,7 @@ from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.remote import archive, call_client, data_holders, volumes
 from edge.ctl.volumes import versions
-from edge.ctl.volumes.rows import VersionRow, VolumeRow
+from edge.ctl.volumes.rows import BackupRow, VersionRow, VolumeRow
 from edge.remote.bodies import BackUpVolumeRequest, RestoreVolumeRequest, VolumeRequest
 from edge.text_utils import join_truncated
 from edge.units import KIB
@@ -69,6 +69,9 @@ def _locate_backup_source(
         listing = volumes.list_volumes(fleet, [node] if node else [], has_sizes=False)
         row = versions.find_version(listing, volume, version)
     problem = f"cannot back up {row.name}"
+    if isinstance(row, BackupRow):
+        advice = f"read it with `restic restore {row.id}`, or use `edgectl volumes promote --from`"
+        raise CommandExit(ExitCode.FAILURE, f"{problem}: {row.id} is not on a device; {advice}")
     versions.require_complete(row, problem)
     if source := versions.standby_source(row):
         volumes.require_versions(fleet.snapshot.nodes(), row.node, problem)

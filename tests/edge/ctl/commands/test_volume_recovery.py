@@ -171,3 +171,31 @@ def test_promotion_on_a_named_standby_lists_every_volume_that_it_replaces(site):
     site.points["n2"].append({**POINT, "volume": "logs"})
     assert site.run(f"volumes promote shop/data@n2 --from {first_id(site)}") != 0
     assert "shop/logs" in site.err
+
+
+def test_backups_are_listed_by_their_counter_and_can_be_promoted(site):
+    fields = {"deployment": "shop", "volumes": ["data"]}
+    site.backups["n1"] = [
+        {**fields, "id": f"{n}" * 64, "counter": n, "taken_at": 2e9 - n} for n in range(1, 6)
+    ]
+    assert first_id(site, "backups") == "55555555"
+    assert (site.run("volumes"), b"55555555" in site.out, b"11111111" in site.out) == (0, 1, 0)
+    assert (site.run("volumes --on n1"), b"11111111" in site.out) == (0, True)
+    assert (site.run("volumes backup shop/data a.tar --from 11111111"), site.calls) == (1, [])
+    site.steps += [lambda: report_primary(site, since=13)]
+    assert site.run("volumes promote shop/data --from 11111111 --yes") == 0
+    node, _, request, _ = site.calls[-1]
+    assert (node, request.source.kind, request.source.id) == ("n1", "backup", "1" * 64)
+
+
+def test_a_failed_update_waits_for_the_restore_point_of_a_single_device(site):
+    site.points = {"n1": [POINT]}
+    command = f"edgectl volumes promote shop/data@n1 --from {first_id(site)}"
+    site.points.clear()
+    workloads = (db(replicate=Replicate(copies=0), env={"RELEASE": "2"}),)
+    assert not site.hub.submit(builders.deployment("shop", 2, workloads=workloads))
+    status = data_status(volumes=("data",), has_local_copy=True, marked_revision=2, marked_lag=0)
+    failed = builders.status(DB, 2, state="failed", healthy=False)
+    site.report("n1", DB, data=[status], replicas=(failed,))
+    site.steps += [lambda: site.points.update(n1=[POINT])]
+    assert (site.run("rollout watch shop"), site.err.count(command)) == (6, 1)

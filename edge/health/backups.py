@@ -1,0 +1,67 @@
+"""Backups that are overdue or fail, and backups that a replica has started without."""
+
+from collections.abc import Iterator
+
+from edge import conditions
+from edge.api.nodes import ReplicaRow
+from edge.health.problems import Kind, Problem, Severity, replica_subject
+from edge.health.rows import FleetRows
+from edge.units import format_duration
+
+SNAPSHOT_ID_LENGTH = 8  # as restic and `edgectl volumes` show it
+TIME_DIGITS_MAX = 12
+
+
+def check_backups(rows: FleetRows) -> Iterator[Problem]:
+    for row in (each for each in rows.current_replicas if each.conditions):
+        yield from replica_problems(row, rows.now)
+
+
+def replica_problems(row: ReplicaRow, now: float) -> Iterator[Problem]:
+    """Yield nothing during a restore, for which the replica's own state has the reason."""
+    condition = conditions.find(row, conditions.BACKUP)
+    if condition is None or conditions.find(row, conditions.RESTORE):
+        return
+    values = condition.values
+    subject = replica_subject(row)
+    name = f"{row.slot} on {row.node}"
+    is_unreachable = row.state == "unknown"  # backups go on without the hub
+    severity: Severity = "uncertain" if is_unreachable else "error"
+    if snapshot := values.get("other_history", "")[:SNAPSHOT_ID_LENGTH]:
+        summary = (
+            f"{name} lacks the data of backup {snapshot}: it started empty, or from an old disk"
+        )
+        promotion = conditions.Promotion(f"{row.deployment}/{values.get('volume')}", row.node)
+        advice = (
+            f"to set the current data aside, run `{promotion.command} --from {snapshot}`;"
+            " to keep it, remove the earlier backups with `restic forget`"
+        )
+        yield Problem(Kind.BACKUP_NOT_RESTORED, subject, severity, summary, advice)
+    cause = values.get("problem", "")
+    is_stale = 0 < _parse_time(values.get("stale_at", "")) < now
+    if is_stale:
+        age = format_duration(now - _parse_time(values.get("since", "")))
+        summary = f"the last backup of {name} is {age} old"
+        if condition.code == "none":
+            summary = f"{name} has no backup after {age}"
+        summary += f": {cause}" if cause else ""
+        yield Problem(Kind.BACKUP_STALE, subject, severity, summary, f"edgectl why {row.slot}")
+    if cause:
+        severity = "uncertain" if is_unreachable or is_stale else "warning"
+        advice = "fix the cause; the device tries again by itself"
+        yield Problem(Kind.BACKUP_FAILED, subject, severity, f"{name}: {cause}", advice)
+
+
+def describe_backups(row: ReplicaRow, now: float) -> str:
+    """Return the problems of a replica's backups, or else the age of the last one, or ""."""
+    condition = conditions.find(row, conditions.BACKUP)
+    if condition is None:
+        return ""
+    if problems := [each.summary for each in replica_problems(row, now) if each.needs_attention]:
+        return "; ".join(problems)
+    age = format_duration(max(0.0, now - _parse_time(condition.values.get("since", ""))))
+    return "no backup yet" if condition.code == "none" else f"last backup {age} ago"
+
+
+def _parse_time(text: str) -> int:
+    return int(text) if text.isdecimal() and len(text) <= TIME_DIGITS_MAX else 0

@@ -1,0 +1,70 @@
+"""Adds the state of a unit's backups to the row of the replica that has the `backup` table."""
+
+from collections.abc import Mapping
+from functools import lru_cache
+
+from edge import conditions
+from edge.api.nodes import ReplicaRow
+from edge.model import Run
+from edge.model.backup_status import BackupStatus
+from edge.names import NodeName
+from edge.runs import schedule
+from edge.units import HOUR, MINUTE
+from hub.fleet import backup_records
+from hub.fleet.backup_records import VolumeBackup
+from hub.store.state import FleetView
+
+GRACE_MIN = 5 * MINUTE
+GRACE_MAX = 12 * HOUR
+
+
+def with_backups(rows: list[ReplicaRow], view: FleetView) -> list[ReplicaRow]:
+    """Return the rows with the condition `conditions.BACKUP` where it applies."""
+    revisions = (*view.targets.deployments.values(), *view.targets.previous.values())
+    owners = {(each.name, w.name) for each in revisions for w in each.workloads if w.backup}
+    if not owners:
+        return rows
+    newest = backup_records.newest_by_volume(view.backups)
+    return [
+        _with_backup(row, view, newest) if (row.deployment, row.workload) in owners else row
+        for row in rows
+    ]
+
+
+def _with_backup(
+    row: ReplicaRow, view: FleetView, newest: Mapping[str, VolumeBackup]
+) -> ReplicaRow:
+    deployment = view.cache.history.deployment(row.deployment, row.wanted)
+    workload = deployment.workloads_by_name.get(row.workload) if deployment else None
+    device = view.statuses.get(NodeName(row.node))
+    if not (deployment and workload and workload.backup and device):
+        return row
+    enabled_at = max(deployment.issued_at, view.join_time(device))
+    unreported = VolumeBackup(volume="", record=None, at=enabled_at)
+    reported = device.report.backups if device.report else ()
+    status = next((e for e in reported if e.slot == row.slot), BackupStatus(row.slot, ()))
+    names = sorted(backup_records.backed_up_volumes(deployment, workload)) or status.volumes
+    known = (newest.get(backup_records.volume_key(row.slot, name), unreported) for name in names)
+    oldest = min(known, key=lambda each: each.at, default=unreported)
+    stale_at = _stale_at(workload.backup.at, workload.backup.zone, oldest.at // MINUTE * MINUTE)
+    condition = conditions.create(
+        conditions.BACKUP,
+        "stored" if oldest.record else "none",
+        since=f"{oldest.at:.0f}",
+        stale_at=f"{stale_at:.0f}",
+        problem=status.problem,
+        other_history=status.other_history,
+        volume=min(names, default=""),
+    )
+    return row.with_note(
+        "" if conditions.find(row, conditions.RESTORE) else status.problem, condition
+    )
+
+
+@lru_cache(maxsize=1024)  # a workload may run on thousands of devices
+def _stale_at(at: str, zone: str, after: float) -> float:
+    """Allow the next run three quarters of an interval, for its spread, the upload and retries."""
+    run = Run(at=at, zone=zone)
+    due_at = schedule.next_scheduled_time(run, after) or after
+    following = schedule.next_scheduled_time(run, due_at) or due_at
+    return due_at + min(max((following - due_at) * 3 / 4, GRACE_MIN), GRACE_MAX)
