@@ -3,7 +3,7 @@
 import pytest
 
 from edge.ctl.output.exits import ExitCode
-from tests.support import labs
+from tests.support import labs, manual_node
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 MANIFEST = """
@@ -50,12 +50,14 @@ def folders(lab):
     return f"{machine.folder} {machine.run}"
 
 
-def confidential_files(lab):
-    return lab.run("n1", f"grep -rlsD skip confidential- {folders(lab)} || true").split()
+def confidential_files(lab, pattern):
+    return lab.run(
+        "n1", f"grep -rlsED skip 'confidential-({pattern})' {folders(lab)}; true"
+    ).split()
 
 
 def test_an_offline_device_is_neither_wiped_nor_revoked(lab):
-    lab.lab("stop", "n1")
+    manual_node.end_daemon(lab, "n1")
     labs.wait(lambda: device(lab)["state"] == "offline", "the daemon's stop")
     lab.edgectl("node", "revoke", "n1", "--wipe", "--yes", code=ExitCode.FAILURE)
     assert device(lab)["state"] == "offline"
@@ -98,7 +100,7 @@ def test_an_incomplete_wipe_does_not_revoke_and_the_device_fetches_nothing_again
     lab.run("n1", "head -c 1024 /dev/zero | podman import - localhost/other:1")
     mounts = "-v other:/a -v tutti-energy_flows:/b"
     lab.run("n1", f"podman create --name other {mounts} localhost/other:1 never")
-    assert any("secrets" in each for each in confidential_files(lab))
+    assert all(confidential_files(lab, each) for each in ("key", "flow", "log", "setting"))
     failed = lab.edgectl("node", "revoke", "n1", "--wipe", "--yes", code=ExitCode.FAILURE)
     assert "tutti-energy_flows" in failed.stderr
     assert device(lab)["state"] != "revoked"
@@ -113,5 +115,9 @@ def test_a_wipe_leaves_only_what_belongs_to_other_programs(lab):
     assert lab.run("n1", "podman ps -aq") == ""
     assert lab.run("n1", "podman volume ls -q") == "other"
     assert lab.run("n1", "podman images --format '{{.Repository}}'") == "localhost/other"
-    assert confidential_files(lab) == []
+    assert confidential_files(lab, "key|flow|log") == []
+    # As the manual warns, the free pages of Podman's database may have a container's settings.
+    assert all(
+        e.endswith(("/bolt_state.db", "/db.sql")) for e in confidential_files(lab, "setting")
+    )
     assert lab.run("n1", f"find {folders(lab)} -name '*energy*'") == ""

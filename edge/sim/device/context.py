@@ -9,6 +9,7 @@ from edge.sim.device.disk import SimDisk, SimJournal
 from edge.sim.device.failover import SimTmpfs
 from edge.sim.device.lan import SimInterface
 from edge.sim.device.oracle import DataOracle
+from edge.sim.device.restic import SimBackupServer
 from edge.sim.device.runtime import SimRuntime
 from edge.sim.device.updater import SimDownloader
 from edge.sim.device.volumes import SimStorage
@@ -46,6 +47,7 @@ class DaemonContext:
     """Identifies this start of the daemon, and seeds its random numbers."""
     storage: SimStorage
     oracle: DataOracle
+    backup_server: SimBackupServer
     connect: Callable[[str], Any]
     """Returns the `SimDriver` of the device with a given ID, or None if it cannot be reached."""
     loss: Callable[[], float]

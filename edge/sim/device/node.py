@@ -22,6 +22,7 @@ from edge.sim.device.failover import SimTmpfs
 from edge.sim.device.lan import SimInterface
 from edge.sim.device.oracle import DataOracle, SiteVolume
 from edge.sim.device.replication import SimDriver
+from edge.sim.device.restic import SimBackupServer
 from edge.sim.device.runtime import ContainerRun, SavedContainers, SimRuntime
 from edge.sim.device.updater import (
     REBOOT_SECONDS,
@@ -73,6 +74,7 @@ class SimEnvironment:
     oracle: DataOracle
     check_start: Callable[[ContainerRun], None]
     """Called before a container's first write."""
+    backup_server: SimBackupServer = field(default_factory=SimBackupServer)
     job_failure_rate: float = 0.0
     """The fraction of job runs that fail."""
     write_interval: float = WRITE_INTERVAL
@@ -439,6 +441,7 @@ class SimDevice:
             instance=f"{self.name} {self.starts}",
             storage=self.storage,
             oracle=shared.oracle,
+            backup_server=shared.backup_server,
             connect=self._connect,
             loss=lambda: shared.network.link_quality.loss,
         )

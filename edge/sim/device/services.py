@@ -12,7 +12,10 @@ from edge.sim.device.lan import SimInterface, SimLan
 from edge.sim.device.main_thread import SimMainThread
 from edge.sim.device.mesh import MeshCallbacks, SimMesh
 from edge.sim.device.replication import SimDriver
+from edge.sim.device.restic import SimResticHost
 from edge.sim.device.updater import SimDownloader
+from edge.sim.network import BROKER
+from node.backup.manager import BackupManager
 from node.failover.service import FailoverService
 from node.failover.state_store import FailoverStore
 from node.floating.lan import Lan
@@ -131,6 +134,19 @@ class SimServices(ServiceRegistry):
         )
         loop.wakeup.set()
         return driver
+
+    def _create_backups(self) -> BackupManager:
+        context = self._context
+        daemon = self._daemon
+        host = SimResticHost(
+            agent=daemon.agent,
+            server=context.backup_server,
+            oracle=context.oracle,
+            rng=context.kernel.seeded_rng(f"restic {context.instance}"),
+            has_uplink=partial(context.interface.network.is_connected, context.spec.name, BROKER),
+        )
+        folder = daemon.agent.device.store.state
+        return BackupManager(daemon.agent, host, folder, daemon.clock, daemon.report_due.set)
 
     def _create_floating_address(self) -> FloatingAddressService:
         def create_lan(on_change: Callable[[], None]) -> Lan:

@@ -6,7 +6,7 @@
 * ``needless-takeover``: a copy was promoted, which loses writes, but did not start.
 * ``needless-fork``: a person is asked to compare versions, although only one side ran.
 * ``needless-alert``: a critical notification needed nobody.
-* ``no-alert``: nobody was notified of a dead device, a fork or a tail.
+* ``no-alert``: nobody was notified of a dead device, a fork, a tail or missing backups.
 """
 
 from collections.abc import Iterator
@@ -17,6 +17,7 @@ from edge.health import Kind, Problem
 from edge.sim.network import BROKER
 from node.device.event import Event
 from tests.sim.unattended.alerts import DIVERGED, AlertReceiver, Notification
+from tests.sim.unattended.backups import BackupChecker
 from tests.sim.unattended.client import Client
 from tests.sim.unattended.events import SiteEvent
 from tests.sim.unattended.shops import DATABASE, SITE, WEB
@@ -26,6 +27,8 @@ PREDICTION_MARGIN = 10.0
 """Seconds that "about" allows: for failure detection, slow disks and the web server's start."""
 PROMOTION_TIMEOUT = 240.0
 """Seconds in which a copy that may not start by itself must have called a person."""
+RESTORE_TIMEOUT = 120.0
+"""Seconds for a pause between two searches for a backup, its download and the start."""
 START_TIMEOUT = 15.0
 """Seconds from the promotion of a copy to the start of the database."""
 REJOIN_SECONDS = 3.0
@@ -67,6 +70,7 @@ def _is_fork(problem: Problem) -> bool:
 class Checker:
     def __init__(self, site: Site) -> None:
         self.client = Client(site)
+        self.backups = BackupChecker(site, self.client)
         self.alerts = AlertReceiver(site, self._check_notification)
         self.incident = Incident(SiteEvent("wait", "none"), 0.0)
         self.prediction = Prediction()
@@ -89,11 +93,14 @@ class Checker:
         """Send a request, and check what must hold at all times."""
         site = self._site
         self.client.send_request()
+        if site.shop.has_backup:
+            self.backups.poll()
         self.alerts.evaluate_if_due()
         near = site.devices_near_clients()
         has_hub = any(site.network.is_connected(each.name, BROKER) for each in near)
         awaits_person = self.incident.may_promote and not self.client.is_served
-        if not (site.can_serve() and has_hub) or awaits_person:
+        is_rebuilding = self.incident.event.kind == "fire" and not self.client.is_served
+        if not (site.can_serve() and has_hub) or awaits_person or is_rebuilding:
             self._helpless_at = site.now
         if len(near) < len(site.nodes) or site.network.cuts:
             self._degraded_at = site.now
@@ -110,6 +117,8 @@ class Checker:
         event = self.incident.event
         if self.incident.may_promote:
             return PROMOTION_TIMEOUT
+        if event.kind == "fire":
+            return RESTORE_TIMEOUT
         if event.kind == "blackout" and event.target != "none":
             return self.prediction.after_boot + PREDICTION_MARGIN
         return self.prediction.failover + PREDICTION_MARGIN
@@ -139,7 +148,7 @@ class Checker:
                     yield "owners", f"{slot} runs on {hosts[0]}; {name} has {names.get(owner)}"
         if not self.client.is_served:
             yield "outage", "clients are not served"
-        if not site.devices_with_current_copy():
+        if site.shop.devices > 1 and not site.devices_with_current_copy():
             yield "no-copy", "no other device has a current copy"
         if len(originals := site.devices_with_original()) > 1:
             yield "owners", f"{originals} each have an original"
@@ -162,6 +171,10 @@ class Checker:
         rows = [each.row for each in self.alerts.firing.values() if each.row.kind != DIVERGED]
         if not any(name in (*row.subjects, *row.text.split()) for row in rows):
             self._site.report("no-alert", f"nobody was notified that {name} is dead")
+
+    def check_stale_backup_notified(self) -> None:
+        if all(each.row.kind != "backup-stale" for each in self.alerts.firing.values()):
+            self._site.report("no-alert", "nobody was notified that the backups fail")
 
     def forget_disk(self, name: str) -> None:
         """Forget the volumes of a device that is scrapped."""

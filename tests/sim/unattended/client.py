@@ -18,9 +18,10 @@ class Client:
         self.sales: set[int] = set()
         """The rows of the acknowledged writes."""
         self.is_served = False
+        self.server = ""
+        """The device whose database answered the last request."""
         self._site = site
         self._sold_at = 0.0
-        self._server = ""
         self._interface = SimInterface(
             name=GATEWAY,
             kernel=site.simulation.kernel,
@@ -33,8 +34,8 @@ class Client:
         database = self._connect_directly() if site.shop.is_directly_cabled else self._connect()
         self.is_served = database is not None
         server = database.node if database else ""
-        if server != self._server:
-            self._server = server
+        if server != self.server:
+            self.server = server
             site.simulation.log("client", "", f"served by {server or 'nobody'}")
         if database and site.now >= self._sold_at + SALE_INTERVAL:
             self._sold_at = site.now
@@ -53,7 +54,7 @@ class Client:
         return web and self._route(self._site.nodes[web.node], DATABASE)
 
     def _connect_directly(self) -> ContainerRun | None:
-        near = sorted(self._site.devices_near_clients(), key=lambda e: e.name != self._server)
+        near = sorted(self._site.devices_near_clients(), key=lambda e: e.name != self.server)
         return next(filter(None, (self._find_ready(each, DATABASE) for each in near)), None)
 
     def _route(self, source: SimDevice, slot: str) -> ContainerRun | None:

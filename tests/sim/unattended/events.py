@@ -9,23 +9,35 @@ with the database (``db``), with its ``copy``, with neither (``spare``), or with
     split:db:90           it keeps its carrier, but reaches nothing
     death:db:90           it is off, and then replaced by a blank one
     blackout:none:7200    all devices are off; any other target stays dead, and is replaced
+    fire:none:90          all disks are lost, and every device is replaced; needs `backup`
+    server:none:900       the backup server is down
     wait:none:5           nothing happens
 
     +no-hub               the site's uplink is down meanwhile
     +no-clock             devices boot with the time of the power cut, and without NTP
     +clients              in a split, the gateway and the clients are on the target's side
     +tie                  in a split, both sides reach the gateway, and neither the hub
+    +in-upload            the event begins during a backup
+    +no-server            the backup server is down too; after a fire, until minutes later
+    +revoke-first         after a fire, all devices are revoked before the first is replaced
+    +hub-restart          the hub restarts between a revocation and the enrolment
+    +cut-restore          the device that restores loses power meanwhile
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from random import Random
 
 from edge.units import HOUR
-from tests.sim.unattended.shops import Shop
+from tests.sim.unattended.shops import BACKUP_INTERVAL, Shop
 
 WEIGHTS = {"update": 2, "power": 5, "cable": 4, "split": 4, "death": 1, "blackout": 3, "wait": 0}
+BACKUP_WEIGHTS = WEIGHTS | {"fire": 3, "server": 2, "wait": 2}
 TARGETS = {"db": 7, "copy": 3, "spare": 1, "web": 1, "none": 0}
-OPTIONS = frozenset({"no-hub", "no-clock", "clients", "tie"})
+BACKUP_CHANCES = {"in-upload": 0.2, "no-server": 0.25}
+FIRE_CHANCES = {"revoke-first": 0.3, "hub-restart": 0.3, "cut-restore": 0.4}
+OPTIONS = frozenset({"no-hub", "no-clock", "clients", "tie", *BACKUP_CHANCES, *FIRE_CHANCES})
+STALE_NOTIFICATION_TIMEOUT = 600
+"""Seconds: the interval of the backups, five minutes of grace, and the delay of a notification."""
 DEATH_NOTIFICATION_TIMEOUT = 400
 """Seconds: five minutes, the broker's keepalive, and the delay of a notification."""
 
@@ -50,18 +62,39 @@ def _parse_event(text: str) -> SiteEvent:
     head, *options = text.split("+")
     kind, _, rest = head.partition(":")
     target, _, seconds = rest.partition(":")
-    if kind not in WEIGHTS or target not in TARGETS or not OPTIONS.issuperset(options):
+    if kind not in BACKUP_WEIGHTS or target not in TARGETS or not OPTIONS.issuperset(options):
         raise ValueError(f"cannot read the event {text!r}; write power:db:90+no-hub")
     return SiteEvent(kind, target, int(seconds or 0), frozenset(options))
 
 
 def draw_events(shop: Shop, seed: int, count: int) -> list[SiteEvent]:
     rng = Random(f"{seed} unattended")
-    return [_draw_event(shop, rng) for _ in range(count)]
+    draw = _draw_backup_event if shop.has_backup else _draw_event
+    weights = BACKUP_WEIGHTS if shop.has_backup else WEIGHTS
+    kinds = (rng.choices(list(weights), list(weights.values()))[0] for _ in range(count))
+    return [draw(kind, shop, rng) for kind in kinds]
 
 
-def _draw_event(shop: Shop, rng: Random) -> SiteEvent:
-    (kind,) = rng.choices(list(WEIGHTS), list(WEIGHTS.values()))
+def _draw_backup_event(kind: str, shop: Shop, rng: Random) -> SiteEvent:
+    if kind == "wait":
+        return SiteEvent(kind, "none", 2 * BACKUP_INTERVAL)
+    event = _draw_event(kind, shop, rng)
+    is_fatal = kind == "death" or (kind == "blackout" and event.target != "none")
+    chances = BACKUP_CHANCES
+    if kind == "fire" or (is_fatal and shop.devices == 1):
+        event = SiteEvent("fire", "none", event.seconds)
+        chances = chances | FIRE_CHANCES
+    elif kind == "server":
+        seconds = STALE_NOTIFICATION_TIMEOUT if rng.random() < 0.25 else event.seconds
+        event = SiteEvent(kind, "none", seconds)
+    return replace(event, options=event.options | _draw_options(chances, rng))
+
+
+def _draw_options(chances: dict[str, float], rng: Random) -> frozenset[str]:
+    return frozenset(name for name, chance in chances.items() if rng.random() < chance)
+
+
+def _draw_event(kind: str, shop: Shop, rng: Random) -> SiteEvent:
     (target,) = rng.choices(list(TARGETS), list(TARGETS.values()))
     if kind == "update":
         return SiteEvent(kind, "db" if shop.is_directly_cabled else rng.choice(["db", "web"]))
@@ -77,8 +110,7 @@ def _draw_event(shop: Shop, rng: Random) -> SiteEvent:
         target = rng.choice([target, "none"])
         seconds = rng.choice([rng.randint(5, 120), round(rng.uniform(0.25, 3) * HOUR)])
         chances["no-clock"] = 0.4
-    options = frozenset(name for name, chance in chances.items() if rng.random() < chance)
-    return SiteEvent(kind, target, seconds, options)
+    return SiteEvent(kind, target, seconds, _draw_options(chances, rng))
 
 
 def _draw_duration(shop: Shop, rng: Random) -> int:

@@ -15,11 +15,20 @@ from edge.sim.device.oracle import SiteVolume
 from edge.sim.fleet import DeviceSpec
 from tests.sim.combined.edgectl import Process
 from tests.sim.unattended.checks import Prediction
-from tests.sim.unattended.shops import ADDRESS, DATABASE, DEPLOYMENT, SECRET, SITE, VOLUME
+from tests.sim.unattended.shops import (
+    ADDRESS,
+    BACKUP_SECRET,
+    DATABASE,
+    DEPLOYMENT,
+    SECRET,
+    SITE,
+    VOLUME,
+)
 from tests.sim.unattended.site import Site
 
 MANIFEST = Path("shop.toml")
 JOIN_FILE = Path("join.toml")
+RESTART_SECONDS = 15.0  # on a single device, for which `plan` predicts no failover
 FAILOVER_TIME = re.compile(r"a failover takes about ([\d.]+) s")
 BOOT_FAILOVER_TIME = re.compile(r"about ([\d.]+) s after the boot")
 
@@ -40,8 +49,13 @@ class Operator:
         if not shop.is_directly_cabled:
             self.require(f"site address {SITE} {ADDRESS}")
         self.require(f"secret set {DEPLOYMENT}/{SECRET} --from-file {SECRET} --yes")
+        if shop.has_backup:
+            name = f"{DEPLOYMENT}/{BACKUP_SECRET}"
+            self.require(f"secret set {name} --site {SITE} --from-file {SECRET} --yes")
         plan = self.require(f"plan {MANIFEST}")
         self.require(f"deploy {MANIFEST} --yes")
+        if shop.devices == 1:
+            return Prediction(failover=RESTART_SECONDS, after_boot=RESTART_SECONDS)
         return Prediction(
             failover=float(FAILOVER_TIME.findall(plan)[0]),
             after_boot=float(BOOT_FAILOVER_TIME.findall(plan)[0]),
@@ -52,9 +66,12 @@ class Operator:
         MANIFEST.write_text(self._site.shop.manifest(self._versions))
         self.require(f"deploy {MANIFEST} --yes --timeout 3m")
 
-    def replace_device(self, name: str) -> None:
+    def replace_device(self, name: str, *, restarts_hub: bool = False) -> None:
         old = self._site.nodes[name].spec
         self.require(f"node replace {name} --old-id {old.id} --yes --file {JOIN_FILE} --no-wait")
+        if restarts_hub:
+            self._site.simulation.hub.restart()
+            self._wait(1.0)
         new = self.boot_blank_device(old)
         self.require(f"node replace {name} --new-id {new.id} --powered-off --timeout 5m")
 

@@ -15,10 +15,11 @@ from edge.sim.operator import DEPLOY_TIME
 from edge.sim.results import runner
 from tests.sim.combined import edgectl
 from tests.sim.unattended import events
+from tests.sim.unattended.backups import BACKUP_TIMEOUT
 from tests.sim.unattended.checks import OUTAGE_ALERTS, PREDICTION_MARGIN, Checker, Incident
 from tests.sim.unattended.events import SiteEvent
 from tests.sim.unattended.operator import Operator
-from tests.sim.unattended.shops import DRAWN_SHOPS, SHOPS, Shop
+from tests.sim.unattended.shops import DATABASE, DRAWN_SHOPS, SHOPS, Shop
 from tests.sim.unattended.site import SYNC_SECONDS, Site
 
 EVENTS = 15
@@ -29,6 +30,10 @@ BOOT_GAP_SECONDS = (0, 8)
 """Devices boot at different speeds."""
 DELIVERY_SECONDS = 25.0
 """New hardware arrives no sooner than the broker misses the old device."""
+INTERRUPTION_SECONDS = (0, 10)
+RESTORE_PAUSE_SECONDS = (2, 80)
+LATE_SERVER_SECONDS = (70, 200)
+"""Longer than a new site waits for its backup server."""
 RECONNECT_SECONDS = 3.0
 BLACKOUT_STEP = 150.0
 """Seconds between checks, once all devices have been off for that long."""
@@ -62,8 +67,12 @@ class UnattendedRun:
         simulation = self._simulation
         with edgectl.workstation(simulation, self._on_accepted), suppress(SiteBrokenError):
             simulation.run(DEPLOY_TIME)
+            self.site.backup_server.is_up = not self.site.shop.opens_without_server
             self._checker.prediction = self._operator.open_shop()
+            self.site.backup_server.is_up = True
             self._checker.restart_outage_timer()
+            if self.site.shop.has_backup:
+                self._wait(BACKUP_TIMEOUT)
             self._settle()
             for event in script:
                 self._wait(self._rng.randint(*PAUSE_SECONDS))
@@ -83,11 +92,16 @@ class UnattendedRun:
         if unsettled := self._checker.find_unsettled().get("replicas"):
             site.report("replicas", f"without a fault, {unsettled}")
             raise SiteBrokenError
+        if "in-upload" in event.options:
+            self._await_transfer("upload")
+            self._wait(self._rng.uniform(*INTERRUPTION_SECONDS))
         target = site.find_device(event.target)
         name = "" if event.target == "none" else target.name
         self._simulation.log("EVENT", name, str(event))
         self._checker.incident = Incident(event, site.now, name)
         actions: dict[str, Callable[[], None]] = {
+            "fire": lambda: self._burn_site(event),
+            "server": lambda: self._endure_server_outage(event),
             "wait": lambda: self._wait(event.seconds),
             "update": lambda: self._operator.update(event.target),
             "power": lambda: self._cut_power(event, target),
@@ -96,11 +110,15 @@ class UnattendedRun:
             "split": lambda: self._split(event, target),
             "blackout": lambda: self._cut_site_power(event),
         }
+        site.backup_server.is_up = event.kind != "server" and "no-server" not in event.options
         has_hub = event.options.isdisjoint({"no-hub", "tie"})
         with self._cut_links(() if has_hub else network.links_of_host(BROKER, site.nodes)):
             actions[event.kind]()
-        if not target.is_on:
+        if site.is_destroyed:
+            self._rebuild_site(event)
+        elif not target.is_on:
             self._replace(target)
+        site.backup_server.is_up = True
         self._settle()
         for node in site.nodes.values():
             node.has_ntp_time = True
@@ -138,10 +156,7 @@ class UnattendedRun:
         is_doubtful = age > settings.max_lag or "no-clock" in event.options
         is_primary_dead = incident.target == site.find_device("db").name
         incident.may_promote = is_primary_dead and is_doubtful and not site.shop.is_strict
-        for node in site.nodes.values():
-            node.cut_power()
-        self._wait(min(event.seconds, BLACKOUT_STEP))
-        self._wait(event.seconds - BLACKOUT_STEP, step=BLACKOUT_STEP)
+        self._switch_site_off(event.seconds)
         survivors = [each for each in site.nodes.values() if each.name != incident.target]
         for node in self._rng.sample(survivors, len(survivors)):
             self._wait(self._rng.randint(*BOOT_GAP_SECONDS))
@@ -149,6 +164,62 @@ class UnattendedRun:
             self._checker.restart_outage_timer()
         if not incident.may_promote:
             self._await_service()
+
+    def _switch_site_off(self, seconds: float) -> None:
+        for node in self.site.nodes.values():
+            node.cut_power()
+        self._wait(min(seconds, BLACKOUT_STEP))
+        self._wait(seconds - BLACKOUT_STEP, step=BLACKOUT_STEP)
+
+    def _endure_server_outage(self, event: SiteEvent) -> None:
+        self._wait(event.seconds)
+        if event.seconds >= events.STALE_NOTIFICATION_TIMEOUT:
+            self._checker.check_stale_backup_notified()
+
+    def _burn_site(self, event: SiteEvent) -> None:
+        self.site.is_destroyed = True
+        self._counts["sales after the last backup"] += self._checker.backups.forget_unsaved_sales()
+        for name in self.site.nodes:
+            self._checker.forget_disk(name)
+        self._switch_site_off(max(event.seconds, DELIVERY_SECONDS))
+
+    def _rebuild_site(self, event: SiteEvent) -> None:
+        site = self.site
+        names = self._rng.sample(sorted(site.nodes), len(site.nodes))
+        if "revoke-first" in event.options:
+            self._operator.require(f"node revoke {' '.join(names)} --yes")
+        if "cut-restore" in event.options:  # or the restore could end before the last command
+            site.backup_server.is_up = False
+        for name in names:
+            self._operator.replace_device(name, restarts_hub="hub-restart" in event.options)
+        if "no-server" in event.options:
+            self._wait(self._rng.uniform(*LATE_SERVER_SECONDS))
+        site.backup_server.is_up = True
+        site.is_destroyed = False
+        if "cut-restore" in event.options:
+            self._interrupt_restore()
+        self._await_service()
+        self._counts.update(restores=1, replacements=len(names))
+
+    def _interrupt_restore(self) -> None:
+        node = self._await_transfer("restore")
+        until = self.site.now + self._rng.uniform(*INTERRUPTION_SECONDS)
+        while self.site.now < until and not self.site.running(DATABASE):
+            self._wait(0.2)
+        node.cut_power()
+        self._wait(self._rng.uniform(*RESTORE_PAUSE_SECONDS))
+        node.boot()
+        self._checker.restart_outage_timer()
+
+    def _await_transfer(self, kind: str) -> SimDevice:
+        """Return the device that begins the next ``upload`` or ``restore``."""
+        site = self.site
+        for _ in range(BACKUP_TIMEOUT):
+            if name := dict(site.backup_server.transfers).get(kind):
+                return site.nodes[name]
+            self._wait(1.0)
+        site.report("no-backup", f"no {kind} has begun")
+        raise SiteBrokenError
 
     def _boot(self, event: SiteEvent, node: SimDevice) -> None:
         if "no-clock" in event.options:

@@ -1,6 +1,6 @@
-"""The sites of the campaign, each with a replicated database behind a web server."""
+"""The sites of the campaign, each with a replicated or backed-up database behind a web server."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from msgspec import structs
 
@@ -14,6 +14,8 @@ SECRET = "password"
 DATABASE = f"{DEPLOYMENT}/db~{SITE}"
 WEB = f"{DEPLOYMENT}/web~{SITE}"
 ADDRESS = "10.0.0.250"
+BACKUP_SECRET = "backup-password"
+BACKUP_INTERVAL = 120
 LEASE = 30
 DEFAULTS = Replicate()
 EXAMPLE = Replicate(every=10.0, failover_after=30.0, max_lag=100.0)
@@ -27,6 +29,9 @@ class Shop:
     is_strict: bool = False
     is_directly_cabled: bool = False
     """Such a pair has no floating address and no web server: clients try both databases."""
+    has_backup: bool = False
+    opens_without_server: bool = False
+    """Whether the backup server is down until the shop has opened."""
 
     def manifest(self, versions: dict[str, int]) -> str:
         """Return the manifest with these image tags, by workload."""
@@ -41,6 +46,15 @@ class Shop:
             "health": {"tcp": ":5432", "every": "2s"},
             "secrets": {SECRET: "$PASSWORD"},
         }
+        if self.devices == 1:
+            del database["replicate"]
+        if self.has_backup:
+            database["backup"] = {
+                "repository": "rest:https://backup.example/@{site}/shop",
+                "password_secret": BACKUP_SECRET,
+                "at": f"*/{BACKUP_INTERVAL // 60} * * * *",
+                "keep": "1h",
+            }
         if self.is_strict:
             database |= {"failover": "strict", "lease": f"{LEASE}s"}
         web = {
@@ -51,7 +65,8 @@ class Shop:
             "publish": "site",
         }
         workloads = {"db": database} if self.is_directly_cabled else {"db": database, "web": web}
-        return toml.format_manifest({"name": DEPLOYMENT, "workload": workloads})
+        secrets = {"secret": {BACKUP_SECRET: {"per": "site"}}} if self.has_backup else {}
+        return toml.format_manifest({"name": DEPLOYMENT, **secrets, "workload": workloads})
 
 
 SHOPS = {
@@ -60,6 +75,15 @@ SHOPS = {
     "pair": Shop(devices=2),
     "cabled-pair": Shop(devices=2, is_directly_cabled=True),
     "strict-pair": Shop(devices=2, replicate=EXAMPLE, is_strict=True),
+    "single": Shop(devices=1, has_backup=True),
+    "single-late-server": Shop(devices=1, has_backup=True, opens_without_server=True),
 }
-DRAWN_SHOPS = ("three-strict", "pair", "three", "pair", "three-strict", "cabled-pair")
-"""Seeds take these in turn, so every odd seed has two devices. A strict pair survives no fault."""
+SHOPS |= {
+    f"{name}-backup": replace(SHOPS[name], has_backup=True)
+    for name in ("pair", "three", "three-strict")
+}
+DRAWN_SHOPS = (
+    *("three-strict", "pair", "single", "three-strict-backup", "pair-backup", "cabled-pair"),
+    *("three", "single-late-server", "three-backup", "pair"),
+)
+"""Seeds take these in turn, by their last digit. A strict pair survives no fault."""

@@ -28,6 +28,9 @@ class Site:
         self.simulation.environment.write_interval = BACKGROUND_WRITE_INTERVAL
         self.nodes = self.simulation.nodes
         self.network = self.simulation.network
+        self.backup_server = self.simulation.environment.backup_server
+        self.is_destroyed = False
+        """True from the loss of all disks until the hardware and the backup server are back."""
         if shop.is_directly_cabled:
             self.network.cable_directly(*self.nodes)
         self.violations: list[str] = []
@@ -48,7 +51,7 @@ class Site:
     def find_device(self, role: str) -> SimDevice:
         """Return the device with a role at a settled site. A pair's spare has the copy."""
         primary = self.running(DATABASE)[0].node
-        if role == "db":
+        if role == "db" or self.shop.devices == 1:
             return self.nodes[primary]
         if role == "web" and (servers := self.running(WEB)):
             return self.nodes[servers[0].node]
@@ -91,8 +94,8 @@ class Site:
 
     def can_serve(self) -> bool:
         """Return whether the clients reach as many devices as `plan` says a failover needs."""
-        needed = 1 if self.shop.devices == 2 and not self.shop.is_strict else 2
-        return len(self.devices_near_clients()) >= needed
+        needed = 1 if self.shop.devices <= 2 and not self.shop.is_strict else 2
+        return len(self.devices_near_clients()) >= needed and not self.is_destroyed
 
     def has_run_twice(self, since: float) -> bool:
         """Return whether two devices have run the database at the same time."""
