@@ -20,6 +20,8 @@ from edge.sealing import Signer
 RECORD_TYPE = f"{envelope.TYPE_PREFIX}audit-record.v1+json"
 DIGEST_BYTES = 32
 SECRET_ACTION = "secret"  # noqa: S105 - a name
+EXPORT_ACTION = "secret-export"
+SECRET_ACTIONS = frozenset({SECRET_ACTION, EXPORT_ACTION})
 STATUS_CALLS = frozenset({"describe", "reach", "reboot-status", "volumes"})
 """Calls that need no entry. One command may send them to thousands of devices."""
 READ_ONLY_CALLS = STATUS_CALLS | {"journal", "log", "logs"}
@@ -27,17 +29,17 @@ READ_ONLY_CALLS = STATUS_CALLS | {"journal", "log", "logs"}
 
 
 class AuditRecord(Value, frozen=True):
-    """An operator's statement that they made a remote call or sealed a secret."""
+    """An operator's statement that they made a remote call, or sealed or exported a secret."""
 
     fleet: Name
     action: Short
-    """The name of the call, or `SECRET_ACTION`."""
+    """The name of the call, or one of `SECRET_ACTIONS`."""
     issued_at: Seconds
     target: Short = ""
     """A replica, volume or secret, as ``DEPLOYMENT/NAME``; "" for a whole device."""
     node: Short = ""
     call: Short = ""
-    """The call's ID in hex."""
+    """The ID of the call or export, in hex."""
     version: Counter = 0
     """The secret's version."""
 

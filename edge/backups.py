@@ -7,6 +7,16 @@ from edge.model import Workload
 from edge.model.workloads import BACKUP_REPOSITORY_VARIABLE
 from edge.substitution import LabelledDevice
 
+OLD_PASSWORD_WARNING = (
+    "but the repository keeps its old one; backups and restores fail until you add the new"  # noqa: S105
+    " password with `restic key add`, which needs the old one (see `edgectl secret export`)"
+)
+
+
+def password_secrets(deployment: str, workloads: Iterable[Workload]) -> set[str]:
+    """Return the full names of the secrets that encrypt repositories."""
+    return {f"{deployment}/{each.backup.password_secret}" for each in workloads if each.backup}
+
 
 def find_owner(unit: Iterable[Workload]) -> Workload | None:
     """Return the workload whose ``backup`` table covers a unit's volumes."""

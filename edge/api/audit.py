@@ -24,3 +24,15 @@ class AuditPage(Struct, frozen=True, kw_only=True):
     """A part of the audit log, oldest first. An empty page is the last one."""
 
     items: tuple[AuditItem, ...] = ()
+
+
+class ExportRecords(Struct, frozen=True, kw_only=True):
+    """An operator's statements that they export secrets."""
+
+    records: Annotated[tuple[str, ...], doc("a signed audit record for each value")]
+
+
+class LoggedExports(Struct, frozen=True, kw_only=True):
+    """How many entries the hub has stored."""
+
+    count: Counter

@@ -88,8 +88,8 @@ def _load_files(
 ) -> TemplateT:
     if not files:
         return template
-    contents = {each.target: _read_text(each, read) for each in files}
-    place = files[0].place
+    contents: dict[str, str] = {each.target: _read_text(each, read) for each in files}
+    place: Place = files[0].place
     if (size := sum(len(text.encode()) for text in contents.values())) > FILES_MAX:
         problem = f"cannot include {size} bytes of files in one workload"
         raise place.error(f"{problem}: the limit is {FILES_MAX}; put the files into an image")

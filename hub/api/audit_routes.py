@@ -2,14 +2,17 @@
 
 import asyncio
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 
 from msgspec.structs import replace
 from starlette.requests import Request
 from starlette.responses import Response
 
-from edge.api.audit import AuditPage
-from edge.errors import StoreError
+from edge import envelope
+from edge.api.audit import AuditItem, AuditPage
+from edge.documents import Deployment, codec, schemas
+from edge.errors import StoreError, WireError
 from edge.health.addresses import ADDRESS_SCHEMA
 from edge.names import Counter, is_name
 from edge.units import HOUR
@@ -17,6 +20,15 @@ from hub.api import requests
 from hub.api.openapi import Route, query_param
 from hub.api.permissions import Access
 from hub.store.database_thread import DatabaseThread
+
+
+def _without_newer_revision(item: AuditItem, schema: int) -> AuditItem:
+    """Leave out a revision that the client cannot read, and so would report as tampering."""
+    newer = (codec.payload_type(Deployment, e) for e in schemas.supported_schemas() if e > schema)
+    with suppress(WireError):
+        if envelope.decode(item.envelope.encode()).payload_type in newer:
+            return replace(item, envelope="")
+    return item
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +54,10 @@ class AuditRoutes:
         if deployment and not is_name(deployment):
             raise requests.malformed_request_error(f"{deployment[:63]!r} is not a deployment name")
         items = await self.database.read_audit_log(after, deployment)
-        if requests.get_int_query_param(request, "schema", ADDRESS_SCHEMA - 1) < ADDRESS_SCHEMA:
+        schema = requests.get_int_query_param(request, "schema", ADDRESS_SCHEMA - 1)
+        if ADDRESS_SCHEMA <= schema < schemas.newest_schema():
+            items = tuple(_without_newer_revision(each, schema) for each in items)
+        if schema < ADDRESS_SCHEMA:
             # Such a client would report the unknown kind of document as tampering.
             items = tuple(
                 replace(each, envelope="") if each.stream.startswith("network/") else each

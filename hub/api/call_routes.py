@@ -179,15 +179,20 @@ class RemoteCallRoutes:
         return self.log_reads.take(read, self.writer.clock())
 
 
-def _verify_record(signed: str, operator_key: str) -> audit.AuditRecord:
+def open_record(signed: str, operator_key: str) -> audit.AuditRecord:
+    """Return an audit record; reject the request unless the caller has signed it."""
     try:
         payload_type, body, signers = envelope.opened(signed.encode())
         if signers != {operator_key}:
             raise requests.malformed_request_error("the caller did not sign the audit record")
-        record = audit.parse_record(payload_type, body)
+        return audit.parse_record(payload_type, body)
     except WireError as error:
         raise requests.malformed_request_error(str(error)) from error
-    if record.action == audit.SECRET_ACTION or (record.target and not record.deployment):
+
+
+def _verify_record(signed: str, operator_key: str) -> audit.AuditRecord:
+    record = open_record(signed, operator_key)
+    if record.action in audit.SECRET_ACTIONS or (record.target and not record.deployment):
         raise requests.malformed_request_error("the audit record does not describe a remote call")
     return record
 

@@ -58,6 +58,7 @@ from hub.api.audit_routes import AuditRoutes
 from hub.api.blob_routes import BlobRoutes
 from hub.api.bundle_routes import BundleRoutes
 from hub.api.call_routes import RemoteCallRoutes
+from hub.api.export_routes import ExportRoutes
 from hub.api.loss_routes import LossRoutes
 from hub.api.metrics_route import MetricsRoutes
 from hub.api.openapi import (
@@ -147,6 +148,7 @@ class Api:
         self.bundles = BundleRoutes(writer, self._bodies)
         self.certificates = CertificateRoutes(writer)
         self.audit = AuditRoutes(writer.database)
+        self.exports = ExportRoutes(writer, self._bodies)
         self.blobs = BlobRoutes(writer)
         self.losses = LossRoutes(writer)
         self.series = SeriesRoutes(writer)
@@ -715,6 +717,7 @@ class Api:
 ROUTE_GROUPS = (
     Api,
     AuditRoutes,
+    ExportRoutes,
     BlobRoutes,
     BundleRoutes,
     CertificateRoutes,

@@ -33,6 +33,7 @@ permissions = { "/run/secrets/token" = { uid = 1 } }
 image = "registry.example/a:1"
 volumes = ["data:/data"]
 replicate = { copies = 2 }
+backup = { repository = "s3:s3.example/a", password_secret = "pw", keep = "all" }
 collect = [{ topic = "mqtt://broker.lan/+", values = { t = "." } }]
 alerts = { warm = { metric = "t", above = 8 } }
 [workload.job]

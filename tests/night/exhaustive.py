@@ -167,7 +167,7 @@ EXHAUSTIVE_PARTS = {
     "secrets": Part(
         5,
         "secret rotation under faults, removal, and values per site",
-        integration("secret_rotation secret_removal site_secrets"),
+        integration("secret_rotation secret_removal site_secrets backup_secrets"),
         ("edge/ctl/secrets", "edge/secret_rotation.py", "node/rollout", "hub/rollouts"),
     ),
     "handover": Part(
@@ -179,9 +179,7 @@ EXHAUSTIVE_PARTS = {
     "workloads": Part(
         18,
         "Compose, autoscaling, VMs, the examples and the demo",
-        integration(
-            "compose ctl examples offsite_backup fleet workloads scaling virtual_machines demo"
-        ),
+        integration("compose ctl examples fleet workloads scaling virtual_machines demo"),
         ("edge/manifest", "edge/ctl/deploy", "hub/autoscaling", "node/containers", "docs/examples"),
     ),
     "compose": Part(

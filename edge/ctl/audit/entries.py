@@ -111,7 +111,7 @@ def stream_subject(stream: str) -> str:
 
 
 def _record_entry(record: audit.AuditRecord) -> AuditEntry:
-    is_secret = record.action == audit.SECRET_ACTION
+    is_secret = record.action in audit.SECRET_ACTIONS
     return AuditEntry(
         signed_at=record.issued_at,
         action=record.action,

@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from edge import rotation_status, secret_values
+from edge import backups, rotation_status, secret_values
 from edge.api.nodes import ReplicaRow
 from edge.ctl.actions import secrets as secret_actions
 from edge.ctl.fleet.fleet import Fleet, open_fleet
@@ -24,6 +24,7 @@ from edge.ctl.rollout import current_revision
 from edge.ctl.secrets import (
     approval_prompt,
     eligibility,
+    export,
     new_values,
     recipients,
     removal,
@@ -84,7 +85,11 @@ def secret() -> None:
 @node_option
 @click.option("--wait", is_flag=True, help="Wait until the replicas are healthy with the value.")
 @click.option("--timeout", type=DURATION_PARAM, help="How long to wait; implies --wait.")
-@approve_option
+@click.option(
+    "--yes",
+    is_flag=True,
+    help="Approve new devices, and replace a backup password, without asking.",
+)
 @global_options
 def set_secret(  # noqa: PLR0913 - one for each option
     opts: GlobalOptions,
@@ -121,6 +126,9 @@ def set_secret(  # noqa: PLR0913 - one for each option
             names = _select_values(fleet, selector, is_waiting=is_waiting)
             contents = dict.fromkeys(names, content)
             values = new_values.next_versions(fleet, contents, scope)
+        revision = fleet.snapshot.newest_revision(owner)
+        if revision and name in backups.password_secrets(owner, revision.workloads):
+            _confirm_new_passwords(distributor, values, is_yes=yes)
         result = distributor.seal_values(values, deployment)
         replicas = fleet.snapshot.replicas(owner) if deployment else ()
         secret_actions.submit_secrets(fleet, result)
@@ -137,6 +145,57 @@ def set_secret(  # noqa: PLR0913 - one for each option
                 _wait_for_rotation(fleet, deployment, users, replicas, timeout)
 
 
+def _confirm_new_passwords(
+    distributor: SecretDistributor, values: Iterable[PlainSecret], *, is_yes: bool
+) -> None:
+    if names := [each.name for each in values if new_values.replaces_value(distributor, each)]:
+        title = targets.describe_values(names)
+        change = f"this replaces the backup password {title}"
+        terminal.print_message(f"warning: {change}, {backups.OLD_PASSWORD_WARNING}")
+        refusal = f"cannot replace {title} without confirmation: add --yes"
+        terminal.require_confirmation("Replace it?", refusal, is_yes=is_yes)
+
+
+@secret.command("export")
+@click.argument("name", metavar="DEPLOYMENT/NAME")
+@click.argument("folder", type=click.Path(path_type=Path))
+@site_option
+@node_option
+@global_options
+def export_secret(
+    opts: GlobalOptions, name: str, folder: Path, *, sites: tuple[str, ...], nodes: tuple[str, ...]
+) -> None:
+    """Write a secret's values to files, such as backup passwords for safe keeping.
+
+    FOLDER gets an unencrypted file for each site or device, or one with the secret's name. The
+    audit log records each value's export. A file with another value is never replaced.
+    """
+    owner, _ = sealed.split_secret_name(name)
+    selector = targets.parse_selector(name, sites, nodes)
+    with open_fleet(opts.context) as fleet:
+        fleet.snapshot.trusted_keys()
+        fleet.require_full_operator()
+        distributor = prepare_secret_encryption(fleet, prefix=name, yes=False)
+        deployment = fleet.snapshot.deployment(owner)
+        scope = deployment.scope if deployment else fleet.local_operator.scope.name
+        values = [distributor.decrypt_value(e, scope) for e in _select_stored(fleet, selector)]
+        export.export_values(fleet, values, folder)
+    terminal.print_message(f"{name}: exported {pluralise(len(values), 'value')} to {folder}")
+
+
+def _select_stored(fleet: Fleet, selector: ValueSelector) -> list[str]:
+    """Return the selected values, or else all. A site counts even if it has no device left."""
+    name = selector.secret
+    kinds = [selector.per] if selector.per else [_current_per(fleet, name), "site", "node", ""]
+    groups = (sealed.stored_values(fleet.ledger, name, per) for per in kinds)
+    stored = next(filter(None, groups), [])
+    known = [secret_values.split_value_name(each)[2] for each in stored]
+    names = stored if stored and not selector.per else selector.select(known)
+    if absent := set(names).difference(stored):
+        raise not_found(f"there is no secret {min(absent)!r}; see `edgectl secret list`")
+    return names
+
+
 @secret.command()
 @click.argument("name", metavar="DEPLOYMENT/NAME")
 @site_option
@@ -148,7 +207,7 @@ def generate(
 ) -> None:
     """Give a secret a random value wherever it has none.
 
-    Each value has 32 hexadecimal digits and is never shown. Existing values are kept; replace one
+    Each value has 32 hexadecimal digits and is not shown. Existing values are kept; replace one
     with `edgectl secret set`.
     """
     owner, _ = sealed.split_secret_name(name)

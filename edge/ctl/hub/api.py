@@ -20,7 +20,7 @@ from edge import decoding, documents, envelope, files, legacy_status, units
 from edge.api import hub as hub_api
 from edge.api.access import CertificateRow, Certificates, RevokedIntegrations
 from edge.api.alerts import Alerts
-from edge.api.audit import AuditItem, AuditPage
+from edge.api.audit import AuditItem, AuditPage, ExportRecords
 from edge.api.blobs import ImageStore
 from edge.api.broker import BROKER_CHECKS_TIMEOUT, BrokerCheck, BrokerChecks
 from edge.api.bundles import ImportedReport, ReportFile, SiteExport
@@ -338,6 +338,13 @@ class HubClient:
             yield from items
             after = items[-1].id
         raise WireError("cannot read the audit log: the hub returns too many pages")
+
+    def log_exports(self, records: Iterable[str]) -> None:
+        """Add the signed records of an export of secrets to the audit log."""
+        body = msgspec.json.encode(ExportRecords(records=tuple(records)))
+        path = "/v1/audit/exports"
+        with _explain_missing_route("exports of secrets"):
+            _require_ok(self._authenticated(lambda auth: self._connection.post(path, body, auth)))
 
     def list_series(self, filters: Mapping[str, str] = NO_FILTERS) -> Iterator[SeriesRow]:
         """Yield the series that match the filters: deployment, source, sensor and metric."""

@@ -39,6 +39,15 @@ def keep_if_unchanged(distributor: SecretDistributor, value: PlainSecret) -> Pla
     return value
 
 
+def replaces_value(distributor: SecretDistributor, value: PlainSecret) -> bool:
+    """Return whether another value is stored under this name, or one that cannot be compared."""
+    if not sealed.newest_in_scope(distributor.holders.fleet.ledger, value.name, value.scope):
+        return False
+    with suppress(TrustError):
+        return distributor.decrypt_value(value.name, value.scope).content != value.content
+    return True
+
+
 def generate_unset(fleet: Fleet, names: Collection[str], scope: str) -> list[str]:
     """Store a random value, for operators only, under each name that has none; return those."""
     unset = [name for name in names if not sealed.newest_in_scope(fleet.ledger, name, scope)]

@@ -33,6 +33,7 @@ EXPECTED = {
         "DELETE /v1/links/{name}",
         "DELETE /v1/series",
         "GET /v1/nodes/{name}/calls/{call}",
+        "POST /v1/audit/exports",
         "POST /v1/broker/checks",
         "POST /v1/links",
         "POST /v1/nodes/{name}/calls",

@@ -56,6 +56,11 @@ def test_images_of_replicas_and_containers_are_needed() -> None:
     assert retained_for(inputs, SECOND).needed == {FIRST, SECOND}
 
 
+def test_the_restic_image_is_needed_without_a_container() -> None:
+    replica = a_replica(workload=a.workload(image=image(1), backup=a.backup(image=image(2))))
+    assert retained_for(usage(newest=revision(1), replicas=(replica,))).needed == {FIRST, SECOND}
+
+
 def test_superseded_images_of_a_watched_deployment_are_removed_early() -> None:
     built = replace(image(3), reference="localhost/web/web", on_hub=True)
     names = {FIRST: ("registry.example/other",), SECOND: (built.reference,)}

@@ -7,6 +7,7 @@ from edge.disk_space import FreeSpace
 from node.containers.actions import Create, ProvideSecrets, Pull, Remove, Start, Stop, WipeSecrets
 from node.containers.replica import Hold, Replica
 from node.reconcile import backoff, outcome, planner
+from tests.support import builders
 from tests.support.planning import Device, kinds, ready, running
 from tests.support.replicas import (
     HEALTH,
@@ -190,6 +191,14 @@ def test_idle_device_prefetches_standby_images_one_at_a_time():
     assert not device.plan([a_replica()], standbys=LATER, busy={"web/web.2"}).actions
     newer = a_replica(version=2, workload=a_workload(env={"A": "2"}))
     assert Pull not in kinds(device.plan([newer], standbys=LATER))
+
+
+def test_restic_image_is_pulled_without_holding_up_its_workload():
+    replica = a_replica(workload=a_workload(backup=builders.backup(image=image(3))))
+    (pull,) = ready(a_replica()).plan([replica]).actions
+    assert pull.image == image(3)
+    second = replace(replica, slot="web/web.2")
+    assert Start in kinds(ready(a_replica()).plan([replica, second]))
 
 
 def test_failed_prefetch_backs_off_without_blocking_others():

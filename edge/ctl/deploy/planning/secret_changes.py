@@ -1,8 +1,9 @@
 """Plans the secrets that accompany a revision."""
 
+from collections.abc import Iterable
 from contextlib import suppress
 
-from edge import secret_values, trust
+from edge import backups, secret_values, trust
 from edge.ctl.deploy.loading.request import DeployRequest
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
@@ -37,6 +38,7 @@ def seal_secrets(fleet: Fleet, request: DeployRequest, deployment: Deployment) -
     elif not any(workload.all_secrets for workload in deployment.workloads):
         return SecretChanges()
 
+    _require_same_backup_passwords(fleet, request)
     rows = request.expected_status(fleet.snapshot)
     ask = approval_prompt.make_approval_prompt(fleet.ui, rows.nodes, is_yes=request.is_yes)
     holders = eligibility.load_eligibility(fleet, rows, ask)
@@ -49,9 +51,20 @@ def seal_secrets(fleet: Fleet, request: DeployRequest, deployment: Deployment) -
         changes = distributor.seal_for_deployment(deployment)
     changes.notes += _check_changed_per(fleet, deployment, changes.missing)
     _require_values_for_running(holders, deployment, set(changes.missing))
+    _require_backup_values(fleet, deployment, changes.missing)
     for login in logins:
         changes.extend(registry_logins.share_registry_login(distributor, login, [deployment]))
     return changes
+
+
+def _require_same_backup_passwords(fleet: Fleet, request: DeployRequest) -> None:
+    """Raise if a Compose file would replace a repository's password, which needs confirmation."""
+    before = fleet.snapshot.newest_revision(request.name) if request.given else None
+    passwords = backups.password_secrets(request.name, before.workloads if before else ())
+    if passwords and (changed := passwords.intersection(changed_secrets(fleet, request) or ())):
+        problem = f"cannot change the backup password {min(changed)} in a deploy"
+        command = secret_values.set_command(min(changed))
+        raise ConfigError(f"{problem}: undo the change, or run `{command}` first")
 
 
 def _check_changed_per(fleet: Fleet, deployment: Deployment, missing: list[str]) -> list[str]:
@@ -80,6 +93,17 @@ def _check_changed_per(fleet: Fleet, deployment: Deployment, missing: list[str])
     return warnings
 
 
+def _require_backup_values(fleet: Fleet, deployment: Deployment, missing: Iterable[str]) -> None:
+    """Raise if an update adds a backup that cannot run. Its replicas would still be healthy."""
+    before = fleet.snapshot.newest_revision(deployment.name)
+    if before is None:
+        return
+    helpers = filter(None, (each.backup_helper for each in deployment.workloads))
+    added = secret_values.fleet_wide_values(deployment.name, helpers)
+    added -= secret_values.fleet_wide_values(before.name, before.workloads)
+    _require_set(deployment, added.intersection(missing))
+
+
 def _require_values_for_running(
     holders: SecretEligibility, deployment: Deployment, missing: set[str]
 ) -> None:
@@ -104,6 +128,10 @@ def _require_values_for_running(
                 continue
             full = f"{deployment.name}/{name}"
             lacking |= missing & {secret_values.value_on_device(full, per, device.site, row.node)}
+    _require_set(deployment, lacking)
+
+
+def _require_set(deployment: Deployment, lacking: set[str]) -> None:
     if commands := targets.describe_missing(lacking):
         steps = (f"secret {title} was never set: run `{e}`" for title, e in commands.items())
         raise ConfigError(f"cannot update the replicas of {deployment.name}: {'; '.join(steps)}")

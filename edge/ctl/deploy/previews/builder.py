@@ -8,6 +8,7 @@ from edge.ctl.deploy.loading import images
 from edge.ctl.deploy.loading.request import DeployRequest
 from edge.ctl.deploy.planning.planner import PlannedRevision
 from edge.ctl.deploy.previews import (
+    backup_plan,
     brief_text,
     by_site,
     data_warnings,
@@ -144,7 +145,8 @@ def _add_replication(
     approved = replication_plan.approved_devices(fleet.ledger, inputs.after).union(newly_approved)
     is_replicated = any(each.replication for each in inputs.after.workloads)
     networks = fleet.snapshot.documents("network/").newest(SiteNetwork) if is_replicated else {}
-    return replication_plan.add_replication(plan, inputs, approved, networks)
+    plan = replication_plan.add_replication(plan, inputs, approved, networks)
+    return backup_plan.add_backups(plan, inputs)
 
 
 def _add_client_advice(

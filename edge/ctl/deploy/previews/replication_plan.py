@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator, Mapping
 
 from msgspec.structs import replace
 
-from edge import placement, replicated_data, secret_values
+from edge import backups, placement, replicated_data, secret_values
 from edge.ctl.deploy.previews import impact
 from edge.ctl.deploy.previews.impact import ImpactInput
 from edge.ctl.deploy.previews.plan import DeployPlan
@@ -34,7 +34,7 @@ STANDBY_SPACE = (
 )
 NOT_A_BACKUP = (
     "a copy is not a backup, because deletions and damage are copied too;"
-    " see `edgectl volumes backup`"
+    " add a `backup` table, or run `edgectl volumes backup`"
 )
 
 
@@ -62,7 +62,9 @@ def add_replication(
     warnings = [*_ended_replication(inputs), *_split_histories(inputs)]
     for workload in deployment.workloads:
         settings = workload.replicate
-        if not settings or replicated_data.replicating_workload(deployment, workload) != workload:
+        if not (settings and settings.copies):
+            continue
+        if replicated_data.replicating_workload(deployment, workload) != workload:
             continue
         hosts = sorted({e.node for e in plan.changes if e.workload == workload.name and e.node})
         if not hosts:
@@ -96,7 +98,10 @@ def _missing_restore_points(
     """Warn of the sites at which no standby can keep the data from before this update."""
     if inputs.before is None:
         return
-    unit = {each.name for each in data_moves.replicated_workloads(inputs.after, workload)}
+    members = data_moves.replicated_workloads(inputs.after, workload)
+    if backups.find_owner(members):
+        return  # the local copy keeps one
+    unit = {each.name for each in members}
     sites = {
         node.site
         for node in (inputs.nodes[NodeName(name)] for name in hosts)
@@ -135,7 +140,8 @@ def _describe(
             ' diverged volume; failover = "strict" prevents this'
         )
     yield STANDBY_SPACE
-    yield NOT_A_BACKUP
+    if not backups.find_owner(unit):
+        yield NOT_A_BACKUP
 
 
 def _describe_failover(
@@ -194,6 +200,8 @@ def _shortage(
     if suitable >= wanted:
         return ""
     problem = f"no other device at site {site} can hold a copy, so its data is unprotected"
+    if backups.find_owner(data_moves.replicated_workloads(deployment, workload)):
+        problem = f"no other device at site {site} can hold a copy, so only backups protect it"
     if suitable:
         problem = f"site {site} has a device for only {suitable} of {wanted} copies"
     reasons = format_reasons(by_reason)
@@ -202,7 +210,7 @@ def _shortage(
         advice = "upgrade edge-node, or remove those that you do not need; see `edgectl volumes`"
     if unapproved := by_reason.get(NOT_APPROVED, [])[: wanted - suitable]:
         advice = f"run `edgectl node approve {' '.join(unapproved)}`"
-        if any(each.secrets for each in data_moves.replicated_workloads(deployment, workload)):
+        if any(each.all_secrets for each in data_moves.replicated_workloads(deployment, workload)):
             advice += ", then `edgectl secret sync`"
     return f"{workload.name}: {problem}{f': {reasons}' if reasons else ''}; {advice}"
 
@@ -239,9 +247,13 @@ def _ended_replication(inputs: ImpactInput) -> Iterator[str]:
         is_running = workload.run is None and slot_kinds.is_active(workload)
         if not (before and old and is_running and volumes.writable_mount_sources(workload)):
             continue
-        was_replicated = replicated_data.replicating_workload(before, old)
-        if was_replicated and not replicated_data.replicating_workload(after, workload):
+        if _has_standbys(before, old) and not _has_standbys(after, workload):
             yield f"{workload.name}: its volumes are no longer replicated"
+
+
+def _has_standbys(deployment: Deployment, workload: Workload) -> bool:
+    owner = replicated_data.replicating_workload(deployment, workload)
+    return bool(owner and owner.replicate and owner.replicate.copies)
 
 
 def _split_histories(inputs: ImpactInput) -> Iterator[str]:

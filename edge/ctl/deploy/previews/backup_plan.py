@@ -1,0 +1,116 @@
+"""Describes backups and local restore points in a deploy preview, and warns of risky edits."""
+
+from collections.abc import Iterator, Sequence
+
+from msgspec.structs import replace
+
+from edge import backups, revision_diff
+from edge.ctl.deploy.previews.impact import ImpactInput
+from edge.ctl.deploy.previews.plan import DeployPlan
+from edge.ctl.failover.prediction import Prediction
+from edge.documents import Deployment
+from edge.model import Backup, Workload
+from edge.names import NodeName, matches_site
+from edge.placement import NodeView, data_moves, platforms, slot_kinds, volumes
+from edge.text_utils import join_truncated
+from edge.units import MIB
+
+LOCAL_SPACE = (
+    "its device needs twice the volumes' size for them and a local copy, and up to 4 times with"
+    " restore points and while one is promoted"
+)
+
+
+def add_backups(plan: DeployPlan, inputs: ImpactInput) -> DeployPlan:
+    """Return the deploy preview with the effects of ``backup`` and of ``copies = 0``."""
+    lines: list[Prediction] = []
+    warnings = [*_ended_backups(inputs)]
+    for workload in inputs.after.workloads:
+        settings = workload.replication
+        if settings is None or (settings.copies and not workload.backup):
+            continue
+        names = sorted({e.node for e in plan.changes if e.workload == workload.name and e.node})
+        hosts = [inputs.nodes[NodeName(name)] for name in names]
+        lines += (Prediction(f"{workload.name}: {e}") for e in _describe(inputs, workload, hosts))
+        if backup := workload.backup:
+            texts = (
+                *_device_warnings(workload, backup, hosts),
+                *_repository_warnings(inputs, workload, backup),
+            )
+            warnings += (f"{workload.name}: {text}" for text in texts)
+    return replace(plan, prospects=(*plan.prospects, *lines), warnings=(*plan.warnings, *warnings))
+
+
+def _describe(inputs: ImpactInput, workload: Workload, hosts: Sequence[NodeView]) -> Iterator[str]:
+    if not hosts:
+        return
+    names = join_truncated(sorted(_unit_volumes(inputs.after, workload)))
+    if backup := workload.backup:
+        kept = f"for {revision_diff.format_retention(backup.keep)}" if backup.keep else "for ever"
+        schedule = f'"{backup.at}" {backup.zone}'
+        yield f"backs up {names} to {backup.repository} at {schedule}, and keeps backups {kept}"
+        command = f"edgectl secret export {inputs.after.name}/{backup.password_secret} FOLDER"
+        yield f"no backup can be read without its password; save that with `{command}`"
+    else:
+        yield f"keeps restore points of {names} on its own device, so a failed disk loses them too"
+    free = [(inputs.free_disk[e.name], e.name) for e in hosts if e.name in inputs.free_disk]
+    size, fullest = min(free, default=(0, ""))
+    yield f"{LOCAL_SPACE}; {fullest} has {size // MIB} MiB free" if fullest else LOCAL_SPACE
+
+
+def _device_warnings(owner: Workload, backup: Backup, hosts: Sequence[NodeView]) -> Iterator[str]:
+    by_reason: dict[str, list[str]] = {}
+    for node in hosts:
+        if key := backups.missing_placeholder(owner, node):
+            reason = f"@{{{key}}} has no value there; add {key} to [values]"
+            by_reason.setdefault(reason, []).append(node.name)
+        architecture = node.architecture
+        if architecture and not platforms.select_platform(backup.image.platforms, architecture):
+            reason = f"the restic image is not built for {architecture}; set `backup.image`"
+            by_reason.setdefault(reason, []).append(node.name)
+    for reason, names in by_reason.items():
+        yield f"{join_truncated(names)} cannot back up or restore: {reason}"
+
+
+def _repository_warnings(inputs: ImpactInput, owner: Workload, backup: Backup) -> Iterator[str]:
+    name, per = _password(backup)
+    if owner.every and not per:
+        advice = f'write {name} = {{ per = "site" }} under [secret]'
+        yield f"all sites share one backup password, so a stolen device exposes them all; {advice}"
+    previous = (each.backup for each in inputs.old_workloads.values() if each.backup)
+    if any(e.repository == backup.repository and _password(e) != (name, per) for e in previous):
+        yield f"its backup password changes, {backups.OLD_PASSWORD_WARNING}"
+    for slot, held in sorted(inputs.others.items()):
+        node = inputs.nodes.get(held.node)
+        if not (held.workload.backup and node and _may_run_at(owner, node)):
+            continue
+        address = backups.repository_on_device(held.workload, node)
+        if address == backups.repository_on_device(owner, node):
+            yield f"{slot} already backs up to {address}; give each its own repository"
+            return
+
+
+def _may_run_at(owner: Workload, node: NodeView) -> bool:
+    return not owner.every or matches_site(owner.sites, node.site)
+
+
+def _password(backup: Backup) -> tuple[str, str]:
+    return backup.password_secret, backup.secrets_per.get(backup.password_secret, "")
+
+
+def _ended_backups(inputs: ImpactInput) -> Iterator[str]:
+    """Warn of volumes that stay in use, also if the one member of a group with ``backup`` stops."""
+    if inputs.before is None or not (before := _backed_up_volumes(inputs.before)):
+        return
+    services = (e for e in inputs.after.workloads if slot_kinds.is_active(e) and not e.run)
+    if ended := (before & volumes.all_named_volumes(services)) - _backed_up_volumes(inputs.after):
+        yield f"volume {join_truncated(sorted(ended))} is no longer backed up"
+
+
+def _backed_up_volumes(deployment: Deployment) -> set[str]:
+    owners = (each for each in deployment.workloads if each.backup and slot_kinds.is_active(each))
+    return {name for owner in owners for name in _unit_volumes(deployment, owner)}
+
+
+def _unit_volumes(deployment: Deployment, owner: Workload) -> frozenset[str]:
+    return volumes.all_named_volumes(data_moves.replicated_workloads(deployment, owner))
