@@ -22,6 +22,7 @@ from edge.errors import ConfigError, RequestError, StoreError, TrustError, Unrea
 from edge.joinfile import JoinFile
 from edge.names import LABEL_MAX, NAME_RULE, NO_DEVICE, is_name
 from edge.trust import Accepted, Head, Known, Ledger, Refused, authority, judge
+from edge.trust.ledger import root_fingerprint
 from node.device.device import Device
 from node.uplink import hub_discovery
 from node.uplink.https import HubApi
@@ -79,7 +80,7 @@ def enrol(device: Device, join: JoinFile, name: str, hubs: Iterator[str]) -> str
 
 
 def _enrol_at(device: Device, join: JoinFile, name: str, url: str) -> None:
-    _find_trust(device, url)
+    _find_trust(device, url, join.floors.get("trust", 0))
     hub = _verified_hub(device, url)
     voucher = _verify_voucher(device, join, hub)
     replaced = voucher.document.replaces if isinstance(voucher.document, Voucher) else ""
@@ -97,13 +98,13 @@ def _enrol_at(device: Device, join: JoinFile, name: str, url: str) -> None:
     hub_discovery.save_hub_proxy_address(device.store.folder, url, device.ledger)
 
 
-def _find_trust(device: Device, url: str) -> None:
+def _find_trust(device: Device, url: str, floor: int) -> None:
     """Fetch the fleet's signed key list from a server that is not authenticated yet.
 
     Its errors are raised as `TrustError`, so that the caller goes on to the next hub.
     """
     try:
-        fetch_trusted_keys(device, HubApi(url, tls.unverified_context()))
+        fetch_trusted_keys(device, HubApi(url, tls.unverified_context()), floor)
     except (RequestError, WireError) as error:
         raise TrustError("not-authorised", f"cannot trust {url}: {error}") from error
 
@@ -185,21 +186,42 @@ def _rejoin(device: Device, hub: HubApi, member: Member) -> None:
     _save_certificate(device, hub.submit(*documents, certificate=proof))
 
 
-def fetch_trusted_keys(device: Device, hub: HubApi) -> None:
+def fetch_trusted_keys(device: Device, hub: HubApi, floor: int) -> None:
     """Fetch the fleet's newest signed key list; raise `TrustError` if it cannot be verified.
 
-    Its signatures must lead back to the fleet's root key.
+    Its signatures must lead back to the fleet's root key, and its version must reach ``floor``.
     """
     current = device.ledger.trust.version if device.ledger.trust else 0
     problem = f"cannot trust {hub.url}: the server did not send the fleet's signed key list"
-    for data in hub.fetch_trusted_key_lists(current):
+    key_lists = hub.fetch_trusted_key_lists(current)
+    if not current and _needs_whole_chain(device, key_lists, floor):
+        device.ledger.heads.pop("trust", None)
+    for data in key_lists:
         verdict = judge(data, device.ledger, device.clock())
         if isinstance(verdict, Refused):
             problem = f"cannot trust {hub.url}: {verdict.problem}"
             continue
         _accept(device, verdict)
-    if device.ledger.trust is None:
+    if device.ledger.trust is None or device.ledger.trust.version < floor:
         raise TrustError("not-authorised", problem)
+
+
+def _needs_whole_chain(device: Device, key_lists: Iterable[bytes], floor: int) -> bool:
+    """Return whether the join file pins the first root keys, which changed before ``floor``.
+
+    Up to release 0.4.0, edgectl always pins those.
+    """
+    ledger = Ledger(fleet=device.ledger.fleet, anchor=device.ledger.anchor, me=device.ledger.me)
+    for data in key_lists:
+        verdict = judge(data, ledger, device.clock())
+        if not (isinstance(verdict, Accepted) and isinstance(verdict.document, Trust)):
+            return False
+        if ledger.trust is None and verdict.document.version > 1:
+            return False
+        ledger.record(verdict)
+        if verdict.document.version >= floor:
+            return ledger.anchor != root_fingerprint(verdict.document.root)
+    return False
 
 
 def _verified_hub(device: Device, url: str) -> HubApi:
@@ -228,7 +250,7 @@ def _verify_voucher(device: Device, join: JoinFile, hub: HubApi) -> Accepted | K
     if isinstance(verdict, Refused) and verdict.reason in authority.LAPSED_KEY_REASONS:
         copy = judge(hub.fetch_token_copy(join.voucher), device.ledger, device.clock())
         if isinstance(copy, Refused) or copy.digest != envelope.decode(join.voucher).digest:
-            advice = "run `edgectl operator countersign`, or create another join file"
+            advice = "run `edgectl operator countersign --keep-tokens`, or use another join file"
             problem = f"cannot use the join file: {verdict.problem}; {advice}"
             raise TrustError("unknown-voucher", problem)
         verdict = copy

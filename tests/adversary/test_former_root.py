@@ -1,6 +1,7 @@
 """A former root key, together with the hub, gains nothing once the rotation has been seen."""
 
 import itertools
+import os
 from types import SimpleNamespace
 
 import pytest
@@ -20,6 +21,8 @@ from edge.trust.ledger import root_fingerprint
 from hub.intake import bundles
 from hub.store.state import HubState
 from node.bundles import documents as bundle_documents
+from node.device.device import open_device_state
+from node.settings import Settings
 from node.uplink import enrol
 from tests.adversary import victim, world
 from tests.support import builders as a
@@ -150,6 +153,28 @@ def test_a_new_join_file_admits_no_fork():
     enrol.set_minimum_document_versions(ledger, join)
     verdicts = (judge(each, ledger, a.NOW) for each in (*ATTACK, ROTATION))
     assert [each.document for each in verdicts if isinstance(each, Accepted)] == [CURRENT]
+
+
+def fetch_as_new_device(folder, pin, floor, *lists):
+    floors = {"trust": floor}
+    join = JoinFile(fleet=a.FLEET, root=pin, hubs=(), seed=b"", voucher=b"", floors=floors)
+    device = open_device_state(Settings(state=folder), join, os.urandom, lambda: a.NOW)
+    enrol.set_minimum_document_versions(device.ledger, join)
+    hub = SimpleNamespace(url=URL, fetch_trusted_key_lists=lambda _: lists)
+    enrol.fetch_trusted_keys(device, hub, floor)
+    return device.ledger.trust
+
+
+def test_only_a_join_file_that_pins_the_first_root_follows_earlier_lists(tmp_path):
+    both = KeySet(keys=(world.ROOT.public, THIEF_ROOT.public))
+    added = a.signed(replace(CURRENT, version=3, root=both), world.ROOT)
+    pin = root_fingerprint(world.ROOT_KEYS)
+    for start in ([], [FIRST]):  # version 4 has removed the added key again
+        with pytest.raises(TrustError):
+            fetch_as_new_device(tmp_path, pin, 4, *start, ROTATION, added, fork(4, THIEF_ROOT))
+    assert fetch_as_new_device(tmp_path, ANCHOR, 2, FIRST, ROTATION) == CURRENT
+    with pytest.raises(TrustError):  # stored lists do not lower the minimum version
+        fetch_as_new_device(tmp_path, ANCHOR, 3, FIRST, ROTATION)
 
 
 def test_an_honest_hub_and_another_operator_refuse_everything(tmp_path, serve):

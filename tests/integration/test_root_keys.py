@@ -10,12 +10,13 @@ import time
 from dataclasses import replace
 
 import pytest
+from msgspec import structs
 
 from edge import files, joinfile
 from edge.ctl import main
 from edge.ctl.commands import image
 from edge.ctl.fleet.fleet import open_fleet
-from edge.ctl.home import keys
+from edge.ctl.home import contexts, keys
 from edge.ctl.hub.http_client import HubConnection
 from edge.ctl.output.exits import ExitCode
 from edge.errors import Unreachable
@@ -23,7 +24,7 @@ from edge.trust import hubkeys
 from node.device.device import open_device_state
 from node.settings import Settings
 from node.uplink import enrol
-from tests.support import fake_devices, hubs, registries, replication
+from tests.support import fake_devices, hubs, programs, registries, replication
 
 ROTATE = ("root", "rotate", "--no-passphrase")
 ADD = ("root", "add", "--no-passphrase")
@@ -340,6 +341,35 @@ def test_a_restored_hub_gets_the_rotations_back(site, command):
 
 
 @pytest.mark.long
+def test_a_standby_hub_takes_over_after_rotations(site, postgresql):
+    def edge_hub(hub, *words):
+        words = (*words, "--state", str(hub.state))
+        result = programs.run(programs.HUB, words, environment=os.environ, folder=hubs.ROOT)
+        assert result.returncode == 0, result.stderr
+
+    backup = str(site.folder / "backup")
+    join = joinfile.parse(join_file(site))
+    site.stop()
+    edge_hub(site, "move-database", postgresql.fresh())
+    edge_hub(site, "backup", backup)
+    site.start()
+    with hubs.site(site.folder / "standby") as standby:
+        broker = f"--broker-listen=127.0.0.1:{standby.broker_port}"
+        edge_hub(standby, "restore", backup, f"--listen=127.0.0.1:{standby.port}", broker)
+        assert run("get", "nodes") == 0  # the first hub leads
+        standby.start()
+        assert run(*ROTATE) == run(*ROTATE) == 0
+        site.stop()
+        contexts.update("shop", structs.replace(open_fleet().context, hub=standby.url))
+        standby.until("the standby leads", lambda: run("get", "nodes") == 0)
+        assert len(deploy_keys_on_new_machine(standby)) == 1
+        assert_in_control(root_file())
+        device = open_device_state(Settings(state=site.folder / "n1"), join, os.urandom, time.time)
+        enrol.enrol(device, join, "n1", iter([standby.url]))
+        assert device.ledger.trust == open_fleet().trusted_keys
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("is_same_key", [True, False])
 def test_one_of_two_rotations_fails_even_with_a_higher_version(site, monkeypatch, is_same_key):
     other_key = site.folder / "other.key"
@@ -400,6 +430,9 @@ def test_other_operators_and_pipelines_deploy_after_rotations_with_any_release(s
             deploy(command, home, key)
             deploy(command, f"blank-{home}", key)
         deploy(released, "bob")
+        text = edgectl(released, "bob", "token", "create", "--site", "b").decode()
+        for _ in range(2):  # the second time, the device loads the stored lists
+            assert enrol_device(site, "n2", text).ledger.trust == open_fleet().trusted_keys
         key = site.edgectl("deploy-key", "add", "ci").stdout
         for command, home in ((released, "old-runner"), (program, "runner")):
             deploy(command, home, key)
