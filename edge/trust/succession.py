@@ -141,14 +141,39 @@ def adopt_token(data: bytes, signer: Signer) -> bytes:
     return envelope.encode(structs.replace(sealed, signatures=own.signatures + intent.signatures))
 
 
+def is_adoption(data: bytes) -> bool:
+    """Return whether a join token's envelope comes from `adopt_token`."""
+    sealed = envelope.decode(data)
+    intent = structs.replace(sealed, payload_type=ADOPTION_TYPE)
+    return envelope.signers(intent) == envelope.signers(sealed)
+
+
+def unspent_tokens(ledger: Ledger, now: float) -> Iterator[Voucher]:
+    """Yield the join tokens that are neither used up, expired nor revoked."""
+    for token in ledger.vouchers.values():
+        has_uses = len(ledger.uses.get(token.id, ())) < token.uses
+        if has_uses and now < token.closes_at and token.id not in ledger.closed:
+            yield token
+
+
 def adoptable_tokens(ledger: Ledger, now: float) -> Iterator[Voucher]:
     """Yield the join tokens that would admit devices if their only signer had not lapsed."""
-    for token in ledger.vouchers.values():
+    for token in unspent_tokens(ledger, now):
         signers = ledger.signed.get(token.stream, frozenset())
-        has_uses = len(ledger.uses.get(token.id, ())) < token.uses
-        is_open = has_uses and now < token.closes_at and token.id not in ledger.closed
-        if is_open and len(signers) == 1 and lapsed_operator(ledger, signers, now):
+        if len(signers) == 1 and lapsed_operator(ledger, signers, now):
             yield token
+
+
+def closed_tokens(ledger: Ledger, operator: str, now: float) -> Iterator[Voucher]:
+    """Yield the countersigned join tokens that only this operator's signature keeps closed."""
+    for token in unspent_tokens(ledger, now):
+        signers = ledger.signed.get(token.stream, frozenset())
+        if len(signers) > 1 and _lapsed_names(ledger, signers, now) == [operator]:
+            yield token
+
+
+def _lapsed_names(ledger: Ledger, signers: frozenset[str], now: float) -> list[str]:
+    return sorted(filter(None, (lapsed_operator(ledger, frozenset({e}), now) for e in signers)))
 
 
 def is_valid_as_new(
@@ -174,15 +199,15 @@ def accept_countersignature(
         return verdict
     before = envelope.signers(envelope.decode(stored))
     unchanged = structs.replace(verdict, envelope=stored, signers=before)
+    is_adopted = isinstance(document, Voucher) and is_adoption(verdict.envelope)
     if now is not None:
-        is_needed = not is_valid_as_new(document, before, ledger, now)
+        is_reopened = is_adopted and bool(_lapsed_names(ledger, before, now))
+        is_needed = is_reopened or not is_valid_as_new(document, before, ledger, now)
         if not (is_needed and is_valid_as_new(document, verdict.signers, ledger, now)):
             return unchanged
     # A lapsed signature that remains on a token keeps it from admitting more devices.
-    if isinstance(document, Voucher) and not verdict.signers & before:
-        intent = structs.replace(envelope.decode(verdict.envelope), payload_type=ADOPTION_TYPE)
-        if envelope.signers(intent) != verdict.signers:
-            return unchanged
+    if isinstance(document, Voucher) and not (is_adopted or verdict.signers & before):
+        return unchanged
     return Accepted(
         document=document, digest=verdict.digest, envelope=verdict.envelope, signers=verdict.signers
     )

@@ -87,7 +87,8 @@ def test_signs_exactly_the_list_although_the_hub_changes_its_answer(hub, edgectl
     plant(hub.fleet, "web/of-another-key", EXPIRED, scope="seven")
     assert edgectl(command, "removed").exit_code
     assert not hub.posted
-    done = edgectl(command, "removed", "--yes")
+    options = () if command is operator.remove else ("--keep-tokens",)
+    done = edgectl(command, "removed", "--yes", *options)
     assert done.exit_code == 0, done.exception
     listed = [line for line in done.output.splitlines() if line.startswith("  ")]
     assert {type(each) for each in hub.posted} == {Secret, Voucher}
@@ -95,8 +96,23 @@ def test_signs_exactly_the_list_although_the_hub_changes_its_answer(hub, edgectl
     assert all(name in "".join(listed) for name in hub.signed_names())
 
 
-def test_closing_the_tokens_signs_no_unused_one(hub, edgectl):
-    edgectl(countersign.countersign, "removed", "--yes", "--close-tokens")
+@pytest.mark.parametrize("kind", ["secret/", "voucher/"])
+def test_fails_if_an_older_hub_ignores_the_signatures(hub, edgectl, monkeypatch, kind):
+    submit = ShiftingHub.submit_signed_documents
+
+    def ignore(self, envelopes):
+        results = submit(self, envelopes)
+        return [replace(e, result="known") if e.stream.startswith(kind) else e for e in results]
+
+    monkeypatch.setattr(ShiftingHub, "submit_signed_documents", ignore)
+    options = ("--keep-tokens",) if kind == "voucher/" else ()
+    assert edgectl(countersign.countersign, "removed", "--yes", *options).exit_code == 1
+    assert hub.posted
+
+
+@pytest.mark.parametrize("options", [(), ("--close-tokens",)])
+def test_a_script_reopens_no_token_unless_it_asks_to(hub, edgectl, options):
+    edgectl(countersign.countersign, "removed", "--yes", *options)
     assert {type(each) for each in hub.posted} == {Secret}
 
 

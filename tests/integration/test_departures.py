@@ -93,7 +93,11 @@ def test_secrets_and_spare_cards_outlast_three_operators(shop):
         assert f"operator countersign {name}" in advice
         with pytest.raises(TrustError):
             boot_card(shop.site, card, f"card-{number}")
-        assert "db/pin~spare" in successor.edgectl("operator", "countersign", name, "--yes").stderr
+        countersign = ("operator", "countersign", name, "--yes")
+        assert "db/pin~spare" in successor.edgectl(*countersign).stderr
+        with pytest.raises((RequestError, TrustError)):  # as a script expects after a theft
+            boot_card(shop.site, card, f"card-{number}")
+        successor.edgectl(*countersign, "--keep-tokens")
         boot_card(shop.site, card, f"card-{number}")
     shop.ec("operator", "remove", "admin-3", "--yes", "--close-tokens")
     shop.site.stop()
@@ -114,6 +118,23 @@ def test_a_removal_takes_over_the_tokens_that_the_operator_had_countersigned(sho
     shop.ec("operator", "remove", "zoe", "--yes")
     with acting_as(shop.operator("newcomer")), open_fleet() as fleet:
         assert "inherited" in {each.name for each in fleet.snapshot.devices().values()}
+
+
+def test_the_list_shows_that_a_revoked_device_used_a_token(shop):
+    boot_card(shop.site, create_token(shop.operator("rita"), "depot", uses=2), "stolen")
+    shop.ec("node", "revoke", "stolen", "--yes")
+    listing = shop.ec("operator", "remove", "rita", "--yes").stderr
+    (line,) = (each for each in listing.splitlines() if "site depot" in each)
+    assert "revoked" in line
+    token = line.split()[2].rstrip(",")
+    assert token in shop.ec("operator", "countersign", "rita", "--close-tokens").stderr
+
+
+def test_a_new_login_names_the_removed_operator_whose_settings_it_keeps(alone, shop):
+    alone.operator("mona").edgectl("registry", "login", shop.registry.name, "--plain-http")
+    alone.ec("registry", "list")
+    alone.ec("operator", "remove", "mona")
+    assert "mona" in alone.ec("registry", "login", shop.registry.name, "--plain-http").stderr
 
 
 def test_sync_fails_until_the_takeover_and_then_every_device_gets_the_value(shop):

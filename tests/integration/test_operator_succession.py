@@ -73,7 +73,7 @@ def test_new_device_and_operator_recognise_the_old_devices(tmp_path_factory):
             anna.edgectl("operator", "countersign", lost, code=1)
             anna.edgectl("operator", "countersign", lost, "--yes", code=1)  # the revocation list
             assert not recognised()
-            anna.edgectl("operator", "countersign", lost, "--yes", "--close-tokens", given="y\n")
+            anna.edgectl("operator", "countersign", lost, "--yes", given="y\n")
             wait(lambda: recognised() == {"n1", "n2", "n3", "n5"}, "the old devices of both sites")
             anna.edgectl("deploy", anna.manifest("shop", SHOP), "--yes")
             read = ("exec", "shop/db.1", "--", "/bin/busybox", "cat", "/run/secrets/pw")
@@ -85,7 +85,7 @@ def test_new_device_and_operator_recognise_the_old_devices(tmp_path_factory):
             lab.lab("boot", "hub")
             wait(lambda: anna.rows_or_none("get", "nodes"), "the hub")
             wait(lambda: not needs_countersignature(anna), "the alert to end", within=180)
-            anna.edgectl("operator", "countersign", lost, "--close-tokens")
+            anna.edgectl("operator", "countersign", lost)
             entries = map(json.loads, anna.edgectl("audit", "-o", "json").stdout.splitlines())
             assert any(len(each["signers"]) == 2 for each in entries)
 

@@ -252,8 +252,48 @@ def test_it_restores_a_hub_that_has_no_backup(office):
     office.recover("new", code=ExitCode.NOT_ALLOWED)
     options = f"--fingerprint {fingerprint} --root-key {office.file}"
     office.run("new", f"hub restore {office.site.url} {options}")
-    office.recover("new")
+    office.recover("new", code=ExitCode.FAILURE)  # devices may have newer keys than the file
+    office.recover("new", "--force")
     office.run("new", "token create --site a")
+
+
+@pytest.mark.long
+def test_a_device_follows_although_the_backup_lacks_its_newest_keys(office, tmp_path):
+    office.run("old", "token create --site a")
+    device = fake_devices.FakeDevice("n1", office.out)
+    certificate = device.enrol()
+    office.edge_hub("backup", str(tmp_path / "backup"))
+    for command in ("root rotate", "operator renew operator"):
+        office.run("old", command)
+        device.receive(open_fleet().store.chain[-1])
+    office.lose_hub()
+    office.edge_hub("restore", str(tmp_path / "backup"))
+    office.site.start()
+    office.recover("new", code=ExitCode.FAILURE)
+    assert office.is_blank("new")
+    office.recover("new", "--force")
+    office.run("new", "operator remove operator --yes")
+    trusted = office.trusted_keys("new")
+    with fake_devices.device_runner() as devices:
+        devices.perform(device.run(certificate))
+        office.site.until("the device follows", lambda: device.ledger.trust == trusted)
+        office.site.until("it has reported", lambda: not office.recover("new", code=None))
+
+
+@pytest.mark.long
+def test_a_thiefs_secret_does_not_keep_a_stolen_file_valid(office, tmp_path):
+    office.run("old", f"deploy-key add backdoor --root-key {office.file}")
+    office.add_operator("thief")
+    office.set_secret("thief", "shop/planted", b"planted")
+    office.run("old", "operator remove thief")
+    command = f"fleet recovery-file {tmp_path / 'second'} --yes --force"
+    office.run("old", f"{command} --root-key {office.file}", ExitCode.FAILURE)
+    assert "backdoor" in office.err
+    office.recover("new", code=ExitCode.NOT_ALLOWED)
+    office.run("old", "secret remove shop/planted --yes")
+    office.run("old", command)
+    office.recover("new", file=tmp_path / "second")
+    assert office.secrets("new") == SECRETS
 
 
 @pytest.mark.long

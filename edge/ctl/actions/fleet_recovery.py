@@ -24,16 +24,19 @@ from edge.ctl.fleet.fleet import (
 from edge.ctl.home import contexts, keys, trust_store
 from edge.ctl.home.keys import KeyFile, KeyKind
 from edge.ctl.home.recovery_file import RecoveryFile
-from edge.ctl.output import tables, terminal
+from edge.ctl.output import interface, tables
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.secrets import sharing
 from edge.documents import Operator, Trust, codec
 from edge.errors import ConfigError, RequestError, TrustError, Unreachable, WireError
 from edge.trust import recovery, root_history
+from edge.units import HOUR
 
 DEFAULT_OPERATOR = "recovered"
 KEY_FILES: dict[KeyKind, str] = {"root": ROOT_KEY_FILE, "operator": OPERATOR_KEY_FILE}
 NEW_CONTEXT_HINT = "recover into a new context with --context NAME"
+MIN_VERSION_GAP = 100  # more key changes than a restored hub is likely to have lost
+MAX_VERSION_GAP = 20_000  # far below the jump that devices accept
 
 
 class RecoveryOptions(Struct, frozen=True, kw_only=True):
@@ -46,6 +49,7 @@ class RecoveryOptions(Struct, frozen=True, kw_only=True):
     """The root keys and the names of the operators that the fleet must stop trusting."""
     has_passphrase: bool
     is_yes: bool
+    is_forced: bool
 
 
 class _UnknownHubError(TrustError):
@@ -75,6 +79,7 @@ def recover(file: RecoveryFile, options: RecoveryOptions) -> None:
             contexts.create_context(name, replace(file.record.context, hub=url))
         with open_fleet(name) as fleet:
             _connect(fleet, file, url, key_lists)
+            _fetch_newest_keys(fleet, file, is_forced=options.is_forced)
             _regain(fleet, file, options)
     except _UnknownHubError:
         contexts.use(name)
@@ -108,7 +113,7 @@ def _connect(fleet: Fleet, file: RecoveryFile, url: str, key_lists: Iterable[byt
     _require_trusted_file(fleet, file)
     fleet.context = replace(fleet.context, hub=url)
     try:
-        info = fleet.snapshot.hub_info()
+        fleet.snapshot.hub_info()
     except TrustError as error:
         raise _UnknownHubError(
             error.reason,
@@ -116,11 +121,34 @@ def _connect(fleet: Fleet, file: RecoveryFile, url: str, key_lists: Iterable[byt
             f"`edgectl hub adopt` (new keys or a new address) with --root-key {file.path}, "
             "then run this command again",
         ) from error
-    if info.asks_for:  # the devices may have a newer list, with which ours would conflict
-        problem = "the restored hub is still collecting documents from the devices"
-        raise CommandExit(ExitCode.FAILURE, f"{problem}; try again in a minute")
     contexts.update(fleet.name, fleet.context)
+
+
+def _fetch_newest_keys(fleet: Fleet, file: RecoveryFile, *, is_forced: bool) -> None:
+    """Raise if the devices may have key changes that a restored hub lacks."""
+    info = fleet.snapshot.hub_info()
     root_keys.sync_key_lists(fleet)
+    _require_trusted_file(fleet, file)
+    if not (info.asks_for or info.awaits_devices):
+        return
+    problem = "no device has reported since the hub started"
+    if info.asks_for:
+        problem = "the hub is still collecting documents from the devices"
+    problem += ", so this undoes any key changes that the hub has lost in a restore"
+    if not is_forced:
+        advice = "try again in a few minutes, or add --force if no device can connect"
+        raise CommandExit(ExitCode.FAILURE, f"cannot recover yet: {problem}; {advice}")
+    fleet.ui.print_message(f"warning: {problem}")
+
+
+def _version_gap(trust: Trust, now: float) -> int:
+    """Return by how much to raise the version, to supersede lists that only some devices have.
+
+    Such a device would otherwise reject the new root key, and everything that it signs. The gap
+    grows with time, because the lost lists may be those of an earlier recovery.
+    """
+    hours = max(0, int((now - trust.issued_at) / HOUR))
+    return min(MIN_VERSION_GAP + hours, MAX_VERSION_GAP)
 
 
 def _store_newer_lists(fleet: Fleet, key_lists: Iterable[bytes], origin: str) -> None:
@@ -152,7 +180,7 @@ def _regain(fleet: Fleet, file: RecoveryFile, options: RecoveryOptions) -> None:
         if options.has_passphrase:
             passphrase = keys.new_passphrase("this machine's new keys")
         else:
-            terminal.print_message(f"warning: the new keys in {fleet.folder} have no passphrase")
+            fleet.ui.print_message(f"warning: the new keys in {fleet.folder} have no passphrase")
     for kind in missing:
         local[kind] = keys.generate(kind, draft.fleet if kind == "root" else name, passphrase)
         keys.write(fleet.folder / KEY_FILES[kind], local[kind])
@@ -160,14 +188,15 @@ def _regain(fleet: Fleet, file: RecoveryFile, options: RecoveryOptions) -> None:
     steps = list(_removal_commands(draft, own))
     draft = _with_operator(recovery_setup.with_entry(draft, file), local["operator"], name, fleet)
     roots = (*draft.root.keys, file.root.public, local["root"].public)
-    recovery_setup.publish_changes(fleet, draft, roots, file.root)
+    gap = _version_gap(fleet.trusted_keys, fleet.now())
+    recovery_setup.publish_changes(fleet, draft, roots, file.root, gap=gap)
     with keys.reuse_passphrase(passphrase if is_operator_new else None):
         lacking = _regain_secrets(fleet, file, is_yes=options.is_yes)
-    terminal.print_message(f"this machine has a root key, and is operator {name} of {draft.fleet}")
+    fleet.ui.print_message(f"this machine has a root key, and is operator {name} of {draft.fleet}")
     if steps:
-        terminal.print_message("next: of these commands, run those for the lost machine's keys:")
+        fleet.ui.print_message("next: of these commands, run those for the lost machine's keys:")
     for step in steps:
-        terminal.print_message(f"  {step}")
+        fleet.ui.print_message(f"  {step}")
     if lacking:
         raise CommandExit(ExitCode.FAILURE, f"did not recover {lacking}; see the warnings above")
 
@@ -224,22 +253,23 @@ def _with_operator(draft: Trust, key: KeyFile, name: str, fleet: Fleet) -> Trust
 def _confirm_keys(
     fleet: Fleet, file: RecoveryFile, draft: Trust, own: set[str], *, is_yes: bool
 ) -> None:
-    terminal.print_message(
+    fleet.ui.print_message(
         "after this recovery, remove the lost machine's keys with `edgectl root remove` and "
         "`edgectl operator remove`; if it may be stolen, also replace the hub's keys and secrets"
     )
     changed = tables.format_time(draft.issued_at)
-    terminal.print_message(f"these keys stay trusted (last changed {changed}):")
+    fleet.ui.print_message(f"these keys stay trusted (last changed {changed}):")
     recorded = dict(_describe_keys(file.record.trusted_keys))
     for identity, text in _describe_keys(draft):
         if identity[0] not in own:
             suffix = "" if recorded.get(identity) == text else " (newer than the recovery file)"
-            terminal.print_message(f"  {text}{suffix}")
+            fleet.ui.print_message(f"  {text}{suffix}")
     for key in fleet.snapshot.restricted_keys().values():
         if not key.is_removed:
-            terminal.print_message(f"  {key.title} {key.key}")
-    terminal.print_message("If a root key or an operator should not be there, add --without.")
-    terminal.require_confirmation(
+            fleet.ui.print_message(f"  {key.title} {key.key}")
+    fleet.ui.print_message("If a root key or an operator should not be there, add --without.")
+    interface.require_confirmation(
+        fleet.ui,
         "Recover the fleet with these keys?",
         "nothing was changed; check the list, and add --yes",
         is_yes=is_yes,
@@ -274,13 +304,13 @@ def _regain_secrets(fleet: Fleet, file: RecoveryFile, *, is_yes: bool) -> str:
     removed = {each.name for each in fleet.ledger.operators.values() if each.key not in listed}
     for name in takeover.lapsed_operators(fleet):
         # A removed key may have been stolen, so --yes covers only the expired ones.
-        pending = takeover.prepare(fleet, name, close_tokens=name in removed)
+        pending = takeover.prepare(fleet, name, keep_tokens=False if name in removed else None)
         is_needed = pending.values if name in removed else pending.count
         if is_needed and takeover.confirm(fleet, pending, is_yes=is_yes and name not in removed):
             takeover.complete(fleet, pending, key)
         elif is_needed:
             advice = "to accept the list, run this command again at a terminal"
-            terminal.print_message(f"warning: nothing of {name} was signed; {advice}")
+            fleet.ui.print_message(f"warning: nothing of {name} was signed; {advice}")
     values = sharing.fetch_values(fleet)
     lacking = sharing.share_secrets(fleet, key, operators=[fleet.local_operator], values=values)
     return sharing.format_titles(e for e in values if e.name in lacking)

@@ -2,6 +2,7 @@
 
 The file is written before the fleet trusts it, and the previous file is revoked only once the new
 one can decrypt the secrets. So one of them works at every moment, and a repeat completes the job.
+After a theft, `--force` revokes it first, so that nothing which the thief stored can delay that.
 """
 
 from pathlib import Path
@@ -12,7 +13,7 @@ from edge.ctl.fleet import root_keys, trust_chain
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.home import keys, recovery_file
 from edge.ctl.home.recovery_file import RecoveryFile
-from edge.ctl.output import findings, terminal
+from edge.ctl.output import findings, interface
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.output.findings import Finding
 from edge.ctl.secrets import sealed, sharing
@@ -23,14 +24,17 @@ from edge.text_utils import pluralise
 from edge.trust import Ledger, authority, recovery, root_history
 
 
-def set_up(fleet: Fleet, path: Path, root_key: Path | None, *, is_yes: bool) -> RecoveryFile:
+def set_up(
+    fleet: Fleet, path: Path, root_key: Path | None, *, is_yes: bool, is_forced: bool
+) -> RecoveryFile:
     """Make ``path`` the fleet's only recovery file, and create it unless it exists."""
     root_keys.sync_key_lists(fleet)
     _require_access_to_secrets(fleet)
     file = _unlock_own_file(fleet, path) if path.exists() else None
     previous = [key for key in _spare_keys(fleet) if not (file and key == file.root.public)]
     if previous:
-        terminal.require_confirmation(
+        interface.require_confirmation(
+            fleet.ui,
             "Replace the fleet's recovery file? All copies of the previous one stop working.",
             "the fleet already has a recovery file; to replace it, add --yes",
             is_yes=is_yes,
@@ -40,16 +44,18 @@ def set_up(fleet: Fleet, path: Path, root_key: Path | None, *, is_yes: bool) -> 
         passphrase = keys.new_passphrase("the recovery file", "")
         file = recovery_file.create(path, passphrase, fleet.context, fleet.store.chain)
     elif not previous and file.entry in fleet.trusted_keys.operators:
-        terminal.print_message(f"note: {path} keeps its keys; to replace them, choose a new name")
+        fleet.ui.print_message(f"note: {path} keeps its keys; to replace them, choose a new name")
     try:
-        _activate(fleet, file, signer, previous)
+        if is_forced:
+            _revoke_other_files(fleet, file, signer, file.root)
+        _activate(fleet, file, signer)
     except BaseException:
-        terminal.print_message(f"keep {path}, and run this command again to complete it")
+        fleet.ui.print_message(f"keep {path}, and run this command again to complete it")
         raise
     return file
 
 
-def _activate(fleet: Fleet, file: RecoveryFile, signer: SigningKey, previous: list[str]) -> None:
+def _activate(fleet: Fleet, file: RecoveryFile, signer: SigningKey) -> None:
     trust = with_entry(fleet.trusted_keys, file)
     publish_changes(fleet, trust, (*trust.root.keys, file.root.public), signer)
     values = sharing.fetch_values(fleet) if trust.hubs else []
@@ -57,17 +63,24 @@ def _activate(fleet: Fleet, file: RecoveryFile, signer: SigningKey, previous: li
     retired = [each for each in recovery.entries(trust) if each != file.entry]
     at_risk = [e for e in values if e.name in lacking and any(e.copy_for(r.key) for r in retired)]
     if at_risk:
-        problem = f"the new file lacks {sharing.format_titles(at_risk)}"
+        problem = f"the new file lacks {sharing.format_titles(at_risk)}; --force revokes it anyway"
         raise CommandExit(ExitCode.FAILURE, f"the previous recovery file is still valid: {problem}")
-    remaining = tuple(each for each in trust.operators if each not in retired)
-    roots = tuple(key for key in fleet.trusted_keys.root.keys if key not in previous)
-    publish_changes(fleet, replace(fleet.trusted_keys, operators=remaining), roots, file.root)
-    if previous:
-        advice = "if it was stolen, also replace the hub's keys and the secrets"
-        terminal.print_message(f"revoked the previous recovery file; {advice}")
+    _revoke_other_files(fleet, file, file.root)
     recovery_file.update(file, fleet.context, fleet.store.chain)
     if titles := sharing.format_titles(each for each in values if each.name in lacking):
         raise CommandExit(ExitCode.FAILURE, f"the recovery file is valid, but lacks {titles}")
+
+
+def _revoke_other_files(fleet: Fleet, file: RecoveryFile, *signers: SigningKey) -> None:
+    trust = with_entry(fleet.trusted_keys, file)
+    previous = set(_spare_keys(fleet)) - {file.root.public}
+    retired = [each for each in recovery.entries(trust) if each != file.entry]
+    remaining = tuple(each for each in trust.operators if each not in retired)
+    roots = tuple(key for key in (*trust.root.keys, file.root.public) if key not in previous)
+    publish_changes(fleet, replace(trust, operators=remaining), roots, *signers)
+    if previous:
+        fleet.ui.print_message("revoked the previous recovery file")
+        root_keys.report_removal(fleet)
 
 
 def with_entry(trust: Trust, file: RecoveryFile) -> Trust:
@@ -79,13 +92,15 @@ def with_entry(trust: Trust, file: RecoveryFile) -> Trust:
     return replace(trust, operators=(*others, entry))
 
 
-def publish_changes(fleet: Fleet, draft: Trust, roots: tuple[str, ...], signer: SigningKey) -> None:
+def publish_changes(
+    fleet: Fleet, draft: Trust, roots: tuple[str, ...], *signers: SigningKey, gap: int = 1
+) -> None:
     """Submit a list with the draft's operators and these root keys, unless nothing would change."""
     current = fleet.trusted_keys
-    version = fleet.store.next_document_version("trust")
+    version = max(fleet.store.next_document_version("trust"), current.version + gap)
     document = trust_chain.with_root_keys(draft, roots, version, fleet.now())
     if (document.root, document.operators) != (current.root, current.operators):
-        root_keys.publish_key_list(fleet, document, signer)
+        root_keys.publish_key_list(fleet, document, *signers)
 
 
 def _spare_keys(fleet: Fleet) -> list[str]:

@@ -19,7 +19,7 @@ from edge.ctl.secrets.inventory import StoredValue
 from edge.ctl.secrets.sharing import DecryptionKey
 from edge.errors import ConfigError, TrustError
 from edge.text_utils import pluralise
-from edge.trust import authority
+from edge.trust import authority, succession
 from edge.trust.succession import CountersignedDocument
 
 QUESTION = "Sign these? Approved devices can receive secrets."
@@ -54,18 +54,48 @@ class Takeover(Struct, frozen=True, kw_only=True):
             yield f"If these join files may be in the wrong hands, use `{command}` instead."
 
 
-def prepare(fleet: Fleet, operator: str, *, close_tokens: bool = False) -> Takeover:
-    """Fetch what an operator's lapsed keys signed."""
+def prepare(fleet: Fleet, operator: str, *, keep_tokens: bool | None) -> Takeover:
+    """Fetch what an operator's lapsed keys signed.
+
+    ``keep_tokens`` decides whether their join tokens admit devices again. None reopens only those
+    that no earlier countersignature has closed.
+    """
     review, stored = _fetch(fleet)
-    if close_tokens:
+    reopened = []
+    if keep_tokens:
+        reopened = list(succession.closed_tokens(review.ledger, operator, fleet.now()))
+        review = replace(review, open_tokens=review.open_tokens | {e.stream for e in reopened})
+    elif keep_tokens is not None:
+        _report_tokens(fleet, review, operator)
         review = replace(review, open_tokens=frozenset())
     values = []
     for value in stored:
         copies = {k: e for k, e in value.copies.items() if e.is_lapsed and e.operator == operator}
         if copies and not _is_rewrapped(fleet, value):
             values.append(replace(value, copies=copies))
-    documents = review.lapsed_documents_of(operator, fleet.now())
+    documents = [*review.lapsed_documents_of(operator, fleet.now()), *reopened]
     return Takeover(operator=operator, review=review, documents=documents, values=values)
+
+
+def _report_tokens(fleet: Fleet, review: Review, operator: str) -> None:
+    """Name the join tokens that stay closed, and those that it is too late to close."""
+    theirs = {each.stream for each in review.lapsed_documents_of(operator, fleet.now())}
+    closed = []
+    adopted = []
+    for token in succession.unspent_tokens(review.ledger, fleet.now()):
+        verdict = review.verdicts.get(token.stream)
+        if token.stream in theirs:
+            closed.append(token.id)
+        elif verdict and succession.is_adoption(verdict.envelope):
+            adopted.append(token.id)
+    if closed:
+        command = f"edgectl operator countersign {operator} --keep-tokens"
+        problem = f"these join tokens admit no more devices: {', '.join(closed)}"
+        fleet.ui.print_message(f"unless their join files have leaked, run `{command}`; {problem}")
+    if adopted:
+        problem = f"cannot close join tokens that were already taken over: {', '.join(adopted)}"
+        advice = "`edgectl token revoke ID` revokes one with all of its devices"
+        fleet.ui.print_message(f"note: {problem}; {advice}")
 
 
 def _fetch(fleet: Fleet) -> tuple[Review, list[StoredValue]]:
@@ -101,23 +131,17 @@ def require_permission(fleet: Fleet) -> None:
         raise CommandExit(ExitCode.NOT_ALLOWED, "only a fleet-wide operator may countersign")
 
 
-def take_over(
-    fleet: Fleet,
-    operator: str,
-    *,
-    is_yes: bool,
-    close_tokens: bool = False,
-    key: DecryptionKey | None = None,
-) -> None:
+def take_over(fleet: Fleet, operator: str, *, is_yes: bool, keep_tokens: bool | None) -> None:
     """List what an operator's lapsed keys signed, and `complete` it; raise unless confirmed."""
-    takeover = prepare(fleet, operator, close_tokens=close_tokens)
+    takeover = prepare(fleet, operator, keep_tokens=keep_tokens)
     if not takeover.count:
         fleet.ui.print_message(f"nothing of {operator} needs a countersignature")
     elif not confirm(fleet, takeover, is_yes=is_yes):
         if fleet.ui.is_interactive():
             raise CommandExit(ExitCode.INTERRUPTED, "nothing was signed")
         raise ConfigError("nothing was signed; check the list, and add --yes")
-    complete(fleet, takeover, key)
+    if not complete(fleet, takeover):
+        raise CommandExit(ExitCode.FAILURE, "the takeover is incomplete; see the warnings above")
 
 
 def confirm(fleet: Fleet, takeover: Takeover, *, is_yes: bool) -> bool:
@@ -130,7 +154,7 @@ def confirm(fleet: Fleet, takeover: Takeover, *, is_yes: bool) -> bool:
 def complete(fleet: Fleet, takeover: Takeover, key: DecryptionKey | None = None) -> bool:
     """Sign a confirmed list, share the secrets, and report what is left. It is safe to repeat.
 
-    Returns whether the hub has stored the signatures on the secrets.
+    Returns whether the hub has stored all signatures.
     """
     name = takeover.operator
     is_stored = _sign(fleet, takeover) if takeover.count else True
@@ -152,7 +176,7 @@ def _sign(fleet: Fleet, takeover: Takeover) -> bool:
     if takeover.documents and authority.lapsed_signers(review.ledger, "revocation", fleet.now()):
         fleet.snapshot.documents("revocation", warn=False)
         fleet.submit(build_next_revocation_list(fleet))
-    countersigning.sign_again(fleet, review, name, takeover.documents)
+    has_tokens = countersigning.sign_again(fleet, review, name, takeover.documents)
     # The same content keeps its digest and version, so no container restarts.
     copies = (copy.document for value in takeover.values for copy in value.copies.values())
     results = fleet.hub.submit_signed_documents(map(fleet.sign, copies))
@@ -165,4 +189,4 @@ def _sign(fleet: Fleet, takeover: Takeover) -> bool:
     if takeover.values:
         advice = "if that is a risk, replace them with `edgectl secret set`"
         fleet.ui.print_message(f"{name} may still know the values of secrets; {advice}")
-    return True
+    return has_tokens

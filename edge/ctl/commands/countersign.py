@@ -5,19 +5,20 @@ import click
 from edge.ctl.actions import takeover
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.options import GlobalOptions, global_options, yes_option
+from edge.ctl.output import terminal
 from edge.ctl.output.exits import not_found
-
-close_tokens_option = click.option(
-    "--close-tokens", is_flag=True, help="Let the operator's join tokens admit no more devices."
-)
 
 
 @click.command()
 @click.argument("name")
-@close_tokens_option
+@click.option(
+    "--keep-tokens/--close-tokens",
+    default=None,
+    help="Whether NAME's join tokens admit devices again (default: not with --yes).",
+)
 @yes_option
 @global_options
-def countersign(opts: GlobalOptions, name: str, *, close_tokens: bool, yes: bool) -> None:
+def countersign(opts: GlobalOptions, name: str, *, keep_tokens: bool | None, yes: bool) -> None:
     """Take over the devices and secrets of NAME, a removed or expired operator.
 
     Lists NAME's secrets, registry logins, join tokens, device approvals, site settings, rollout
@@ -25,9 +26,11 @@ def countersign(opts: GlobalOptions, name: str, *, close_tokens: bool, yes: bool
     accept them. If NAME's key was stolen, first revoke every device that you do not recognise, and
     add --close-tokens.
     """
+    if keep_tokens is None and (yes or not terminal.is_interactive()):
+        keep_tokens = False  # scripts that respond to a theft rely on this
     with open_fleet(opts.context) as fleet:
         fleet.snapshot.trusted_keys()
         takeover.require_permission(fleet)
         if all(each.name != name for each in fleet.ledger.operators.values()):
             raise not_found(f"cannot find a current or former operator {name!r}")
-        takeover.take_over(fleet, name, is_yes=yes, close_tokens=close_tokens)
+        takeover.take_over(fleet, name, is_yes=yes, keep_tokens=keep_tokens)

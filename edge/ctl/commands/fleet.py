@@ -135,10 +135,13 @@ def _offer_recovery_file(context: str) -> bool:
 @fleet.command("recovery-file")
 @click.argument("file", type=click.Path(path_type=Path))
 @click.option("--root-key", type=click.Path(path_type=Path), help="Root key file.")
+@click.option(
+    "--force", is_flag=True, help="Revoke the previous file even if only it can decrypt a secret."
+)
 @yes_option
 @global_options
 def create_recovery_file(
-    opts: GlobalOptions, file: Path, root_key: Path | None, *, yes: bool
+    opts: GlobalOptions, file: Path, root_key: Path | None, *, force: bool, yes: bool
 ) -> None:
     """Create FILE, which regains the fleet and its secrets if your keys are lost.
 
@@ -149,7 +152,7 @@ def create_recovery_file(
     from edge.ctl.actions import recovery_setup
 
     with open_fleet(opts.context) as fleet:
-        key = recovery_setup.set_up(fleet, file, root_key, is_yes=yes).root.public
+        key = recovery_setup.set_up(fleet, file, root_key, is_yes=yes, is_forced=force).root.public
     terminal.print_message(f"next: store {file} offline, away from this machine and the hub")
     if fleet.trusted_keys.hubs:
         terminal.print_message("then back up the hub: the file decrypts no earlier backup")
@@ -171,6 +174,7 @@ def create_recovery_file(
     help="Stop trusting this operator or root key; repeatable.",
 )
 @click.option("--no-passphrase", is_flag=True, help="Store the new keys unencrypted.")
+@click.option("--force", is_flag=True, help="Recover even if no device has reported to the hub.")
 @yes_option
 @global_options
 def recover(  # noqa: PLR0913 - one parameter for each option
@@ -181,6 +185,7 @@ def recover(  # noqa: PLR0913 - one parameter for each option
     operator: str | None,
     without: tuple[str, ...],
     no_passphrase: bool,
+    force: bool,
     yes: bool,
 ) -> None:
     """Regain a fleet on this machine with its recovery FILE.
@@ -199,6 +204,7 @@ def recover(  # noqa: PLR0913 - one parameter for each option
         without=without,
         has_passphrase=not no_passphrase,
         is_yes=yes,
+        is_forced=force,
     )
     fleet_recovery.recover(unlocked, options)
     if opts.is_json:

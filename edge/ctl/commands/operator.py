@@ -9,7 +9,7 @@ import msgspec
 
 from edge.api.nodes import NodeRow
 from edge.ctl.actions import takeover
-from edge.ctl.commands.countersign import close_tokens_option, countersign
+from edge.ctl.commands.countersign import countersign
 from edge.ctl.fleet import (
     approval,
     leftovers,
@@ -236,7 +236,7 @@ def renew(opts: GlobalOptions, name: str, root_key: Path | None) -> None:
     "--revoke-tokens", is_flag=True, help="Revoke the operator's join tokens and devices."
 )
 @click.option("--delete-deployments", is_flag=True, help="Delete the operator's deployments.")
-@close_tokens_option
+@click.option("--close-tokens", is_flag=True, help="Let NAME's join tokens admit no more devices.")
 @click.option("--yes", is_flag=True, help="Take over the listed documents without asking.")
 @root_key_option
 @global_options
@@ -341,7 +341,7 @@ def _offer_takeover(fleet: Fleet, name: str, *, is_yes: bool, close_tokens: bool
     """List what a removed operator signed; return whether it was confirmed and signed again."""
     try:
         takeover.require_permission(fleet)
-        listed = takeover.prepare(fleet, name, close_tokens=close_tokens)
+        listed = takeover.prepare(fleet, name, keep_tokens=False if close_tokens else None)
     except EdgeError as error:  # the key is removed all the same
         terminal.print_message(f"warning: {_takeover_advice(name)} (this machine cannot: {error})")
         return False

@@ -5,7 +5,7 @@ already trust it, whatever the hub has answered. Running the command again uses 
 """
 
 from collections.abc import Iterable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import click
@@ -19,15 +19,11 @@ from edge.ctl.home import keys
 from edge.ctl.options import GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
-from edge.errors import ConfigError, EdgeError, StoreError, Unreachable
+from edge.errors import ConfigError, StoreError, Unreachable
 from edge.sealing import SigningKey, is_key
 from edge.trust import recovery, root_history
 
 RECOVERY_FILE_ADVICE = "replace that with `edgectl fleet recovery-file NEW_FILE`"
-THEFT_ADVICE = (
-    "if the former key was stolen: remove what you do not recognise above, replace the hub's keys "
-    "with `edge-hub rekey`, and create pipelines' keys and unused join files again"
-)
 
 no_passphrase_option = click.option(
     "--no-passphrase", is_flag=True, help="Store the new key unencrypted."
@@ -64,9 +60,12 @@ def list_keys(opts: GlobalOptions) -> None:
     newest_first = reversed(fleet.store.key_lists)
     added_at = {key: each.issued_at for each in newest_first for key in each.root.keys}
     current = fleet.trusted_keys.root.keys
-    local = _local_key(fleet)
+    local = root_keys.local_key(fleet)
     entries = [{"key": key, "added_at": added_at[key], "local": key == local} for key in current]
-    rows = ((key, tables.format_time(added_at[key]), _location(fleet, key)) for key in current)
+    rows = (
+        (key, tables.format_time(added_at[key]), root_keys.describe_location(fleet, key))
+        for key in current
+    )
     data = {"fingerprint": fleet.root_fingerprint, "keys": entries}
     opts.print_table(data, ("KEY", "ADDED", "LOCATION"), rows)
     if not opts.is_json:
@@ -105,7 +104,7 @@ def rotate(opts: GlobalOptions, *, no_passphrase: bool, root_key: Path | None) -
             problem = f"cannot move the new root key {pending} to {path}: {error.strerror}"
             raise StoreError(f"{problem}; rename it by hand") from error
         terminal.print_message(f"replaced the root key in {path}; replace your copies of that file")
-        _report_removal(fleet)
+        root_keys.report_removal(fleet)
         _print_result(opts, fleet, _public_key(fleet, path))
 
 
@@ -150,7 +149,7 @@ def remove(opts: GlobalOptions, key: str, root_key: Path | None) -> None:
         if key not in root_history.removed_keys(fleet.ledger):
             _remove_key(fleet, key, root_key)
         terminal.print_message(f"{key} is no longer a root key")
-        _report_removal(fleet)
+        root_keys.report_removal(fleet)
         _print_result(opts, fleet, key)
 
 
@@ -214,39 +213,6 @@ def _publish(fleet: Fleet, public_keys: Iterable[str], *signers: SigningKey) -> 
     version = fleet.store.next_document_version("trust")
     document = trust_chain.with_root_keys(fleet.trusted_keys, public_keys, version, fleet.now())
     root_keys.publish_key_list(fleet, document, *signers)
-
-
-def _local_key(fleet: Fleet) -> str:
-    with suppress(EdgeError):
-        return keys.read(fleet.folder / ROOT_KEY_FILE).public
-    return ""
-
-
-def _location(fleet: Fleet, key: str) -> str:
-    if key in recovery.spare_root_keys(fleet.trusted_keys):
-        return "recovery file"
-    return "this context" if key == _local_key(fleet) else "elsewhere"
-
-
-def _report_removal(fleet: Fleet) -> None:
-    """List everything that stays trusted, because the former key may have added any of it."""
-    trust = fleet.trusted_keys
-    if trust.hubs:
-        terminal.print_message("next: `edgectl doctor` names the devices that have not seen this")
-        try:
-            fleet.snapshot.restricted_keys()
-        except EdgeError as error:
-            terminal.print_message(f"warning: cannot list the deploy keys: {error}")
-    restricted = fleet.ledger.restricted_keys.values()
-    terminal.print_message("still trusted:")
-    for key, title in (
-        *((each, f"root key ({_location(fleet, each)})") for each in trust.root.keys),
-        *((each.key, f"operator {each.name!r}") for each in trust.operators),
-        *((each.key, each.title) for each in restricted if not each.is_removed),
-        *((each.key, f"hub {each.url}") for each in trust.hubs),
-    ):
-        terminal.print_message(f"  {key}  {title}")
-    terminal.print_message(THEFT_ADVICE)
 
 
 def _print_result(opts: GlobalOptions, fleet: Fleet, key: str) -> None:

@@ -15,11 +15,13 @@ from edge.ctl.output import tables
 from edge.documents import (
     Control,
     Maintenance,
+    Member,
     Node,
     Secret,
     Tombstone,
     Voters,
     Voucher,
+    codec,
     kinds,
 )
 from edge.documents.base import SettingsDocument
@@ -120,8 +122,10 @@ class Review(Struct, frozen=True, kw_only=True):
                 assert_never(document)
 
     def _describe_token(self, token: Voucher) -> str:
-        names = ", ".join(leftovers.devices_of_token(self.ledger, token.id))
-        usage = f"used by {names}" if names else "unused"
+        users = leftovers.devices_of_token(self.ledger, token.id)
+        if revoked := len(self.ledger.uses.get(token.id, ())) - len(users):
+            users += (pluralise(revoked, "revoked device"),)
+        usage = f"used by {', '.join(users)}" if users else "unused"
         line = f"join token {token.id}, {usage}: {_settings(token)}"
         if token.stream not in self.open_tokens:
             return line
@@ -161,6 +165,10 @@ def fetch_for_review(fleet: Fleet, prefixes: Iterable[str]) -> Review:
             if not isinstance(verdict, Refused):
                 ledger.record(verdict)
                 verdicts[verdict.document.stream] = verdict
+            elif verdict.reason == "revoked":
+                member = codec.parse_unverified(data)
+                if isinstance(member, Member) and ledger.is_revoked(member.device):
+                    ledger.uses.setdefault(member.voucher, set()).add(member.device)
     ledger.trust = fleet.trusted_keys
     reported = ((e.name, e.held.items()) for e in fleet.snapshot.nodes() if e.state != "revoked")
     missed = succession.missed_deletions(ledger, reported, fleet.now())
@@ -189,8 +197,11 @@ def is_deletion_unfinished(fleet: Fleet, name: str) -> bool:
 
 def sign_again(
     fleet: Fleet, review: Review, operator: str, confirmed: Sequence[CountersignedDocument]
-) -> None:
-    """Submit the documents with this operator's signature. It is safe to repeat after a failure."""
+) -> bool:
+    """Submit the documents with this operator's signature. It is safe to repeat after a failure.
+
+    Returns False if the hub is too old to let a join token admit devices again.
+    """
     for document in confirmed:
         if isinstance(document, Node):  # another lapsed operator may have enrolled the device
             fleet.ledger.members[document.device] = review.ledger.members[document.device]
@@ -204,10 +215,10 @@ def sign_again(
     )
     fleet.submit(*(replace(e, version=next_version(e.stream), issued_at=now) for e in versioned))
     # Tokens go last, because they make the hub resend everything that devices had rejected.
-    _sign_tokens(fleet, review, [each for each in confirmed if isinstance(each, Voucher)])
+    return _sign_tokens(fleet, review, [each for each in confirmed if isinstance(each, Voucher)])
 
 
-def _sign_tokens(fleet: Fleet, review: Review, tokens: Sequence[Voucher]) -> None:
+def _sign_tokens(fleet: Fleet, review: Review, tokens: Sequence[Voucher]) -> bool:
     def submit(chosen: list[Voucher], sign: Callable[[bytes, Signer], bytes]) -> list[Voucher]:
         """Return the tokens that the hub did not store."""
         signer = fleet.operator_key.signer
@@ -217,14 +228,17 @@ def _sign_tokens(fleet: Fleet, review: Review, tokens: Sequence[Voucher]) -> Non
         return [each for each in chosen if each.stream not in stored]
 
     closed = [each for each in tokens if each.stream not in review.open_tokens]
-    for token in submit([e for e in tokens if e not in closed], succession.adopt_token):
-        problem = f"join token {token.id} admits no more devices, because edge-hub is too old"
-        fleet.ui.print_message(f"warning: {problem}")
-        if leftovers.devices_of_token(review.ledger, token.id):
+    refused = submit([each for each in tokens if each not in closed], succession.adopt_token)
+    for token in refused:
+        advice = "upgrade edge-hub, and countersign with --keep-tokens"
+        fleet.ui.print_message(f"warning: join token {token.id} admits no devices; {advice}")
+        is_countersigned = len(review.verdicts[token.stream].signers) > 1
+        if leftovers.devices_of_token(review.ledger, token.id) and not is_countersigned:
             closed.append(token)
     if submit(closed, succession.countersign):
         advice = "upgrade edge-hub if it is older than 0.3.0, and run the command again"
         raise ConfigError(f"the hub did not store a countersigned join token; {advice}")
+    return not refused
 
 
 def _take_over_approval(node: Node, ledger: Ledger, operator: str) -> Node:

@@ -31,7 +31,7 @@ class RemovedOperatorResources(msgspec.Struct, frozen=True, kw_only=True):
 
     def lines(self) -> tuple[str, ...]:
         """Describe the resources, without a ready command that would take devices down."""
-        tokens = (f"{k} ({join_truncated(v) or 'unused'})" for k, v in self.tokens.items())
+        tokens = (f"{k} ({join_truncated(v) or 'no devices'})" for k, v in self.tokens.items())
         lines = []
         if names := join_truncated(self.deployments):
             lines.append(f"the newest revision of {names}, which keeps running until you deploy")

@@ -10,16 +10,21 @@ from msgspec.structs import replace
 
 from edge import documents, envelope, files
 from edge.ctl.fleet import restricted_keys, trust_chain
-from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.fleet.fleet import ROOT_KEY_FILE, Fleet
+from edge.ctl.home import keys
 from edge.ctl.output.exits import CommandExit, ExitCode, exit_code_for
 from edge.documents import Document, RestrictedKeys, Trust
 from edge.documents.deploy_keys import RESTRICTED_KEYS_STREAM
 from edge.errors import EdgeError, RequestError, TrustError, Unreachable
 from edge.sealing import SigningKey
-from edge.trust import Known, hubkeys, judge
+from edge.trust import Known, hubkeys, judge, recovery
 
 RESTRICTED_KEYS_FILE = "restricted-keys.json"
 """The list as it was last signed again, for a hub that is restored from an older backup."""
+THEFT_ADVICE = (
+    "if the former key was stolen: remove what you do not recognise above, replace the hub's keys "
+    "with `edge-hub rekey`, and create pipelines' keys and unused join files again"
+)
 
 
 def sync_key_lists(fleet: Fleet) -> Trust:
@@ -108,5 +113,38 @@ def _next_restricted_keys(fleet: Fleet) -> tuple[RestrictedKeys, ...]:
         fleet.ui.print_message(f"warning: {problem}, so they stop working; run `edgectl doctor`")
         return ()
     version = fleet.store.next_document_version(stream)
-    keys = restricted_keys.effective_keys(fleet.ledger)
-    return tuple(replace(each, keys=keys, version=version, issued_at=fleet.now()) for each in lists)
+    kept = restricted_keys.effective_keys(fleet.ledger)
+    return tuple(replace(each, keys=kept, version=version, issued_at=fleet.now()) for each in lists)
+
+
+def local_key(fleet: Fleet) -> str:
+    with suppress(EdgeError):
+        return keys.read(fleet.folder / ROOT_KEY_FILE).public
+    return ""
+
+
+def describe_location(fleet: Fleet, key: str) -> str:
+    if key in recovery.spare_root_keys(fleet.trusted_keys):
+        return "recovery file"
+    return "this context" if key == local_key(fleet) else "elsewhere"
+
+
+def report_removal(fleet: Fleet) -> None:
+    """List everything that stays trusted, because the former key may have added any of it."""
+    trust = fleet.trusted_keys
+    if trust.hubs:
+        fleet.ui.print_message("next: `edgectl doctor` names the devices that have not seen this")
+        try:
+            fleet.snapshot.restricted_keys()
+        except EdgeError as error:
+            fleet.ui.print_message(f"warning: cannot list the deploy keys: {error}")
+    restricted = fleet.ledger.restricted_keys.values()
+    fleet.ui.print_message("still trusted:")
+    for key, title in (
+        *((each, f"root key ({describe_location(fleet, each)})") for each in trust.root.keys),
+        *((each.key, f"operator {each.name!r}") for each in trust.operators),
+        *((each.key, each.title) for each in restricted if not each.is_removed),
+        *((each.key, f"hub {each.url}") for each in trust.hubs),
+    ):
+        fleet.ui.print_message(f"  {key}  {title}")
+    fleet.ui.print_message(THEFT_ADVICE)

@@ -7,6 +7,9 @@ upload. `edge.ctl.output.terminal` implements it.
 from collections.abc import Callable
 from typing import Protocol
 
+from edge.ctl.output.exits import CommandExit, ExitCode
+from edge.errors import ConfigError
+
 Notify = Callable[[str], None]
 """Passes a one-line message on to the user."""
 
@@ -25,3 +28,13 @@ class UserInterface(Protocol):
 
     def is_confirmed(self, question: str) -> bool:
         """Like `confirm`, but no answer counts as a no."""
+
+
+def require_confirmation(ui: UserInterface, question: str, refusal: str, *, is_yes: bool) -> None:
+    """Raise unless the user agrees; a script without ``--yes`` fails with ``refusal``."""
+    if is_yes:
+        return
+    if not ui.is_interactive():
+        raise ConfigError(refusal)
+    if not ui.confirm(question):
+        raise CommandExit(ExitCode.INTERRUPTED, "nothing was changed")

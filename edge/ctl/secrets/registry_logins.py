@@ -140,6 +140,9 @@ def replace_registry_login(
     """
     fleet = distributor.holders.fleet
     name = access.login_secret_name(login.registry)
+    for source in filter(None, (login, login.mirror)):  # stored settings are carried over
+        for prefix in access.credential_lookup_prefixes(source.registry):
+            sharing.warn_if_lapsed(fleet, access.login_secret_name(prefix))
     scope = fleet.local_operator.scope.name
     holding = fleet.ledger.secrets.get(name, {})
     wanted = {each.id for each in _devices(distributor, login.registry, deployments)}

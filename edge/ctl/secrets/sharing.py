@@ -48,14 +48,20 @@ def _operator_history(fleet: Fleet) -> list[Operator]:
     return list(entries.values())
 
 
+def warn_if_lapsed(fleet: Fleet, name: str) -> None:
+    """Name a value that is passed on, if its signer has lapsed since this machine accepted it."""
+    signers = fleet.snapshot.box_signers.get(name, frozenset())
+    if operator := succession.lapsed_operator(fleet.ledger, signers, fleet.now()):
+        problem = f"using {name}, which a former or expired key of {operator} signed"
+        advice = f"run `edgectl operator countersign {operator}`, or replace it"
+        fleet.ui.print_message(f"warning: {problem}; {advice}")
+
+
 def decrypt_own_copy(fleet: Fleet, box: Secret) -> bytes:
-    """Decrypt one of the snapshot's copies to pass it on; warn if its signer has lapsed since."""
+    """Decrypt one of the snapshot's copies to pass it on."""
+    warn_if_lapsed(fleet, box.name)
     ledger = fleet.ledger
     signers = fleet.snapshot.box_signers.get(box.name, frozenset({fleet.operator_public_key}))
-    if operator := succession.lapsed_operator(ledger, signers, fleet.now()):
-        problem = f"using {box.name}, which a former or expired key of {operator} signed"
-        advice = f"run `edgectl operator countersign {operator}`, or set it again"
-        fleet.ui.print_message(f"warning: {problem}; {advice}")
     is_scoped = box.scope and all(
         e.scope.name for e in _operator_history(fleet) if e.key in signers
     )

@@ -102,6 +102,15 @@ def test_an_adopted_token_admits_devices_and_cannot_be_replaced_by_a_replay(hub)
     assert isinstance(hub.submit(LATECOMER), Accepted)
 
 
+def test_only_an_adoption_reopens_a_closed_token(hub):
+    hub.submit(COUNTERSIGNED)
+    for data in (signed(builders.voucher(), NEXT), succession.adopt_token(TOKEN, SCOPED)):
+        assert hub.submit(data, LATECOMER).reason == "voucher-closed"
+    hub.submit(succession.adopt_token(COUNTERSIGNED, NEXT))
+    hub.restart()
+    assert isinstance(hub.submit(LATECOMER), Accepted)
+
+
 def test_a_closed_token_stays_closed_when_its_countersigner_leaves(hub):
     assert list(succession.adoptable_tokens(hub.state.ledger, NOW))
     hub.submit(COUNTERSIGNED, signed(builders.trusted(3, operators=(builders.operator("third"),))))
