@@ -15,9 +15,10 @@ from edge.ctl.deploy.loading.request import DeployNotice, DeployRequest, resolve
 from edge.ctl.deploy.planning import planner, secret_changes
 from edge.ctl.deploy.previews import builder, manifest_warnings, seed_plan
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
-from edge.ctl.deploy.revisions import site_checks
+from edge.ctl.deploy.revisions import reused_names, site_checks
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import FleetStatus
+from edge.ctl.rollout import old_revisions
 from edge.ctl.secrets import approval_prompt
 from edge.documents import Node
 from edge.errors import ConfigError
@@ -90,15 +91,32 @@ def prepare_deploy(
     """Return the next revision, unsigned, with a preview of its effects."""
     planned = planner.plan_revision(fleet, request)
     draft = builder.build_preview(fleet, request, planned)
+    if not draft.plan.is_new_version:
+        return draft
+    problem = _reused_name_problem(fleet, draft)
     # An old device that has joined since the deploy must not block a stop, a move or an undo.
     was_checked = not is_manifest and site_checks.needs_upgraded_sites(draft.before)
-    if was_checked or not draft.plan.is_new_version:
-        return draft
-    hosts = set(planned.placement.places.values())
-    problem = site_checks.outdated_site_problem(draft.deployment, planned.scheduling.nodes, hosts)
+    if not (problem or was_checked):
+        hosts = set(planned.placement.places.values())
+        nodes = planned.scheduling.nodes
+        problem = site_checks.outdated_site_problem(draft.deployment, nodes, hosts)
     if not problem:
         return draft
     problem = f"cannot deploy {request.name}: {problem}"
     if not request.is_dry:
         raise ConfigError(problem)
     return replace(draft, plan=replace(draft.plan, warnings=(problem, *draft.plan.warnings)))
+
+
+def _reused_name_problem(fleet: Fleet, draft: PreparedDeploy) -> str:
+    newest = draft.before
+    after = draft.deployment
+    if newest is None or not reused_names.may_reuse_name(newest, after):
+        return ""
+    in_use = {after.fallback}
+    for row in fleet.snapshot.replicas():
+        if row.deployment == after.name:
+            in_use |= {row.revision, row.wanted}
+    numbers = sorted(in_use - {0, newest.version})
+    older = (old_revisions.fetch_unverified_revision(fleet, after.name, each) for each in numbers)
+    return reused_names.reused_name_problem([each for each in older if each], newest, after)

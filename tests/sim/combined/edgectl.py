@@ -54,6 +54,7 @@ class Process(threading.Thread):
         self.documents: list[Document] = []
         """The documents that the hub has accepted from this command."""
         self.output = ""
+        self.error = ""
         self._simulation = simulation
         self._on_exit = on_exit
         self._crash: Exception | None = None
@@ -70,6 +71,7 @@ class Process(threading.Thread):
             self.exit_code = result or 0
         except EdgeError as error:
             self._simulation.log("output", "ctl", f"edgectl: {error}")
+            self.error = str(error)
             self.exit_code = exit_code_for(error)
         except SystemExit:
             pass

@@ -19,6 +19,7 @@ from tests.sim.combined.script import Command
 
 EffectCheck = Callable[[Process], Iterable[str]]
 TIMEOUT = "--timeout 60s"
+UNFINISHED_RENAME = "Finish the rename first"
 
 
 def deploy_command(table: Table) -> Command:
@@ -41,6 +42,7 @@ class Operator:
     def execute(self, command: Command) -> None:
         """Start a command, without waiting for its end."""
         facts = self._facts
+        earlier_manifests = dict(self.manifests)
         self._write_files(command)
         earlier_values = deepcopy(facts.secret_values)
         check = self._prepare_check(command)
@@ -57,6 +59,8 @@ class Operator:
         process.resume()
         if process.exit_code and not process.documents:  # a refused command sets no secret
             facts.secret_values = earlier_values
+            if UNFINISHED_RENAME in process.error:  # the operator takes the advice
+                self.manifests.update(earlier_manifests)
 
     def continue_rollouts(self) -> None:
         """Resume the rollouts that this operator has paused, and promote those that need it."""

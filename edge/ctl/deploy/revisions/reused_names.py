@@ -1,0 +1,56 @@
+"""Refuses to reuse a workload's name while that would undo the ordering of a ``strict`` rename.
+
+Voters do not order two names that a revision has side by side (`edge.placement.renames`). After
+``a`` is renamed to ``b``, a revision with ``b`` and another ``a`` could therefore start ``b``
+beside the first ``a``. The same happens if a workload is renamed to a name that is being removed.
+"""
+
+from collections.abc import Sequence
+
+from edge.documents import Deployment
+from edge.model import Workload
+from edge.placement.renames import strict_only_in
+from edge.placement.slot_kinds import replica_id_separator
+from edge.rollout.replacement import can_keep_container
+
+
+def may_reuse_name(newest: Deployment, after: Deployment) -> bool:
+    """Return whether the older revisions have to be fetched for `reused_name_problem`."""
+    has_strict = any(each.failover == "strict" for each in after.workloads)
+    return has_strict and bool(_only_in(after, newest))
+
+
+def reused_name_problem(older: Sequence[Deployment], newest: Deployment, after: Deployment) -> str:
+    """Return why ``after`` must not follow ``newest`` yet, or "".
+
+    ``older`` are the revisions that still run, or that a rollback would start.
+    """
+    for added in _only_in(after, newest):
+        name = added.name
+        namesakes = [(e, e.workloads_by_name[name]) for e in older if name in e.workloads_by_name]
+        if any(can_keep_container(old, added) for _, old in namesakes):
+            continue  # the same workload returns, as in an undo
+        for revision, old in namesakes:
+            if replica_id_separator(old) != replica_id_separator(added):
+                continue
+            other = _other_name(old, revision, newest, after)
+            if other := other or _other_name(added, after, newest, revision):
+                return (
+                    f"the name {name} is still in use by revision {revision.version}, so a renamed"
+                    f" strict workload could run as both {name} and {other}. Finish the rename"
+                    f" first: roll out a revision without {name} everywhere, or choose another name"
+                )
+    return ""
+
+
+def _other_name(workload: Workload, own: Deployment, newest: Deployment, other: Deployment) -> str:
+    """Return the name that a workload may have in revision ``other`` by way of ``newest``."""
+    is_job = workload.run is not None
+    is_renamed = any(bool(each.run) == is_job for each in _only_in(newest, own))
+    if workload.failover != "strict" or not is_renamed:
+        return ""
+    return next((e.name for e in strict_only_in(other, own) if bool(e.run) == is_job), "")
+
+
+def _only_in(revision: Deployment, other: Deployment) -> list[Workload]:
+    return [each for each in revision.workloads if each.name not in other.workloads_by_name]

@@ -1,0 +1,45 @@
+"""A name is not reused while the rename of a strict workload is unfinished."""
+
+import pytest
+
+from edge.ctl.deploy.revisions import reused_names
+from edge.documents import Deployment
+from tests.support import builders
+
+
+def revision(text: str, failover: str) -> Deployment:
+    """``a1 b2`` has the workloads a and b, which run the programs 1 and 2."""
+    workloads = tuple(
+        builders.workload(name, failover=failover, env={"PROGRAM": program})
+        for name, program in text.split()
+    )
+    return builders.deployment(workloads=workloads)
+
+
+def is_refused(history: str, failover: str = "strict") -> bool:
+    *older, newest, after = (revision(each, failover) for each in history.split(","))
+    is_checked = reused_names.may_reuse_name(newest, after)
+    return is_checked and bool(reused_names.reused_name_problem(older, newest, after))
+
+
+@pytest.mark.parametrize(
+    "history", ["a1, b1, b1 a2", "a1 c2, b1 c2, b1 a2", "a1 b2, a1, b1", "a1, b1, c1 a2"]
+)
+def test_name_of_an_unfinished_rename_is_refused(history: str) -> None:
+    assert is_refused(history)
+    assert not is_refused(history, "available")
+
+
+@pytest.mark.parametrize(
+    "history",
+    [
+        pytest.param("b1, b1 a2", id="finished"),
+        pytest.param("a1, b1, a1", id="undone"),
+        pytest.param("a1, b1, a3", id="undone-and-updated"),
+        pytest.param("a1 c2, b1 d2, a1 d2", id="partly-undone"),
+        pytest.param("a1, b1, b1 c2", id="another-name"),
+        pytest.param("a1 c2, c2, c2 a3 b4", id="never-renamed"),
+    ],
+)
+def test_other_edits_are_accepted(history: str) -> None:
+    assert not is_refused(history)
