@@ -12,6 +12,7 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from edge import conditions
+from edge.documents import Deployment
 from edge.errors import StoreError, TemporaryError
 from edge.model import ReplicaStatus
 from edge.rollout import order
@@ -32,6 +33,7 @@ from node.reconcile import (
     shared_networks,
     storage_limits,
     unverified,
+    volume_writers,
 )
 from node.reconcile.backends import Readiness
 from node.reconcile.holds import HoldInput
@@ -40,6 +42,7 @@ from node.reconcile.planner import ActionChain, PlannerInput, ReconcilePlan, Res
 from node.reconcile.probe_tracker import ProbeTracker
 from node.reconcile.secret_rotator import SecretRotator
 from node.reconcile.unverified import Verification
+from node.reconcile.volume_writers import VolumeWriters
 from node.rollout.bake_time import HealthSample
 from node.runs.scheduler import JobScheduler
 
@@ -98,6 +101,7 @@ class ReconcilerCore(Struct, kw_only=True):
     _wall: float | None = None
     """The Unix time of this pass, if a replica has active hours and the clock is set."""
     _verifications: dict[str, Verification] | None = None
+    _container_revisions: Mapping[str, Deployment] = {}
 
     def desired_replicas(self, now: float) -> DesiredReplicas:
         """Apply the updates that are due, and return the replicas for the next pass."""
@@ -226,7 +230,24 @@ class ReconcilerCore(Struct, kw_only=True):
         )
         blue = tuple(replace(each, holds=holds.holds(each, inputs)) for each in blue)
         current = tuple(replace(each, holds=holds.holds(each, inputs)) for each in current)
-        return blue, current
+        return blue, self._with_volume_holds({each.slot: each for each in current})
+
+    def _with_volume_holds(self, replicas: Mapping[str, Replica]) -> tuple[Replica, ...]:
+        revisions = self.agent.revisions
+        gates = self.agent.rollouts.revision_change_conditions
+        self._container_revisions = volume_writers.track_container_revisions(
+            self._container_revisions, self.snapshot.containers, replicas, revisions, self.host
+        )
+        writers = VolumeWriters(
+            host=self.host,
+            replicas=replicas,
+            snapshot=self.snapshot,
+            busy=self.in_flight.unsettled_replicas,
+            revisions=revisions,
+            container_revisions=self._container_revisions,
+            has_failed=lambda revision: gates().has_revision_failed(revision),
+        )
+        return writers.with_holds()
 
     def _track_active_hours(self, replicas: tuple[Replica, ...]) -> float | None:
         """Note when active hours next start or end; return the time, if it is needed and known."""

@@ -111,6 +111,7 @@ class CombinedRun:
         problems = (
             *(f"{Rule.SAFETY}: {each}" for each in runner.check_safety(self.simulation)),
             *succession.find_double_runs(facts),
+            *succession.find_double_writers(facts),
             *self._violations,
             *self.operator.violations,
             *self._downtime.violations.values(),

@@ -4,8 +4,9 @@ The manifests name each program in a variable, which a rename keeps and Tutti do
 """
 
 from collections.abc import Iterator
-from itertools import combinations
+from itertools import combinations, pairwise
 
+from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import deployment_of, parts_of, workload_of
 from edge.sim.device.runtime import SLOW_STOP_SECONDS, ContainerRun
@@ -51,6 +52,8 @@ def find_double_runs(facts: Facts) -> Iterator[str]:
             continue
         if first.slot != second.slot and first.is_strict != second.is_strict:
             facts.exemptions.add(Limit.NO_PAIR.name)
+        elif _is_name_kept(facts, first, second):
+            facts.exemptions.add(Limit.NAME_KEPT.name)
         elif _is_becoming_strict(facts, overlap):
             facts.exemptions.add(Limit.BECOMING_STRICT.name)
         elif not _has_just_resumed(overlap):
@@ -64,6 +67,50 @@ def _are_copies(facts: Facts, first: ContainerRun, second: ContainerRun) -> bool
         return False
     # A name may be reused for another program, which may then run beside a `strict` one.
     return program(facts.workload(first)) == program(facts.workload(second))
+
+
+def _is_name_kept(facts: Facts, *runs: ContainerRun) -> bool:
+    """Return whether one deploy gave a container's name to another program.
+
+    Only the oracle's variable distinguishes that from an update of the workload with that name.
+    """
+    names = {workload_of(each.slot) for each in runs}
+    if len(names) == 1 or not any(names <= {*facts.revision(e).workloads_by_name} for e in runs):
+        return False
+    return any(
+        program(old) != program(after.workloads_by_name.get(old.name, old))
+        for before, after in pairwise(_revisions_between(facts, *runs))
+        for old in before.workloads
+        if old.name in names
+    )
+
+
+def _revisions_between(facts: Facts, *runs: ContainerRun) -> list[Deployment]:
+    numbers = [each.started_in for each in runs]
+    history = facts.history(deployment_of(runs[0].slot))
+    return [each for each in history if min(numbers) <= each.version <= max(numbers)]
+
+
+def find_double_writers(facts: Facts) -> Iterator[str]:
+    """Yield the overlaps of two workloads on a volume that no revision lets them share."""
+    writers = (each for each in facts.simulation.container_runs if each.volumes)
+    for first, second in combinations(writers, 2):
+        name = deployment_of(first.slot)
+        if (first.node, name) != (second.node, deployment_of(second.slot)):
+            continue
+        if not (overlap := invariants.find_overlap(first, second, facts.now)):
+            continue
+        names = {workload_of(first.slot), workload_of(second.slot)}
+        for volume in sorted(first.volumes & second.volumes):
+            if not any(_shares_volume(each, names, volume) for each in facts.history(name)):
+                period = f"had {volume} for {overlap.seconds:.1f} s from {overlap.at:.1f} s"
+                yield f"{Rule.TWO_WRITERS}: {_describe(first)} and {_describe(second)} {period}"
+
+
+def _shares_volume(revision: Deployment, names: set[str], volume: str) -> bool:
+    users = {e.name for e in revision.workloads if any(v.source == volume for v in e.volumes)}
+    is_blue_green = revision.rollout and revision.rollout.strategy == "blue-green"
+    return names <= users or bool(is_blue_green and names & users)
 
 
 def _has_just_resumed(overlap: invariants.SplitBrain) -> bool:

@@ -98,6 +98,9 @@ TRANSITIONS = {
         deploy(db=OLD | STRICT | {"require": {"role": "front"}}),
     ),
     "port-and-volume": _change(deploy(db=OLD), deploy(db=OLD | VOLUME | {"ports": ["8080:80"]})),
+    "volume-to-sibling": _change(
+        deploy(GROUP, db=OLD | DATA, web=WEB), deploy(ROLLING, GROUP, db=NEW, web=WEB | DATA)
+    ),
     "hours": _change(
         deploy(db=OLD), deploy(db=OLD | {"hours": {"opens": "0 20 * * *", "lasts": "1h"}})
     ),
