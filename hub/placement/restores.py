@@ -82,8 +82,11 @@ class RestorePlanner:
             if _reports_data(other, place, names):
                 return None
             # A report lacks the unit just after a boot, and until its device has the revision.
-            was_primary = any(e.volume in keys for e in self._current.backups.get(other.device, ()))
-            may_have_run = was_primary or (record is None and place.term > 1)
+            # The volumes alone prove nothing, as a device that waits has empty ones.
+            kept = self._current.backups.get(other.device, ())
+            was_primary = any(each.record and each.volume in keys for each in kept)
+            is_unknown = record is None and place.term > 1 and not other.is_reporting
+            may_have_run = was_primary or is_unknown
             if may_have_run and _may_have_volumes(other, place, names, was_primary=was_primary):
                 return None
         return RestorePermit(slot=place.slot, term=place.term, record=record)

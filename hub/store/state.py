@@ -397,8 +397,9 @@ def update_state_from_snapshot(state: HubState, snapshot: DatabaseSnapshot) -> H
         _replay(state, stored)
     for row in snapshot.reports:
         _replay_report(state, row)
-        if backups := row.backups and decoding.try_decode(row.backups, tuple[VolumeBackup, ...]):
-            state.backups[row.device] = backups
+        if row.backups:
+            backups = decoding.try_decode(row.backups, tuple[VolumeBackup, ...])
+            state.backups[row.device] = backups or ()
     state.losses = lost_volumes.load_log(snapshot.meta, state.ledger)
     state.slot_owners = dict(snapshot.slot_owners)
     finished_runs = snapshot.meta.get(FINISHED_RUNS_META_KEY, "")

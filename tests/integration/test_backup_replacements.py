@@ -136,17 +136,20 @@ class TestOneDeviceSites:
     """PostgreSQL uses a REST server, and SQLite uses S3. The tests build on each other."""
 
     @pytest.fixture(scope="class")
-    def lab(self, tmp_path_factory):
+    @classmethod
+    def lab(cls, tmp_path_factory):
         with backup_lab(tmp_path_factory.mktemp("sites"), "bakery:1", "hotel:1") as lab:
             yield lab
 
     @pytest.fixture(scope="class")
-    def shop(self, lab):
+    @classmethod
+    def shop(cls, lab):
         with postgres(lab) as shop:
             yield shop
 
     @pytest.fixture(scope="class")
-    def meter(self, lab):
+    @classmethod
+    def meter(cls, lab):
         loaded_sqlite.push_image(lab)
         set_secret(lab, "meter/backup-password", "for-the-meters")
         set_secret(lab, "meter/login", restic.S3_SECRET)

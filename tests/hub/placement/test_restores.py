@@ -19,10 +19,10 @@ def waiting(term):
 
 def test_a_takeover_during_a_restore_gets_a_permit_once_the_first_device_has_let_go():
     hub = BackupHub(failover="available")
-    hub.report("n1", replicas=(waiting(term=1),))
+    hub.report("n1", replicas=(waiting(term=1),), backups=(BackupStatus(DB, ("data",)),))
     hub.report("n2", replicas=(waiting(term=2),))
     assert "n2" not in hub.permits()
-    hub.report("n1")
+    hub.report("n1", volumes=(VolumeStatus("notes", "data", DB),))  # an empty one
     assert [each.term for each in hub.state.assignments[hub.devices["n2"].id].restores] == [2]
 
 
