@@ -92,7 +92,8 @@ class Approval(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 class Ledger:
     """The store of verified documents, against which new documents are checked.
 
-    Only `record` adds to it. ``anchor`` is the expected fingerprint of the fleet's first root keys.
+    Only `record` adds to it. ``anchor`` is the fingerprint of the root keys where verification
+    starts. On a device, those are its join file's, so it differs between the devices of a fleet.
     ``me`` is the device's id on a device, and "" elsewhere. ``counts_uses`` is set on the hub,
     which sees every device that uses a join token.
     """

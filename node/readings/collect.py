@@ -168,7 +168,10 @@ class ReadingCollector(Struct, OptionalService):
         trigger = self.factory.create(replica, entries[0], sink, sink.set_failure)
         # Without the device's name, so that a standby resumes the session after a failover.
         owner = replica.slot if container else key.source
-        identity = (agent.ledger.anchor, owner, key.topic, *key.login)
+        # Fleets with the same name may share an external broker. All of their keys can change.
+        trust = agent.ledger.trust
+        hub = trust.hubs[0].url if trust and trust.hubs and not container else ""
+        identity = (agent.ledger.fleet, hub, owner, key.topic, *key.login)
         trigger.client_id = portable_client_id("tutticollect", repr(identity))
         if container:
             # The service name could lead to another replica, and only after its first health check.

@@ -65,6 +65,18 @@ async def test_messages_from_a_daemon_restart_are_recorded_in_order(folder, port
         assert device.values["door"] == list(range(900))
 
 
+async def test_a_device_that_joined_under_other_root_keys_resumes_the_session(folder, port):
+    collect_from(folder, port)
+    async with subscribed(folder, port):
+        pass
+    await publish(port, "door", 1)
+    standby = CollectingDevice(folder)
+    standby.agent.ledger.anchor = "sha256:" + "0" * 64
+    async with standby.running():
+        await catch_up(standby, port)
+    assert standby.values["door"] == [1]
+
+
 async def test_retained_state_survives_an_overflow_of_the_brokers_queue(folder, port):
     collect_from(folder, port)
     async with subscribed(folder, port):
