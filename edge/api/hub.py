@@ -112,6 +112,7 @@ class Challenge(Struct, frozen=True, kw_only=True):
 
     nonce: str
     hub: Annotated[str, doc("the hub's key")]
+    trust: Annotated[Counter, doc("the version of the hub's list of trusted keys, or 0")] = 0
 
 
 class Token(Struct, frozen=True, kw_only=True):

@@ -333,7 +333,9 @@ class Api:
         self._admit(request)
         now = self._writer.clock()
         nonce = self._sessions.challenge(os.urandom(NONCE_RANDOM_BYTES), now)
-        return requests.as_json(Challenge(nonce=nonce, hub=self._writer.state.hub))
+        state = self._writer.state
+        version = state.ledger.trust.version if state.ledger.trust else 0
+        return requests.as_json(Challenge(nonce=nonce, hub=state.hub, trust=version))
 
     @Route(
         "POST /v1/sessions",

@@ -130,6 +130,18 @@ def test_the_list_shows_that_a_revoked_device_used_a_token(shop):
     assert token in shop.ec("operator", "countersign", "rita", "--close-tokens").stderr
 
 
+def test_a_revocation_names_the_secrets_that_a_removed_operator_had_sent(shop):
+    shop.stage.join("kiosk", create_token(shop.site, "kiosk"))
+    kim = shop.operator("kim")
+    kim.edgectl("secret", "generate", "kiosk/pw")
+    kim.edgectl("deploy", shop.manifest("kiosk", "pw", sites='["kiosk"]'), "--yes")
+    shop.ec("operator", "remove", "kim", "--delete-deployments")
+    shop.stage.lose("kiosk")
+    advice = shop.ec("node", "revoke", "kiosk", "--yes").stderr
+    shop.ec("operator", "countersign", "kim", "--yes")
+    assert "kiosk/pw" in advice
+
+
 def test_a_new_login_names_the_removed_operator_whose_settings_it_keeps(alone, shop):
     alone.operator("mona").edgectl("registry", "login", shop.registry.name, "--plain-http")
     alone.ec("registry", "list")

@@ -27,6 +27,7 @@ from edge.documents import KeySet
 from edge.errors import StoreError, WireError
 from edge.sealing import SigningKey
 from edge.units import DAY, MIB
+from tests.integration.test_departures import boot_card
 from tests.support import fake_devices, hubs, programs, registries
 from tests.support.remote_access import Terminal
 
@@ -102,6 +103,11 @@ class Office:
     def lose_hub(self):
         self.site.stop()
         shutil.rmtree(self.site.state)
+
+    def restore_hub(self, backup):
+        self.lose_hub()
+        self.edge_hub("restore", str(backup))
+        self.site.start()
 
     def is_blank(self, machine):
         home = self.site.folder / machine
@@ -235,9 +241,7 @@ def test_a_backup_older_than_the_file_returns_control_and_names_lost_secrets(unp
     office = unprotected
     office.edge_hub("backup", str(tmp_path / "backup"))
     office.run("old", f"fleet recovery-file {office.file}")
-    office.lose_hub()
-    office.edge_hub("restore", str(tmp_path / "backup"))
-    office.site.start()
+    office.restore_hub(tmp_path / "backup")
     office.recover("new", code=ExitCode.FAILURE)
     assert "shop/early" in office.err.splitlines()[-1]
     office.set_secret("new", "shop/early", b"again")
@@ -266,9 +270,7 @@ def test_a_device_follows_although_the_backup_lacks_its_newest_keys(office, tmp_
     for command in ("root rotate", "operator renew operator"):
         office.run("old", command)
         device.receive(open_fleet().store.chain[-1])
-    office.lose_hub()
-    office.edge_hub("restore", str(tmp_path / "backup"))
-    office.site.start()
+    office.restore_hub(tmp_path / "backup")
     office.recover("new", code=ExitCode.FAILURE)
     assert office.is_blank("new")
     office.recover("new", "--force")
@@ -278,6 +280,40 @@ def test_a_device_follows_although_the_backup_lacks_its_newest_keys(office, tmp_
         devices.perform(device.run(certificate))
         office.site.until("the device follows", lambda: device.ledger.trust == trusted)
         office.site.until("it has reported", lambda: not office.recover("new", code=None))
+
+
+@pytest.mark.long
+def test_a_restored_hub_drops_removed_operators_and_gets_lost_copies_again(office, tmp_path):
+    office.add_operator("bob")
+    office.edge_hub("backup", str(tmp_path / "backup"))
+    office.recover("new")
+    office.run("new", "operator remove bob --yes")
+    assert office.secrets("old") == SECRETS
+    office.restore_hub(tmp_path / "backup")
+    office.set_secret("bob", "shop/late", b"late")
+    office.run("new", "get nodes")
+    office.run("bob", "get nodes", ExitCode.NOT_ALLOWED)
+    office.run("new", "operator countersign bob", ExitCode.FAILURE)
+    assert "warning: secret shop/late" in office.err
+    office.run("new", "secret remove shop/late --yes")
+    office.recover("new")
+    for machine in ("new", "old"):
+        office.run(machine, "secret sync")
+        assert "warning" not in office.err
+        assert office.secrets(machine) == SECRETS
+
+
+@pytest.mark.long
+def test_a_device_is_replaced_although_a_restore_has_lost_its_settings(office, tmp_path):
+    office.run("old", "token create --site a")
+    boot_card(office.site, office.out, "n1")
+    office.edge_hub("backup", str(tmp_path / "backup"))
+    office.run("old", "node approve n1")
+    office.restore_hub(tmp_path / "backup")
+    office.run("old", f"node replace n1 --yes --no-wait --file {tmp_path / 'join'}")
+    with fake_devices.device_runner() as devices:
+        new = devices.join("n1", (tmp_path / "join").read_text())
+        office.run("old", f"node replace n1 --new-id {new.id}")
 
 
 @pytest.mark.long

@@ -333,7 +333,7 @@ def test_a_restored_hub_gets_the_rotations_back(site, command):
     restore = back_up(site)
     assert run(*ROTATE) == run(*ROTATE) == 0
     restore()
-    assert rotation_finding(site)["level"] == "problem"
+    assert open_fleet().has_hub_lost_key_lists()
     assert run(*command) == 0
     assert rotation_finding(site)["level"] == "ok"
     assert len(deploy_keys_on_new_machine(site)) == 1

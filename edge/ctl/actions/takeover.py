@@ -3,7 +3,9 @@
 The hub is asked once. Only the documents of that answer are signed, so it cannot add any later.
 """
 
+import math
 from collections.abc import Iterator, Sequence
+from itertools import pairwise
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -33,6 +35,8 @@ class Takeover(Struct, frozen=True, kw_only=True):
     documents: Sequence[CountersignedDocument]
     values: Sequence[StoredValue]
     """The secrets and registry logins, with only the copies to sign."""
+    removed_at: float
+    """When a key of the operator was last removed; infinite if none was."""
 
     @property
     def count(self) -> int:
@@ -49,6 +53,9 @@ class Takeover(Struct, frozen=True, kw_only=True):
             devices = sorted(members[e].member.name for e in value.copies if e in members)
             holders = f", for {', '.join(devices)}" if devices else ""
             yield f"  {value.title}: version {value.version}, {scope}{holders}"
+            signed_at = max(each.document.issued_at for each in value.copies.values())
+            if signed_at > self.removed_at:
+                yield f"warning: {value.title} was signed after the key's removal; replace it"
         if any(each.stream in self.review.open_tokens for each in self.documents):
             command = f"edgectl operator countersign {self.operator} --close-tokens"
             yield f"If these join files may be in the wrong hands, use `{command}` instead."
@@ -74,7 +81,22 @@ def prepare(fleet: Fleet, operator: str, *, keep_tokens: bool | None) -> Takeove
         if copies and not _is_rewrapped(fleet, value):
             values.append(replace(value, copies=copies))
     documents = [*review.lapsed_documents_of(operator, fleet.now()), *reopened]
-    return Takeover(operator=operator, review=review, documents=documents, values=values)
+    return Takeover(
+        operator=operator,
+        review=review,
+        documents=documents,
+        values=values,
+        removed_at=_removal_time(fleet, operator),
+    )
+
+
+def _removal_time(fleet: Fleet, operator: str) -> float:
+    removed_at = math.inf
+    for old, new in pairwise(fleet.store.key_lists):
+        keys = {each.key for each in old.operators if each.name == operator}
+        if keys - {each.key for each in new.operators}:
+            removed_at = new.issued_at
+    return removed_at
 
 
 def _report_tokens(fleet: Fleet, review: Review, operator: str) -> None:

@@ -330,10 +330,10 @@ class Fleet(Struct, kw_only=True, dict=True):
         """Return whether the hub's newest list of trusted keys is older than this machine's."""
         return not self.hub.get_trusted_key_updates(self.trusted_keys.version - 1)
 
-    def resubmit_lost_key_lists(self) -> None:
+    def resubmit_lost_key_lists(self, hub: HubClient) -> None:
         """Give a hub that was restored from a backup the lists of trusted keys that it lacks."""
-        if lost := self.lost_key_lists(self.hub):
-            self.hub.submit_signed_documents(lost)
+        if lost := self.lost_key_lists(hub):
+            hub.submit_signed_documents(lost)
             self.ui.print_message("note: the hub lacked the newest list of trusted keys; sent it")
 
     def lost_key_lists(self, hub: HubClient) -> list[bytes]:
@@ -377,7 +377,7 @@ class Fleet(Struct, kw_only=True, dict=True):
             _precheck(data, self.store, now, document)
         base = []
         if any(isinstance(each, Trust | RestrictedKeys) for each in drafts):
-            self.resubmit_lost_key_lists()
+            self.resubmit_lost_key_lists(self.hub)
             # A hub with a newer list rejects this one and stops. Versions may skip, so the new
             # documents could otherwise undo a change that was made at the same time.
             base = self.store.chain[-1:]
@@ -475,6 +475,7 @@ class Fleet(Struct, kw_only=True, dict=True):
             ca=self.trusted_keys.ca,
             floor=self.ledger.floor,
             trust=self.trusted_keys.version,
+            update_hub=self.resubmit_lost_key_lists,
             unseal=lambda stage: log_tails.decrypt_log_tails(stage, self._key_if_unlocked),
         )
 
@@ -530,7 +531,7 @@ def _precheck(data: bytes, store: trust_store.TrustStore, now: float, document: 
     if store.ledger.is_hidden(document.stream):
         problem = f"cannot sign {document.stream}: the hub lacks its newest version"
         raise TrustError("rolled-back", f"{problem}; run `edgectl doctor`")
-    verdict = store.signatures.verify(data, store.ledger, now)
+    verdict = store.verify(data, store.ledger, now)
     if isinstance(verdict, Refused):
         subject = document.stream or documents.kind_of(type(document))
         raise TrustError(verdict.reason, f"cannot sign {subject}: {verdict.problem}")

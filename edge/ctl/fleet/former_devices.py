@@ -24,10 +24,11 @@ def find_former_devices(fleet: Fleet, name: str) -> list[EnrolledDevice]:
     rejected = (each.document for each in fleet.snapshot.rejected.values())
     claimed = (*(each.member for each in ledger.members.values()), *rejected)
     ids = {each.device for each in claimed if isinstance(each, Member) and each.name == name}
+    has_successor = name in fleet.snapshot.devices()
     devices = [
         device
         for identity in sorted(ids)
-        for device in _verify_device(fleet, identity)
+        for device in _verify_device(fleet, identity, needs_settings=not has_successor)
         if device.name == name
         if device.id in ledger.gone or device.enrolled.member.voucher in ledger.closed
     ]
@@ -47,16 +48,22 @@ def was_unschedulable(former: Sequence[EnrolledDevice]) -> bool:
     return bool(settings) and settings[-1].scheduling != "active"
 
 
-def _verify_device(fleet: Fleet, device: str) -> tuple[EnrolledDevice, ...]:
-    """Return the device, or nothing if it is unverifiable or the hub withholds its settings."""
+def _verify_device(
+    fleet: Fleet, device: str, *, needs_settings: bool
+) -> tuple[EnrolledDevice, ...]:
+    """Return the device, or nothing if it is unverifiable or the hub lacks needed settings."""
     ledger = _without_devices(fleet.ledger)
     for stream in (f"member/{device}", f"node/{device}"):
         for data in fleet.hub.list_signed_documents(stream):
             verdict = trust.judge(data, ledger, fleet.now(), is_held=True)
             if not isinstance(verdict, Refused) and verdict.document.stream == stream:
                 ledger.record(verdict)
-        if ledger.is_hidden(stream):
+        if not ledger.is_hidden(stream):
+            continue
+        if needs_settings or device not in ledger.members:
             return ()
+        problem = f"the hub has lost the newest settings of {device}"
+        fleet.ui.print_message(f"warning: {problem}; check its replacement's labels and cordon")
     return approval.list_enrolled_devices(ledger)
 
 

@@ -32,7 +32,7 @@ def sync_key_lists(fleet: Fleet) -> Trust:
     if fleet.trusted_keys.hubs:
         fleet.snapshot.refresh()
         fleet.snapshot.trusted_keys()
-        fleet.resubmit_lost_key_lists()
+        fleet.resubmit_lost_key_lists(fleet.hub)
         _resubmit_restricted_keys(fleet)
     return fleet.trusted_keys
 

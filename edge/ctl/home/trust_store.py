@@ -6,6 +6,7 @@ is detected when it serves something older. The store also saves each version nu
 sent, so that none is signed twice.
 """
 
+import dataclasses
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -83,12 +84,29 @@ class TrustStore(Struct, kw_only=True):
         """Return the content of `chain`."""
         return [each for each in map(codec.parse_unverified, self.chain) if isinstance(each, Trust)]
 
+    def verify(
+        self, data: bytes, ledger: Ledger, now: float | None, *, is_held: bool = False
+    ) -> Accepted | Known | Refused:
+        """Like `edge.trust.judge`, but an operator's copy of a secret may be encrypted again.
+
+        No device returns such a copy to a restored hub, and a new version would restart containers.
+        """
+        verdict = self.signatures.verify(data, ledger, now, is_held=is_held)
+        if isinstance(verdict, Refused) and verdict.reason == "conflict":
+            stream = codec.parse_unverified(data).stream
+            if _is_operator_copy(stream):
+                head = ledger.heads[stream]
+                earlier = msgspec.structs.replace(head, counter=(head.counter[0] - 1,))
+                ledger = dataclasses.replace(ledger, heads=ledger.heads | {stream: earlier})
+                return self.signatures.verify(data, ledger, now, is_held=is_held)
+        return verdict
+
     def verify_and_store_document(self, data: bytes, now: float) -> Accepted | Known | Refused:
         """Verify a signed document from the hub, store it if valid, and return the verdict.
 
         The hub accepted the document earlier, so admission rules that may have changed are skipped.
         """
-        verdict = self.signatures.verify(data, self.ledger, now, is_held=True)
+        verdict = self.verify(data, self.ledger, now, is_held=True)
         if isinstance(verdict, Refused):
             return verdict
         document = verdict.document
@@ -240,6 +258,10 @@ def require_verified_document(verdict: Accepted | Known | Refused, subject: str)
         raise TrustError(verdict.reason, f"cannot trust {subject}: {verdict.problem}")
 
 
+def _is_operator_copy(stream: str) -> bool:
+    return stream.startswith("secret/") and "/operator:" in stream
+
+
 def _new_names(before: CompletionNames, ledger: Ledger, served: Collection[str]) -> CompletionNames:
     """Return the shell completion names, updated from the documents that the hub served."""
     nodes = set(before.nodes)
@@ -284,7 +306,11 @@ def _merged(store: TrustStore, stored: DocumentVersionsFile) -> DocumentVersions
     heads = dict(stored.heads)
     for stream, head in store.ledger.heads.items():
         before = heads.get(stream)
-        if before is None or before.counter < head.counter:
+        if (
+            before is None
+            or before.counter < head.counter
+            or (before != head and before.counter == head.counter and _is_operator_copy(stream))
+        ):
             heads[stream] = head
     signed = dict(stored.signed)
     for stream, number in store.signed.items():

@@ -6,7 +6,7 @@ context's folder, and logs in again once if the hub rejects the token.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from http import HTTPStatus
 from pathlib import Path
@@ -88,6 +88,8 @@ class HubCredentials(msgspec.Struct, frozen=True, kw_only=True):
     """The version of the fleet's list of trusted keys, which is cached with the session."""
     unseal: Callable[[RolloutView], RolloutView] = lambda rollout: rollout
     """Decrypts the container logs in a rollout status with the operator's key."""
+    update_hub: Callable[["HubClient"], None] = lambda _: None
+    """Sends a restored hub its lost key lists, without which it trusts removed operators."""
 
 
 class HubClient:
@@ -570,6 +572,9 @@ class HubClient:
         if challenge.hub not in login.hubs:
             problem = f"cannot log in at {self.address}: the fleet trusts a different hub"
             raise TrustError("wrong-hub", f"{problem}; see `edgectl hub adopt`")
+        if 0 < challenge.trust < login.trust:
+            with suppress(RequestError, Unreachable):  # reading needs no writable hub
+                login.update_hub(self)
         answer = documents.Session(fleet=login.fleet, nonce=challenge.nonce, hub=challenge.hub)
         sealed = documents.sign(answer, login.signer())
         token = _decode(self._connection.post("/v1/sessions", sealed), hub_api.Token)

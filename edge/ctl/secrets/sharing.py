@@ -35,7 +35,7 @@ def fetch_values(fleet: Fleet, ledger: Ledger | None = None, prefix: str = "") -
     ledger = ledger or fleet.snapshot.documents(*ENROLMENT_PREFIXES, "deployment/", warn=False)
     signatures = fleet.store.signatures
     listing = signatures.check_ahead(fleet.hub.list_signed_documents(f"secret/{prefix}"))
-    verdicts = (signatures.verify(data, ledger, None) for data in listing)
+    verdicts = (fleet.store.verify(data, ledger, None) for data in listing)
     values = inventory.newest_values(verdicts, ledger, _operator_history(fleet), fleet.now())
     scope = fleet.local_operator.scope.name
     return [each for each in values if scope in {"", each.scope}]
@@ -136,7 +136,7 @@ def _encrypt(
     for operator in operators:
         recipient = sealed.OPERATOR_PREFIX + operator.key
         seen = fleet.ledger.head(f"secret/{value.name}/{recipient}")
-        if recipient not in value.copies and not (seen and seen.counter >= (value.version,)):
+        if recipient not in value.copies and not (seen and seen.counter > (value.version,)):
             keys[recipient] = operator.seal
     return sealed.seal_secret(plain, keys, fleet.operator_key.signer, fleet.now())
 

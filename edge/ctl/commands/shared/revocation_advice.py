@@ -8,6 +8,7 @@ from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
 from edge.ctl.output import terminal
 from edge.ctl.secrets import registry_logins
+from edge.documents import Secret
 from edge.registry import access, error_responses
 
 
@@ -47,7 +48,12 @@ def print_revocation_advice(fleet: Fleet, devices: set[str]) -> None:
 
 def print_rotation_advice(fleet: Fleet, devices: set[str]) -> None:
     """Print which of the fetched secrets and registry logins revoked devices can still read."""
-    held = sorted(name for name, copies in fleet.ledger.secrets.items() if devices & copies.keys())
+    names = {name for name, copies in fleet.ledger.secrets.items() if devices & copies.keys()}
+    for rejection in fleet.snapshot.rejected.values():  # such as a removed operator's
+        copy = rejection.document
+        if isinstance(copy, Secret) and copy.recipient in devices and not copy.is_removed:
+            names.add(copy.name)
+    held = sorted(names)
     subject = "the revoked device" if len(devices) == 1 else "the revoked devices"
     if secrets := [name for name in held if not access.is_login_secret_name(name)]:
         terminal.print_message(f"{subject} held {', '.join(secrets)}: rotate these secrets")
