@@ -23,7 +23,7 @@ S3_LOGIN = {"AWS_ACCESS_KEY_ID": S3_KEY, "AWS_SECRET_ACCESS_KEY": S3_SECRET}
 
 
 def program(name: str) -> Path:
-    """Return restic or rclone as ./dev has installed it. Both are statically linked."""
+    """Return restic or rclone as ./dev has installed it."""
     path = Path(sys.prefix, "bin", name)
     assert path.exists(), f"{path} is missing: run this test with `./dev integration-long`"
     return path
@@ -35,6 +35,9 @@ def push_image(lab: Lab) -> None:
     (root / "bin").mkdir(parents=True)
     shutil.copy(program("restic"), root / "bin/restic")
     shutil.copy("/bin/busybox", root / "bin/sh")
+    for loader in Path("/").glob("lib*/ld-linux-*"):  # this build needs it, but no library
+        (root / loader.parent.name).mkdir(exist_ok=True)
+        shutil.copy(loader, root / loader.parent.name)
     config = images.LabImageConfig(command=(), environment={"PATH": "/bin"})
     images.build_and_push(lab.layout, root, DEFAULT_IMAGE, config)
     shutil.rmtree(root)
@@ -71,6 +74,8 @@ class BackupServer:
     logins: Mapping[str, str] = field(default_factory=dict)
     """REST user → password. Each user reaches only the paths that begin with the user's name."""
     is_append_only: bool = False
+    has_tls: bool = False
+    """The server then makes a self-signed `certificate`."""
     port: int = 0
     _process: subprocess.Popen[bytes] | None = None
 
@@ -82,7 +87,12 @@ class BackupServer:
         self.stop()
 
     def url(self, path: str) -> str:
-        return f"{'s3' if self.is_s3 else 'rest'}:http://{self.host}:{self.port}/{path}"
+        scheme = "https" if self.has_tls else "http"
+        return f"{'s3' if self.is_s3 else 'rest'}:{scheme}://{self.host}:{self.port}/{path}"
+
+    @property
+    def certificate(self) -> Path:
+        return self.folder.with_suffix(".pem")
 
     def snapshot_ids(self, path: str) -> set[str]:
         """List a repository's snapshots without running restic."""
@@ -94,7 +104,8 @@ class BackupServer:
             with socket.create_server((self.host, 0)) as free:
                 self.port = free.getsockname()[1]
         address = f"--addr={self.host}:{self.port}"
-        command = (program("rclone"), "serve", *self._options(), address, "--config=", self.folder)
+        options = (*self._options(), *(self._tls_options() if self.has_tls else ()))
+        command = (program("rclone"), "serve", *options, address, "--config=", self.folder)
         with self.folder.with_suffix(".log").open("ab") as log:
             self._process = subprocess.Popen(command, stderr=log, env={"PATH": os.defpath})
         try:
@@ -119,6 +130,15 @@ class BackupServer:
             file.write_text("".join(_htpasswd_line(*each) for each in self.logins.items()))
             options += ["--private-repos", f"--htpasswd={file}"]
         return options
+
+    def _tls_options(self) -> list[str]:
+        key = self.folder.with_suffix(".key")
+        if not key.exists():
+            request = ("openssl", "req", "-x509", "-newkey", "ed25519", "-nodes")
+            names = ("-subj", "/CN=backup", "-addext", f"subjectAltName=IP:{self.host}")
+            files = ("-keyout", key, "-out", self.certificate)
+            subprocess.run((*request, *names, *files), check=True, capture_output=True)
+        return [f"--cert={self.certificate}", f"--key={key}"]
 
     def _is_listening(self) -> bool:
         with socket.socket() as client:
