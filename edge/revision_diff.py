@@ -238,6 +238,7 @@ def _flatten(value: object, prefix: str = "") -> dict[str, object]:
         leaves["qemu"] = leaves.pop("image")
     if isinstance(value, Workload):
         del leaves["collect"]
+        leaves.pop("backup.fleet_id", None)  # no manifest has it
         leaves |= _flatten({f"collect[{at}]": each for at, each in enumerate(value.collect)})
     if isinstance(value, Rollout):
         leaves["waves"] = leaves.pop("written_waves") or value.waves

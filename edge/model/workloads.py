@@ -371,6 +371,9 @@ class Backup(Value, frozen=True):
     zone: Short = "UTC"
     keep: Annotated[float, Meta(ge=0, le=BACKUP_KEEP_MAX)] = 30 * 86_400.0
     """Seconds for which snapshots are kept; 0 keeps all."""
+    fleet_id: Short = ""
+    """Tells this fleet's snapshots from those of a namesake. `edgectl` sets it from the first root
+    keys, which a device that joins after a key rotation does not know."""
     env: Environment = {}
     secrets: Annotated[dict[Name, Text], Meta(max_length=64)] = {}
     secrets_per: Annotated[dict[Name, SecretSplit], Meta(max_length=65)] = {}

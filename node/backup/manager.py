@@ -72,9 +72,11 @@ class BackupManager(OptionalService):
         self._targets = ordered
         slots = {each.slot for each in ordered}
         self._delays = {k: v for k, v in self._delays.items() if k in slots}
-        revisions = (*self._agent.ledger.deployments.values(), *self._agent.revisions.values())
+        newest = self._agent.ledger.deployments.values()
+        revisions = (*newest, *self._agent.revisions.values())
         self._store.keep_deployments({each.name for each in revisions})
-        self._host.keep_caches({e.name for e in revisions if backups.find_owner(e.workloads)})
+        cached = {each.name for each in newest if backups.find_owner(each.workloads)}
+        self._host.keep_caches(cached | {each.deployment for each in ordered})
         self._on_change()
 
     def statuses(self) -> tuple[BackupStatus, ...]:
@@ -260,9 +262,8 @@ class BackupManager(OptionalService):
         return hashlib.sha256(address.rstrip("/").encode()).hexdigest()[:HASH_LENGTH]
 
     def _source(self, target: BackupTarget) -> str:
-        """Return `SnapshotTags.source`. Two fleets may have one name, but not one root key."""
-        ledger = self._agent.ledger
-        source = f"{ledger.fleet}-{ledger.anchor[-SHORT_ID_LENGTH:]}/{target.deployment}"
+        """Return `SnapshotTags.source`."""
+        source = f"{self._agent.ledger.fleet}-{target.backup.fleet_id}/{target.deployment}"
         if not target.workload.every:
             return source
         device = self._agent.device_status()

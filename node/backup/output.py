@@ -29,6 +29,7 @@ EXIT_ERRORS = {
     137: ("local", "restic was killed; check the device's free memory"),
 }
 ERROR_PATTERNS = {
+    "no-bucket": r"bucket does not exist",
     "half-initialised": r"already contains (keys|snapshots)",
     "full": r"no space left|insufficient storage|\(507\)|quota|free drive threshold",
     "denied": r"\(40[13]\)|access ?denied|forbidden|read-only|access key|signature",

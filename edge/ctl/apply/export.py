@@ -27,7 +27,7 @@ from edge.units import MIB
 
 KEYS_WRITTEN_FIRST = ("image", "disk", "qemu", "replicas", "every", "failover")
 """The workload keys that come first in an exported manifest."""
-KEYS_NOT_WRITTEN = frozenset({"name", "values", "value_tables", "secrets_per"})
+KEYS_NOT_WRITTEN = frozenset({"name", "values", "value_tables", "secrets_per", "fleet_id"})
 """The fields of a workload that come from elsewhere than a key of its table."""
 
 

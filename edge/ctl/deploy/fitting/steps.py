@@ -29,6 +29,8 @@ from edge.secret_files import SECRET_FILES_FEATURE
 from edge.text_utils import join_truncated
 from edge.units import DAY
 
+FLEET_ID_LENGTH = 12
+
 
 def keep_released_images(request: DeployRequest, fleet: Fleet) -> StepResult:
     """Keep the images that deploy keys have released since the manifest's images last changed."""
@@ -40,6 +42,17 @@ def keep_released_images(request: DeployRequest, fleet: Fleet) -> StepResult:
     removed_keys = released_images.check_deploy_keys(fleet, request)
     request, notices = released_images.with_released_images(fleet, request)
     return request, (*removed_keys, *notices)
+
+
+def add_backup_fleet_id(request: DeployRequest, fleet: Fleet) -> StepResult:
+    """Set `Backup.fleet_id`. It is stored in repositories, so its form must not change."""
+    workloads = tuple(
+        replace(each, backup=replace(each.backup, fleet_id=fleet.context.anchor[-FLEET_ID_LENGTH:]))
+        if each.backup
+        else each
+        for each in request.workloads
+    )
+    return replace(request, workloads=workloads), ()
 
 
 def check_unverified_scope(request: DeployRequest, fleet: Fleet) -> StepResult:
@@ -172,6 +185,7 @@ def keep_job_timeouts(request: DeployRequest, fleet: Fleet) -> StepResult:
 
 STEPS: tuple[Callable[[DeployRequest, Fleet], StepResult], ...] = (
     old_machines.drop_temporary_mark,
+    add_backup_fleet_id,
     keep_released_images,  # later steps depend on the images
     check_unverified_scope,
     fit_compose_defaults,  # settles the placement, and so the devices that later steps consider
