@@ -315,6 +315,8 @@ def _restore(options: argparse.Namespace, config: Settings) -> int:
         message += "; any fleet data already in PostgreSQL was left unchanged"
     start = settings.format_edge_hub_command("run", config.state)
     print(f"{message}; start it with `{start}`", file=sys.stderr)
+    advice = "then run `edgectl root list` at once"
+    print(f"{advice}, or the hub may trust keys that you have removed since", file=sys.stderr)
     return 0
 
 

@@ -138,6 +138,11 @@ def test_a_value_that_was_accepted_before_the_removal_is_not_passed_on_silently(
     assert hub.signed_names() == {"web/token"}
 
 
+def test_a_value_that_only_a_device_has_is_to_be_rescued_and_not_replaced(hub, edgectl):
+    plant(hub.fleet, "web/generated", REMOVED, recipients={VICTIM.id: VICTIM.seal.public})
+    assert "edgectl exec" in edgectl(countersign.countersign, "removed", "--yes").output
+
+
 def test_a_scoped_key_gets_nothing_adopted_outside_its_scope(hub, edgectl):
     plant(hub.fleet, "web/wide", EXPIRED)
     plant(hub.fleet, "web/claimed", EXPIRED, scope="seven")

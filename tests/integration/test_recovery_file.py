@@ -293,8 +293,9 @@ def test_a_restored_hub_drops_removed_operators_and_gets_lost_copies_again(offic
     office.set_secret("bob", "shop/late", b"late")
     office.run("new", "get nodes")
     office.run("bob", "get nodes", ExitCode.NOT_ALLOWED)
-    office.run("new", "operator countersign bob", ExitCode.FAILURE)
-    assert "warning: secret shop/late" in office.err
+    office.run("new", "operator countersign bob --yes")
+    assert "shop/late" in office.err
+    assert office.secrets("old") == SECRETS
     office.run("new", "secret remove shop/late --yes")
     office.recover("new")
     for machine in ("new", "old"):

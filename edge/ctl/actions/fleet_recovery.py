@@ -304,7 +304,9 @@ def _regain_secrets(fleet: Fleet, file: RecoveryFile, *, is_yes: bool) -> str:
     removed = {each.name for each in fleet.ledger.operators.values() if each.key not in listed}
     for name in takeover.lapsed_operators(fleet):
         # A removed key may have been stolen, so --yes covers only the expired ones.
-        pending = takeover.prepare(fleet, name, keep_tokens=False if name in removed else None)
+        pending = takeover.prepare(
+            fleet, name, is_yes=is_yes, keep_tokens=False if name in removed else None
+        )
         is_needed = pending.values if name in removed else pending.count
         if is_needed and takeover.confirm(fleet, pending, is_yes=is_yes and name not in removed):
             takeover.complete(fleet, pending, key)

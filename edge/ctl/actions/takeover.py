@@ -3,8 +3,7 @@
 The hub is asked once. Only the documents of that answer are signed, so it cannot add any later.
 """
 
-import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import pairwise
 
 from msgspec import Struct
@@ -17,7 +16,7 @@ from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.revocations import build_next_revocation_list
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.secrets import sharing
-from edge.ctl.secrets.inventory import StoredValue
+from edge.ctl.secrets.inventory import SecretCopy, StoredValue
 from edge.ctl.secrets.sharing import DecryptionKey
 from edge.errors import ConfigError, TrustError
 from edge.text_utils import pluralise
@@ -35,8 +34,6 @@ class Takeover(Struct, frozen=True, kw_only=True):
     documents: Sequence[CountersignedDocument]
     values: Sequence[StoredValue]
     """The secrets and registry logins, with only the copies to sign."""
-    removed_at: float
-    """When a key of the operator was last removed; infinite if none was."""
 
     @property
     def count(self) -> int:
@@ -53,15 +50,12 @@ class Takeover(Struct, frozen=True, kw_only=True):
             devices = sorted(members[e].member.name for e in value.copies if e in members)
             holders = f", for {', '.join(devices)}" if devices else ""
             yield f"  {value.title}: version {value.version}, {scope}{holders}"
-            signed_at = max(each.document.issued_at for each in value.copies.values())
-            if signed_at > self.removed_at:
-                yield f"warning: {value.title} was signed after the key's removal; replace it"
         if any(each.stream in self.review.open_tokens for each in self.documents):
             command = f"edgectl operator countersign {self.operator} --close-tokens"
             yield f"If these join files may be in the wrong hands, use `{command}` instead."
 
 
-def prepare(fleet: Fleet, operator: str, *, keep_tokens: bool | None) -> Takeover:
+def prepare(fleet: Fleet, operator: str, *, is_yes: bool, keep_tokens: bool | None) -> Takeover:
     """Fetch what an operator's lapsed keys signed.
 
     ``keep_tokens`` decides whether their join tokens admit devices again. None reopens only those
@@ -75,28 +69,34 @@ def prepare(fleet: Fleet, operator: str, *, keep_tokens: bool | None) -> Takeove
     elif keep_tokens is not None:
         _report_tokens(fleet, review, operator)
         review = replace(review, open_tokens=frozenset())
+    removals = _removal_times(fleet)
     values = []
     for value in stored:
         copies = {k: e for k, e in value.copies.items() if e.is_lapsed and e.operator == operator}
+        if late := {key for key, copy in copies.items() if _is_late(copy, removals)}:
+            problem = f"{value.title} was signed after the key's removal, so --yes skips it"
+            advice = "replace it, or confirm it at a terminal if the signer's clock was wrong"
+            fleet.ui.print_message(f"warning: {problem}; {advice}")
+            if is_yes:
+                copies = {key: copy for key, copy in copies.items() if key not in late}
         if copies and not _is_rewrapped(fleet, value):
             values.append(replace(value, copies=copies))
     documents = [*review.lapsed_documents_of(operator, fleet.now()), *reopened]
-    return Takeover(
-        operator=operator,
-        review=review,
-        documents=documents,
-        values=values,
-        removed_at=_removal_time(fleet, operator),
-    )
+    return Takeover(operator=operator, review=review, documents=documents, values=values)
 
 
-def _removal_time(fleet: Fleet, operator: str) -> float:
-    removed_at = math.inf
-    for old, new in pairwise(fleet.store.key_lists):
-        keys = {each.key for each in old.operators if each.name == operator}
-        if keys - {each.key for each in new.operators}:
-            removed_at = new.issued_at
-    return removed_at
+def _removal_times(fleet: Fleet) -> dict[str, float]:
+    """Return when each former operator key was removed."""
+    current = {each.key for each in fleet.trusted_keys.operators}
+    pairs = pairwise(fleet.store.key_lists)
+    return {
+        e.key: new.issued_at for old, new in pairs for e in old.operators if e.key not in current
+    }
+
+
+def _is_late(copy: SecretCopy, removals: Mapping[str, float]) -> bool:
+    """Return whether a copy is dated after its signer's removal, as a restored hub allows."""
+    return any(copy.document.issued_at > removals[key] for key in copy.signers & removals.keys())
 
 
 def _report_tokens(fleet: Fleet, review: Review, operator: str) -> None:
@@ -155,7 +155,7 @@ def require_permission(fleet: Fleet) -> None:
 
 def take_over(fleet: Fleet, operator: str, *, is_yes: bool, keep_tokens: bool | None) -> None:
     """List what an operator's lapsed keys signed, and `complete` it; raise unless confirmed."""
-    takeover = prepare(fleet, operator, keep_tokens=keep_tokens)
+    takeover = prepare(fleet, operator, is_yes=is_yes, keep_tokens=keep_tokens)
     if not takeover.count:
         fleet.ui.print_message(f"nothing of {operator} needs a countersignature")
     elif not confirm(fleet, takeover, is_yes=is_yes):

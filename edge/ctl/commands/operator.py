@@ -341,7 +341,9 @@ def _offer_takeover(fleet: Fleet, name: str, *, is_yes: bool, close_tokens: bool
     """List what a removed operator signed; return whether it was confirmed and signed again."""
     try:
         takeover.require_permission(fleet)
-        listed = takeover.prepare(fleet, name, keep_tokens=False if close_tokens else None)
+        listed = takeover.prepare(
+            fleet, name, is_yes=is_yes, keep_tokens=False if close_tokens else None
+        )
     except EdgeError as error:  # the key is removed all the same
         terminal.print_message(f"warning: {_takeover_advice(name)} (this machine cannot: {error})")
         return False

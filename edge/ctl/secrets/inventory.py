@@ -21,6 +21,7 @@ class SecretCopy(Struct, frozen=True, kw_only=True, gc=False):
     document: Secret
     operator: str
     """The signer's name."""
+    signers: frozenset[str]
     is_lapsed: bool
     authors: frozenset[str] | None
     """The keys that may have encrypted the value; None if a fleet-wide operator signed the copy."""
@@ -83,6 +84,7 @@ def _authorised_copy(
     return SecretCopy(
         document=secret,
         operator=min(ledger.operators[each.key].name for each in entries),
+        signers=verdict.signers,
         is_lapsed=not succession.is_valid_as_new(secret, verdict.signers, ledger, now),
         authors=frozenset(each.key for each in entries) if is_scoped else None,
     )

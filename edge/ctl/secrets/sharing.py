@@ -152,6 +152,8 @@ def format_remedy(fleet: Fleet, value: StoredValue) -> str:
         return "run `edgectl fleet recover` with the recovery file"
     if access.is_login_secret_name(value.name):
         return "repeat `edgectl registry login` or `mirror`"
+    if not all(each.startswith(sealed.OPERATOR_PREFIX) for each in value.copies):
+        return "read it from a container with `edgectl exec`, and pass it to `edgectl secret set`"
     return "replace the value with `edgectl secret set`"
 
 
