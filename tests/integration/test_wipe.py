@@ -1,5 +1,7 @@
 """A one-device site loses its card, and later closes. The tests share a lab and run in order."""
 
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 
 from edge.ctl.output.exits import ExitCode
@@ -93,10 +95,12 @@ def test_revoke_lists_the_data_before_it_asks(lab):
 
 
 def test_an_incomplete_wipe_does_not_revoke_and_the_device_fetches_nothing_again(lab):
+    with_points = lab.manifest("energy", f"{MANIFEST}replicate = {{ copies = 0 }}")
+    lab.edgectl("deploy", with_points, "--yes")
+    labs.wait(
+        lambda: ".tutti-replication" in str(confidential_files(lab, "flow")), "a copy", every=2
+    )
     lab.say("n1", "energy", "confidential-log")
-    flows = volume_folder(lab)
-    copy = f"{flows}/../../.tutti-replication/unit"
-    lab.run("n1", f"mkdir -p {copy} && cp -a {flows} {copy}/data")
     lab.run("n1", "head -c 1024 /dev/zero | podman import - localhost/other:1")
     mounts = "-v other:/a -v tutti-energy_flows:/b"
     lab.run("n1", f"podman create --name other {mounts} localhost/other:1 never")
@@ -108,9 +112,15 @@ def test_an_incomplete_wipe_does_not_revoke_and_the_device_fetches_nothing_again
     assert lab.run("n1", "podman ps -a --format '{{.Names}}'") == "other"
 
 
-def test_a_wipe_leaves_only_what_belongs_to_other_programs(lab):
+def test_a_wipe_resumes_after_a_power_cut_and_keeps_what_other_programs_own(lab):
     lab.run("n1", "podman rm other")
-    print(lab.edgectl("node", "revoke", "n1", "--wipe", "--yes").stderr)
+    order = lab.layout.nodes[0].state / "wipe.json"
+    with ThreadPoolExecutor() as pool:
+        command = pool.submit(lab.edgectl, "node", "revoke", "n1", "--wipe", "--yes")
+        labs.wait(lambda: b'"has_ended":false' in order.read_bytes(), "the order", every=0.05)
+        lab.lab("kill", "n1")
+        lab.lab("boot", "n1")
+        print(command.result().stderr)
     assert device(lab)["state"] == "revoked"
     assert lab.run("n1", "podman ps -aq") == ""
     assert lab.run("n1", "podman volume ls -q") == "other"

@@ -2,7 +2,9 @@
 
 import pytest
 
+from edge.model.backup_status import BackupRecord
 from hub.fleet import lost_volumes
+from hub.fleet.backup_records import VolumeBackup, volume_key
 from tests.hub.placement.test_replicated_data import DB, Site
 from tests.support import builders
 from tests.support.builders import NOW
@@ -67,6 +69,15 @@ def test_a_volume_that_its_replica_had_left_is_no_loss(fleet):
     fleet.claims["n2"] = (builders.status(DB, 1),)
     revoke(fleet, "n1")
     assert alerts(fleet) == []
+
+
+@pytest.mark.parametrize("record", [None, BackupRecord("id", "address", "snapshot", 1, ("data",))])
+def test_a_backup_table_prevents_the_loss_only_after_a_backup(fleet, record):
+    fleet.deploy(database(backup=builders.backup()))
+    known = VolumeBackup(volume=volume_key(DB, "data"), record=record, at=NOW)
+    fleet.state.backups[fleet.devices["n1"].id] = (known,)
+    revoke(fleet, "n1")
+    assert len(fleet.state.losses.volumes) == (0 if record else 1)
 
 
 @pytest.mark.parametrize("order", [("n1", "n3"), ("n3", "n1")])

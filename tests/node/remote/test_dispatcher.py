@@ -193,6 +193,17 @@ def mark_restarted(target):
     target.agent.observed = ObservedState(containers=(again,), statuses=(HEALTHY,))
 
 
+@pytest.mark.parametrize("signer", ["hub", "stranger", "site-admin"])
+async def test_only_a_fleet_wide_operator_can_order_a_wipe(target, dispatcher, tmp_path, signer):
+    scoped = a.operator("site-admin", scope=documents.Scope(name="sites", host=True))
+    keys = a.signed(a.trusted(2, operators=(a.operator(), scoped)))
+    target.agent.ledger.record(a.trust.judge(keys, target.agent.ledger, a.NOW))
+    order = {"call": "wipe", "body": '{"id": "0123456789abcdef"}'}
+    caller = await start_call(target, dispatcher, a.signing_key(signer), **order)
+    assert (await caller.wait_for_end()).reason in {"not-authorised", "out-of-scope"}
+    assert not (tmp_path / "wipe.json").exists()
+
+
 async def test_runs_and_logs_a_signed_command(target, dispatcher):
     caller = await start_call(target, dispatcher)
     await until(lambda: target.stops)

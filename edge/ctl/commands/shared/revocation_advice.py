@@ -2,6 +2,7 @@
 
 from collections.abc import Collection
 
+from edge import secret_values
 from edge.ctl.failover import voter_status
 from edge.ctl.fleet import data_loss
 from edge.ctl.fleet.fleet import Fleet
@@ -57,6 +58,17 @@ def print_rotation_advice(fleet: Fleet, devices: set[str]) -> None:
     subject = "the revoked device" if len(devices) == 1 else "the revoked devices"
     if secrets := [name for name in held if not access.is_login_secret_name(name)]:
         terminal.print_message(f"{subject} held {', '.join(secrets)}: rotate these secrets")
+    passwords = {
+        f"{deployment.name}/{workload.backup.password_secret}"
+        for deployment in fleet.ledger.deployments.values()
+        for workload in deployment.workloads
+        if workload.backup
+    }
+    if not passwords.isdisjoint(map(secret_values.secret_of, secrets)):
+        terminal.print_message(
+            "warning: run `restic key add` before you change a backup's password,"
+            " or it cannot be restored"
+        )
     for registry in registry_logins.registries_in_secrets(fleet, held):
         command = error_responses.login_command(registry)
         advice = f"change the password at the registry, then {command}"
