@@ -99,8 +99,8 @@ EXHAUSTIVE_PARTS = {
     "sim-unattended": Part(
         20,
         "simulated sites that nobody repairs",
-        ("sim-unattended 150", "sim-unattended-long 10"),
-        (*FAILOVER, *REPLICATION, "node/floating", "edge/health", "hub/alerts"),
+        ("sim-unattended 100", "sim-unattended-long 10"),
+        (*FAILOVER, *REPLICATION, "node/backup", "node/floating", "edge/health", "hub/alerts"),
     ),
     "sim-rollouts": Part(
         5, "simulated rollouts", ("sim-rollouts 300",), ("hub/rollouts", "edge/rollout")

@@ -172,6 +172,10 @@ class Checker:
         if not any(name in (*row.subjects, *row.text.split()) for row in rows):
             self._site.report("no-alert", f"nobody was notified that {name} is dead")
 
+    def check_stale_backup_shown(self) -> None:
+        if all(each.kind is not Kind.BACKUP_STALE for each in self.alerts.current_problems()):
+            self._site.report("status", "the missing backups are not reported")
+
     def check_stale_backup_notified(self) -> None:
         if all(each.row.kind != "backup-stale" for each in self.alerts.firing.values()):
             self._site.report("no-alert", "nobody was notified that the backups fail")

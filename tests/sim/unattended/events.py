@@ -36,8 +36,10 @@ TARGETS = {"db": 7, "copy": 3, "spare": 1, "web": 1, "none": 0}
 BACKUP_CHANCES = {"in-upload": 0.2, "no-server": 0.25}
 FIRE_CHANCES = {"revoke-first": 0.3, "hub-restart": 0.3, "cut-restore": 0.4}
 OPTIONS = frozenset({"no-hub", "no-clock", "clients", "tie", *BACKUP_CHANCES, *FIRE_CHANCES})
-STALE_NOTIFICATION_TIMEOUT = 600
-"""Seconds: the interval of the backups, five minutes of grace, and the delay of a notification."""
+STALE_TIMEOUT = BACKUP_INTERVAL + 310
+"""Seconds until `status` fails, five minutes after a missed backup."""
+STALE_NOTIFICATION_TIMEOUT = STALE_TIMEOUT + 1860
+"""The alert waits half an hour more, and its notification a little longer."""
 DEATH_NOTIFICATION_TIMEOUT = 400
 """Seconds: five minutes, the broker's keepalive, and the delay of a notification."""
 
@@ -85,7 +87,8 @@ def _draw_backup_event(kind: str, shop: Shop, rng: Random) -> SiteEvent:
         event = SiteEvent("fire", "none", event.seconds)
         chances = chances | FIRE_CHANCES
     elif kind == "server":
-        seconds = STALE_NOTIFICATION_TIMEOUT if rng.random() < 0.25 else event.seconds
+        longest = STALE_NOTIFICATION_TIMEOUT if shop.devices == 1 else STALE_TIMEOUT  # saves CPU
+        seconds = longest if rng.random() < 0.25 else event.seconds
         event = SiteEvent(kind, "none", seconds)
     return replace(event, options=event.options | _draw_options(chances, rng))
 

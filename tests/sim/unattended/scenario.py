@@ -173,6 +173,8 @@ class UnattendedRun:
 
     def _endure_server_outage(self, event: SiteEvent) -> None:
         self._wait(event.seconds)
+        if event.seconds >= events.STALE_TIMEOUT:
+            self._checker.check_stale_backup_shown()
         if event.seconds >= events.STALE_NOTIFICATION_TIMEOUT:
             self._checker.check_stale_backup_notified()
 
