@@ -84,7 +84,7 @@ def start_fleet(site, devices):
         site.edgectl("node", "label", nodes[0], "role=till")
     site.until("all report", lambda: all(row["address"] for row in site.rows("get", "nodes")))
     devices.report(*devices.puppets)
-    for secret in ("db-password", "tls"):
+    for secret in ("db-password", "tls", "backup-password", "backup-login"):
         site.edgectl("secret", "generate", f"shop/{secret}", "--site", "shop-*")
     site.edgectl("secret", "generate", "shop/receipt-key", "--node", "n*")
 
@@ -101,7 +101,9 @@ def shop(tmp_path_factory):
         start_fleet(site, devices)
         registry.image("postgres", "17")
         registry.image("nginx", "1.28")
+        registry.image("restic", "0.18")
         shop = Shop(site)
+        shop.edit('calls = ["office/backups"]', f'image = "{registry.name}/restic:0.18"')
         shop.edit("docker.io/library", registry.name)
         shop.edit('calls = ["office/collect"]', "")
         (shop.project / "app/Dockerfile").write_text(DOCKERFILE)

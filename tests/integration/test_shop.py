@@ -59,6 +59,22 @@ def test_a_till_sells_in_its_own_shop(chain: ShopChain, site: str, till: str) ->
     assert [name for name, seller in chain.sellers.items() if sale in seller.stored()] == [site]
 
 
+def test_plain_restic_reads_each_shops_backup_at_the_head_office(chain: ShopChain) -> None:
+    manifest = chain.project / "tutti.toml"
+    devices = (chain.device_of("db"), SECOND_DEVICE)
+    chain.wait_for_backup(*devices)
+    containers = chain.lab.containers(SECOND_DEVICE, "shop")
+    sold = {site: seller.confirmed() for site, seller in chain.sellers.items()}
+    replace_text(manifest, "keep =", 'at = "* * * * *"\nkeep =')
+    chain.deploy()
+    chain.wait_for_backup(*devices, after=time.time())
+    replace_text(manifest, 'at = "* * * * *"\n', "")
+    chain.deploy()
+    assert chain.lab.containers(SECOND_DEVICE, "shop") == containers
+    for site, sales in sold.items():
+        assert chain.read_backup(site).keys() >= set(sales)
+
+
 def test_an_update_with_a_migration_fails_no_request(chain: ShopChain) -> None:
     """The new service needs the new column, and nginx is replaced on its published port."""
     chain.edit("2", "002-channel.sql", "ALTER TABLE sales ADD COLUMN channel text")
@@ -112,6 +128,7 @@ def test_a_new_shop_gets_the_good_revision_without_a_deploy(chain: ShopChain) ->
         chain.lab.edgectl("secret", "sync")
         chain.wait_until_healthy()
         chain.open_shop(THIRD, "2")
+    chain.wait_for_backup(device)
 
 
 def test_a_drain_moves_the_database_with_every_sale(chain: ShopChain) -> None:

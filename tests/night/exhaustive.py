@@ -520,7 +520,7 @@ EXHAUSTIVE_PARTS = {
         ("docs/examples/cold-rooms", "node/readings", "hub/series", "hub/alerts"),
     ),
     "shop": Part(
-        15,
+        20,
         "the example shop at three sites, through updates and failures",
         integration("shop"),
         ("docs/examples/shop", "hub/rollouts", "node/desired", "node/failover", "node/replication"),

@@ -17,7 +17,7 @@ import tomli
 from edge.ctl.output.toml import format_manifest
 from tests.soak import images
 from tests.soak.fleet import Fleet
-from tests.support.shop_example import EXAMPLE
+from tests.support.shop_example import EXAMPLE, remove_backup
 
 MQTT_PORT, UDP_PORT = 1884, 8125
 DEPLOYMENTS = ("broker", "shop")
@@ -110,6 +110,7 @@ def _shop(fleet: Fleet, settings: Settings) -> dict:
     """Adapt the example's manifest to a single site of any name, and apply the settings."""
     manifest = tomli.loads((EXAMPLE / "tutti.toml").read_text())
     del manifest["sites"], manifest["values"]["site"]
+    remove_backup(manifest)
     manifest["rollout"] |= {"waves": ["100%"], "healthy_for": "1s"}
     workloads = manifest["workload"]
     for workload in workloads.values():

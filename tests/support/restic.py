@@ -29,17 +29,17 @@ def program(name: str) -> Path:
     return path
 
 
-def push_image(lab: Lab) -> None:
-    """Provide the default backup image. Like the official one, it has restic and a shell."""
+def push_image(lab: Lab, name: str = "restic", reference: str = DEFAULT_IMAGE) -> None:
+    """Provide the image of restic or rclone. Like the official ones, it also has a shell."""
     root = lab.folder / "restic-image"
     (root / "bin").mkdir(parents=True)
-    shutil.copy(program("restic"), root / "bin/restic")
+    shutil.copy(program(name), root / "bin" / name)
     shutil.copy("/bin/busybox", root / "bin/sh")
     for loader in Path("/").glob("lib*/ld-linux-*"):  # this build needs it, but no library
         (root / loader.parent.name).mkdir(exist_ok=True)
         shutil.copy(loader, root / loader.parent.name)
     config = images.LabImageConfig(command=(), environment={"PATH": "/bin"})
-    images.build_and_push(lab.layout, root, DEFAULT_IMAGE, config)
+    images.build_and_push(lab.layout, root, reference, config)
     shutil.rmtree(root)
 
 

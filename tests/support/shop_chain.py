@@ -10,10 +10,11 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
+from tempfile import mkdtemp
 
 from edge.lab.controller import LabController
 from tests.soak import images
-from tests.support import image_builders, lan_host, namespaces, programs, shop_example
+from tests.support import image_builders, lan_host, namespaces, programs, restic, shop_example
 from tests.support.labs import Lab, wait
 from tests.support.podman_box import podman_box, run
 
@@ -129,6 +130,13 @@ class ShopChain:
         lab.edgectl("secret", "generate", "shop/db-password", "--site", site)
         lab.edgectl("secret", "generate", "shop/receipt-key", "--node", till)
         lab.edgectl("secret", "set", "shop/tls", "--site", site, "--from-file", str(certificate))
+        for name in ("backup-password", "backup-login"):
+            lab.edgectl("secret", "generate", f"shop/{name}", "--site", site)
+            lab.edgectl("secret", "export", f"shop/{name}", str(lab.folder / name))
+        digest = run("openssl", "passwd", "-apr1", "-in", str(lab.folder / "backup-login" / site))
+        with (lab.folder / "htpasswd").open("a") as logins:
+            logins.write(f"{site}:{digest.strip()}\n")
+        lab.edgectl("secret", "set", "office/logins", "--from-file", logins.name)
 
     def open_shop(self, site: str, version: str) -> None:
         seller = self.sellers[site]
@@ -175,6 +183,25 @@ class ShopChain:
         run("tar", "--extract", "--no-same-owner", f"--file={archive}", f"--directory={data}")
         return shop_example.read_sales(data)
 
+    def wait_for_backup(self, *devices: str, after: float = 0.0) -> None:
+        def have_backups() -> bool:
+            backups = (self.lab.rows_or_none("volumes") or {}).get("backups", ())
+            return {each["node"] for each in backups if each["time"] > after} >= set(devices)
+
+        wait(have_backups, f"a backup of {devices}", within=PATIENCE, every=5)
+
+    def read_backup(self, site: str) -> dict[str, int]:
+        """Return the sales in a shop's last backup, read with plain restic at the head office."""
+        folder = Path(mkdtemp(dir=self.lab.folder))
+        (office,) = (each.name for each in self.lab.layout.nodes if each.site == "office")
+        self.lab.edgectl("volumes", "backup", f"office/backups@{office}", f"{folder}.tar")
+        run("tar", "--extract", f"--file={folder}.tar", f"--directory={folder}")
+        password = (self.lab.folder / "backup-password" / site).read_text()
+        options = ("--no-lock", "--sparse", "--verify", f"--target={folder}")
+        restic.run(folder / site / "shop", password, "restore", "latest", *options)
+        run("chown", "-R", str(os.getuid()), str(folder))
+        return shop_example.read_sales(folder / "data/data")
+
     def events(self, kind: str) -> list[dict]:
         lines = self.lab.edgectl("events", "--after=0", "-o", "json").stdout.splitlines()
         return [each for each in map(json.loads, lines) if each["kind"] == kind]
@@ -213,5 +240,7 @@ def start_chain(lab: Lab) -> Iterator[ShopChain]:
         ExitStack() as cleanup,
     ):
         images.push_base_images(lab.registry, lab.folder, "docker.io/library", images.SHOP_IMAGES)
+        restic.push_image(lab)
+        restic.push_image(lab, "rclone", "docker.io/rclone/rclone:1.73")
         builder = image_builders.podman_program(box, Path("/run/netns", workstation.namespace))
         yield ShopChain(lab, builder, cleanup)

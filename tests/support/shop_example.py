@@ -32,6 +32,13 @@ def set_version(project: Path, version: str) -> None:
     source.write_text(re.sub(r"(?m)^VERSION = .*", f"VERSION = {value}", source.read_text()))
 
 
+def remove_backup(manifest: dict) -> None:
+    """Adapt a shop's manifest to a fleet without a head office."""
+    backup = manifest["workload"]["db"].pop("backup")
+    for name in (backup["password_secret"], *backup["secrets"]):
+        del manifest["secret"][name]
+
+
 def write_certificate(path: Path, address: str) -> Path:
     """Write a key and a self-signed certificate into one file, as the guide does."""
     key = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", "-")

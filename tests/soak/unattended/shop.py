@@ -202,6 +202,7 @@ class Shop:
         manifest = tomli.loads((shop_example.EXAMPLE / MANIFESTS[len(self.devices)]).read_text())
         workloads = manifest["workload"]
         del workloads["report"], manifest["values"]["site"]
+        shop_example.remove_backup(manifest)
         manifest["rollout"]["healthy_for"] = "1s"
         for workload in workloads.values():
             is_built = workload.pop("build", None)
