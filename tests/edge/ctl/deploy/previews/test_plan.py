@@ -105,6 +105,7 @@ NON_DEFAULTS = {
     "health": Health(tcp=":80"),
     "busy": Busy(tcp=":80"),
     "replicate": Replicate(),
+    "backup": a.backup(),
     "init": False,
     "stop_signal": "INT",
     "stop_after": 3.0,
