@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from edge.ctl.output.exits import ExitCode
+from edge.lab.podman import hooks_dir
 from tests.support import image_builders, labs, manual, manual_node, podman_box
 
 pytestmark = pytest.mark.long
@@ -135,7 +136,8 @@ def test_nothing_is_signed_without_a_new_permitted_image(lab, ci):
 def late_device(lab):
     join = lab.folder / "join.toml"
     join.write_text(lab.edgectl("token", "create", "--site", "late").stdout)
-    with manual_node.manual_device(lab, "n3", "new", join) as device:
+    hooks = str(hooks_dir(lab.layout.machine("n3")))
+    with manual_node.manual_device(lab, "n3", "new", join, EDGE_NODE_HOOKS=hooks) as device:
         device.start()
         labs.wait(device.is_ready, "the device to enrol")
         yield device
