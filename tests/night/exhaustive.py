@@ -266,6 +266,12 @@ EXHAUSTIVE_PARTS = {
         integration("volume_versions"),
         (*REPLICATION, "edge/ctl/volumes"),
     ),
+    "backup-cuts": Part(
+        25,
+        "power cuts during backups and restores, and restore points on one device",
+        integration("backup_power_cuts local_copies"),
+        (*REPLICATION, "node/backup"),
+    ),
     "replication-engine": Part(
         8,
         "replicated databases through 200 power cuts, and full disks",
