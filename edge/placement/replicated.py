@@ -179,6 +179,11 @@ def _describe_recovery(holders: Sequence[Holder], volume: str) -> Recovery:
     with_files = [each for each in holders if each.status.role != "none"]
     copy = next((each for each in with_files if each.is_online), None)
     promotion = Promotion(volume, copy.node if copy else "NODE")
+    if copy is None and holders[0].is_online and holders[0].status.has_local_copy:
+        promotion = Promotion(volume, holders[0].node)
+        start = f"start from its local copy with `{promotion.command}`"
+        remedy = f"{start}, which leaves behind the writes since its last sync"
+        return Recovery(state=state, remedy=remedy, promotion=promotion)
     if copy is None:
         offline = join_truncated(each.node for each in with_files)
         wait = f"bring back {offline}, or " if offline else ""

@@ -108,6 +108,8 @@ class Replica(Struct, frozen=True, kw_only=True):
     other_runs: OtherRuns = OtherRuns()
     fills_volume: bool = False
     """Whether this one-time job initialises a volume, and so must run on each new device."""
+    must_repeat: bool = False
+    """Whether a restore has undone the work that this one-time job did on other devices."""
     note: str | None = None
     """For an at-most-once job: the last attempt that any device started, or "" for none.
 

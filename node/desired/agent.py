@@ -290,6 +290,8 @@ class Agent:
         replicas = desired_replicas.with_finished_init_jobs(replicas, site.data.finished)
         if site.readiness:
             replicas = site.readiness.with_finished_jobs(replicas)
+        if restored := site.data.restored:
+            replicas = desired_replicas.with_repeated_jobs(replicas, restored, self.revisions)
         return self._without_lapsed(replicas)
 
     def _without_lapsed(self, replicas: Iterable[Replica]) -> tuple[Replica, ...]:

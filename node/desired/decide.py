@@ -50,6 +50,8 @@ class DataDecision(Struct, frozen=True, kw_only=True):
     """Replica ID → why it must stop."""
     finished: Mapping[str, int] = field(default_factory=dict)
     """Replica ID → the revision whose one-time jobs have their output in the data already."""
+    restored: frozenset[str] = frozenset()
+    """The replicas whose data may be from before the one-time jobs of their revision."""
     handed_over: frozenset[str] = frozenset()
     """The replicas whose data is on a neighbour, so that the hub may move them."""
     in_handover: frozenset[str] = frozenset()

@@ -6,7 +6,7 @@ worse than none. A running replica keeps running while a newer version of a secr
 
 import hashlib
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from types import MappingProxyType
 
 from msgspec.structs import replace
@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from edge import secret_files, secret_values, substitution
 from edge.documents import Deployment
 from edge.model import ReplicaPlace, Workload
-from edge.names import DeploymentName, Slot
+from edge.names import DeploymentName, Slot, deployment_of, workload_of
 from edge.placement import volumes
 from edge.rollout import order
 from edge.runs import dependencies
@@ -159,6 +159,31 @@ def with_finished_init_jobs(
     return tuple(
         replace(each, ended=finished[each.slot])
         if each.fills_volume and each.slot in finished
+        else each
+        for each in replicas
+    )
+
+
+def with_repeated_jobs(
+    replicas: Iterable[Replica],
+    restored: Collection[str],
+    revisions: Mapping[tuple[str, int], Deployment],
+) -> tuple[Replica, ...]:
+    """Ignore other devices' runs of the one-time jobs that are, or need, restored replicas."""
+
+    def must_repeat(job: Replica) -> bool:
+        revision = revisions.get((job.deployment, job.version))
+        if revision is None or job.workload.run is None or job.fills_volume:
+            return False
+        name = job.workload.name
+        workloads = revision.workloads_by_name
+        used = {name, *dependencies.all_dependencies(workloads, name)}
+        names = (workload_of(each) for each in restored if deployment_of(each) == job.deployment)
+        return dependencies.is_run_once_job(name, workloads) and not used.isdisjoint(names)
+
+    return tuple(
+        replace(each, must_repeat=True, ended=0, other_runs=OtherRuns(), note=each.note and "")
+        if must_repeat(each)
         else each
         for each in replicas
     )

@@ -12,7 +12,7 @@ from node.containers.replica import Replica
 from node.desired.decide import DataDecision
 from node.failover.claims import Side
 from node.failover.models import FailoverInput
-from node.replication import reporting, takeover, updates
+from node.replication import reporting, restoring, takeover, updates
 from node.replication.inputs import UnitInput
 from node.replication.machine import UnitMachine
 from node.replication.primary import PrimaryRules
@@ -54,6 +54,7 @@ def limit_replicas(
         waits=waits | {slot: each.wait for slot, each in pairs if each.wait},
         stops={slot: each.stop for slot, each in pairs if each.stop},
         finished=dict(pair for each in stored for pair in _finished_jobs(each, assigned)),
+        restored=frozenset(slot for each in in_use for slot in _restored_replicas(each.inputs)),
         handed_over=frozenset(slot for slot, each in pairs if each.hand_to),
         in_handover=frozenset(slot for slot, each in pairs if each.move in EXCLUSIVE_STEPS),
         standby=frozenset(slot for each in copies for slot in each.unit.slots),
@@ -61,6 +62,13 @@ def limit_replicas(
         stored=frozenset(slot for each in stored for slot in each.unit.slots),
         dormant=frozenset(e.inputs.unit.deployment for e in decided if e.inputs.is_detached),
     )
+
+
+def _restored_replicas(inputs: UnitInput) -> tuple[str, ...]:
+    if not inputs.backup.is_enabled:
+        return ()
+    is_announced = any(each.is_present and each.notice.repeats_jobs for each in inputs.peers)
+    return inputs.unit.slots if is_announced or restoring.repeats_jobs(inputs) else ()
 
 
 def _finished_jobs(

@@ -69,6 +69,8 @@ class Notice(Struct, frozen=True, array_like=True):
     """From a primary: the last revision that may start. From others: the one that waits for it."""
     lost_owner: tuple[int, Counter] | None = None
     """The `device_hash` and term of the replicas' owner, while that cannot be reached."""
+    repeats_jobs: bool = False
+    """Whether the data comes from a backup that may lack the work of the run-once jobs."""
 
     @property
     def rank(self) -> tuple[int, int, int]:

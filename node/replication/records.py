@@ -105,6 +105,8 @@ class History(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The volumes that have lost all their files across a boot."""
     finished: int = 0
     """The revision whose one-time jobs do not run again, because the data has their output."""
+    unfinished: int = 0
+    """The revision whose one-time jobs ran on data that is lost. Release 0.4.0 drops this field."""
     is_chosen: bool = False
     """Whether an operator has chosen this version, and it has not started yet."""
     is_staged: bool = False

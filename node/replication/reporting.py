@@ -5,7 +5,7 @@ from msgspec.structs import replace
 from edge import conditions
 from edge.model import Condition, ReplicaStatus
 from edge.model.replication import DataStatus, EpochStatus
-from node.replication import local_copy, notices
+from node.replication import local_copy, notices, restoring
 from node.replication.inputs import UnitInput
 from node.replication.lineage import Position, epoch_hash
 from node.replication.machine import UnitMachine
@@ -29,6 +29,7 @@ def build_notice(machine: UnitMachine, inputs: UnitInput) -> Notice | None:
         is_prepared=inputs.local.is_prepared,
         keeps_points=True,
         hold=decision.hold,
+        repeats_jobs=restoring.repeats_jobs(inputs),
         revision=0 if decision.allowed_revision is None else inputs.local.revision,
         lost_owner=(device_hash(inputs.owner), inputs.owner_term) if is_owner_lost else None,
     )
@@ -169,6 +170,7 @@ def _with_hold(
 ) -> DataStatus:
     decision = machine.decision
     if decision.hold == "vanished":
+        status = replace(status, has_local_copy=inputs.keeps_points)
         return replace(status, role="none", hold="vanished", problem=decision.wait)
     if record.role == "primary":  # it has more than its own copies, unless its disk was restored
         sync = 0 if decision.hold == "restored" else record.sync

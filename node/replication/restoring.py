@@ -41,16 +41,33 @@ def usable_volumes(unit: Unit, backup: Snapshot) -> tuple[VolumeSpec, ...]:
     return tuple(e for e in backup.volumes if e.name in unit.volumes or e.slot in unit.slots)
 
 
+def repeats_jobs(inputs: UnitInput) -> bool:
+    """Return whether earlier runs of one-time jobs, such as migrations, do not count."""
+    if inputs.record is None:
+        local = inputs.local
+        return bool(inputs.backup.permit) and local.has_moved and not local.has_volumes
+    history = inputs.record.history
+    return history.unfinished >= max(1, history.marks.applied)
+
+
+def _has_revision(inputs: UnitInput, marks: Marks) -> bool:
+    """Return whether a backup is from after the update to the revision that runs here."""
+    newest = inputs.newest
+    # A fleet that was set up again counts its revisions from 1, so the number alone proves nothing.
+    if marks.is_updating or (marks.applied == newest.number and marks.spec != newest.spec):
+        return False
+    return marks.applied == inputs.local.revision
+
+
 def _promotion(inputs: UnitInput, new: UnitRecord, backup: Snapshot) -> UnitRecord:
     generation = max(new.lineage.generation, backup.lineage.generation + 1)
     lineage = replace(new.lineage, generation=generation)
     volumes = usable_volumes(inputs.unit, backup)
-    # A fleet that was set up again counts its revisions from 1, so the number alone proves nothing.
-    newest = inputs.newest
-    is_current = (backup.marks.applied, backup.marks.spec) == (newest.number, newest.spec)
+    is_current = _has_revision(inputs, backup.marks)
     history = replace(
         new.history,
         marks=Marks(finished=backup.marks.finished if is_current else ()),
+        unfinished=0 if is_current else inputs.local.revision,
         is_staged=True,
         cause=inputs.cause("an unused volume that a restored backup replaced"),
     )

@@ -287,12 +287,13 @@ def released_source(inputs: UnitInput, record: UnitRecord, copy: Snapshot) -> Pe
 def new_primary(inputs: UnitInput) -> UnitRecord:
     """Return the record of an original that descends from no copy."""
     own = inputs.record.lineage.generation if inputs.record else 0
+    unfinished = inputs.local.revision if restoring.repeats_jobs(inputs) else 0
     return UnitRecord(
         unit=inputs.unit,
         role="primary",
         lineage=Lineage(epoch=inputs.new_epoch, generation=outdated.next_generation(inputs, own)),
         term=inputs.local.term,
-        history=outdated.as_current(inputs, History(is_linked=True)),
+        history=outdated.as_current(inputs, History(is_linked=True, unfinished=unfinished)),
     )
 
 

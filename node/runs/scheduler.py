@@ -255,7 +255,7 @@ class JobScheduler(Struct, kw_only=True):
 
     def _inherit_attempts(self, job: Replica) -> tuple[RunAttempts, ...]:
         """Return what other devices have counted, and store it if the disk allows."""
-        if job.note is None or job.fills_volume:
+        if job.note is None or job.fills_volume or job.must_repeat:
             return ()
         note = voter_notes.parse_last_attempt(job.note)
         known = self._inherited_attempts(job.slot)
@@ -409,6 +409,7 @@ class JobScheduler(Struct, kw_only=True):
                     run=each.workload.run,
                     issued_at=each.issued_at,
                     ended=each.ended,
+                    must_repeat=each.must_repeat,
                     other_runs=each.other_runs,
                     # In a strict group, a job has a lease and a note whatever its revision.
                     is_strict=each.is_at_most_once or each.note is not None,

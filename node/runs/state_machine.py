@@ -76,6 +76,8 @@ class JobConfig(Struct, frozen=True, kw_only=True):
     """When the job's current schedule replaced another one on this device; 0 if not known."""
     ended: int = 0
     """The job's last run that finished on another device (see `ReplicaStatus.ended`)."""
+    must_repeat: bool = False
+    """Whether a run of this revision counts only if it was on this device."""
     other_runs: OtherRuns = OtherRuns()
     first: Run | None = None
     """For a workflow step: the trigger of the workflow's first job."""
@@ -278,6 +280,8 @@ class _StateMachine(Struct, kw_only=True):
 
     def merge_previous_owner(self) -> None:
         """Add the runs that finished on the job's previous device to its history."""
+        if self.job.must_repeat:
+            self._forget_other_devices()
         ended = self.job.ended
         is_scheduled = bool(self.job.run.at)
         if is_scheduled and ended > self.now.wall + MAX_CLOCK_BACKWARD_JUMP:
@@ -291,6 +295,14 @@ class _StateMachine(Struct, kw_only=True):
             self._record_end(replace(run, state="done", reason=""))
         elif is_covered_by(run, self.job.other_runs.failed, self.now.wall):
             self._record_end(replace(run, state="failed", reason=FAILED_ELSEWHERE_REASON))
+
+    def _forget_other_devices(self) -> None:
+        """Undo a merge from before this device learned of a restore."""
+        version = self.job.version
+        has_run_here = any(e.version == version and e.began_at for e in self.record.runs)
+        if self.record.ended == version and not (has_run_here or self.now.container):
+            runs = tuple(each for each in self.record.runs if each.version != version)
+            self.record = replace(self.record, ended=0, runs=runs)
 
     def restore_finished_revision(self) -> None:
         """After a rollback, record the older revision's success in place of the newer one's."""

@@ -59,11 +59,12 @@ def test_vanished_files_return_from_the_local_copy(lab: Lab) -> None:
     (volumes_folder(lab, "n1") / "tutti-notes_left/_data/f").unlink()
     lab.lab("boot", "n1")
 
-    def find_advice() -> list[str]:
+    def find_advice() -> set[str]:
         reasons = " ".join(each.get("reason", "") for each in lab.rows("ps", "notes"))
-        return re.findall(r"edgectl (volumes promote [^`;]+)", reasons)
+        return set(re.findall(r"edgectl (volumes promote [^`;]+@n1)", reasons))
 
     (command,) = wait(find_advice, "the advice", every=2)
+    assert "@NODE" not in lab.edgectl("status", code=None).stdout
     lab.edgectl(*command.split(), "--yes")
     assert files.read() == ["kept", "kept"]
     lab.edgectl("delete", "notes")

@@ -1,0 +1,127 @@
+"""Uploads give way to updates and moves, and a restore brings old data up to its revision."""
+
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from edge.sim.device import restic
+from tests.sim.combined import edgectl
+from tests.sim.unattended.operator import Operator
+from tests.sim.unattended.shops import DATABASE, Shop
+from tests.sim.unattended.site import Site
+
+pytestmark = pytest.mark.long
+MANIFEST = """name = "shop"
+
+[workload.db]
+image = "registry.example/db:1"
+every = "site"
+volumes = {volumes}
+serves = [5432]
+backup = {{ repository = "rest:https://backup.example/@{{site}}", password_secret = "key" }}
+
+[workload.migrate]
+image = "registry.example/migrate:{release}"
+every = "site"
+needs = ["db"]
+run = {{}}
+
+[workload.web]
+image = "registry.example/web:{release}"
+every = "site"
+needs = ["db", "migrate"]
+"""
+
+
+class BackedUpSite(Site):
+    def __init__(self, devices):
+        super().__init__(Shop(devices=devices), seed=1)
+        self.operator = Operator(self, self.wait)
+
+    def wait(self, seconds):
+        self.simulation.run(self.now + seconds)
+
+    def wait_until(self, condition):
+        deadline = self.now + 300
+        while not condition():
+            assert self.now < deadline
+            self.wait(0.5)
+
+    def deploy(self, release, volumes=("data:/data",)):
+        Path("shop.toml").write_text(MANIFEST.format(release=release, volumes=list(volumes)))
+        self.operator.require("deploy shop.toml --yes")
+
+    def snapshots(self):
+        return [e for each in self.backup_server.repositories.values() for e in each.values()]
+
+    def replace_all_devices(self):
+        """Return the workloads in the order in which they start on the new hardware."""
+        for node in self.nodes.values():
+            node.cut_power()
+        self.wait(120)
+        began_at = self.now
+        for name in list(self.nodes):
+            self.operator.replace_device(name)
+        self.wait(60)
+        runs = (each for each in self.simulation.container_runs if each.began_at > began_at)
+        return [each.slot.removeprefix("shop/").removesuffix("~a") for each in runs]
+
+
+@contextmanager
+def backed_up_site(devices=1):
+    site = BackedUpSite(devices)
+    with edgectl.workstation(site.simulation, lambda _: None):
+        site.wait(10)
+        Path("key").write_text("invented")
+        site.operator.require("secret set shop/key --from-file key --yes")
+        site.deploy(1)
+        yield site
+    assert not site.violations
+    assert not site.simulation.oracle.violations
+
+
+@pytest.mark.parametrize("devices", [1, 2])
+def test_migration_runs_again_on_a_backup_of_an_older_revision(devices):
+    with backed_up_site(devices) as site:
+        rows = site.live_rows()
+        site.wait_until(site.snapshots)
+        site.wait(30)
+        site.backup_server.is_up = False
+        site.deploy(2, ("data:/data", "added:/added"))
+        site.simulation.kernel.after(60, lambda: setattr(site.backup_server, "is_up", True))
+        assert site.replace_all_devices() == ["db", "migrate", "web"]
+        assert rows <= site.live_rows()
+
+
+def test_migration_does_not_run_again_on_a_backup_of_its_own_revision():
+    with backed_up_site() as site:
+        site.wait_until(site.snapshots)
+        site.wait(30)
+        assert site.replace_all_devices() == ["db", "web"]
+
+
+def test_update_cancels_a_slow_upload_to_get_its_restore_point(monkeypatch):
+    monkeypatch.setattr(restic, "TRANSFER_SECONDS", (150, 150))
+    with backed_up_site() as site:
+        site.wait_until(lambda: site.backup_server.transfers)
+        site.wait(40)
+        rows = site.live_rows()
+        site.deploy(2)
+        site.wait_until(site.snapshots)
+        (point,) = site.nodes["n1"].storage.points.values()
+        assert rows <= {*point.files["data"].rows}
+        assert [each.tags.revision for each in site.snapshots()] == [2]
+
+
+def test_move_cancels_a_slow_upload_and_its_target_makes_the_backup(monkeypatch):
+    monkeypatch.setattr(restic, "TRANSFER_SECONDS", (150, 150))
+    with backed_up_site(2) as site:
+        site.wait_until(lambda: site.backup_server.transfers)
+        source = site.running(DATABASE)[0].node
+        rows = site.live_rows()
+        site.operator.require(f"node drain {source} --wait")
+        assert ("upload", source) not in site.backup_server.transfers
+        assert not site.snapshots()
+        site.wait_until(site.snapshots)
+        assert rows <= site.live_rows()
