@@ -114,8 +114,9 @@ def _may_upload(inputs: UnitInput, copied: Marks, marks: Marks) -> bool:
 def _is_unsettled(inputs: UnitInput, marks: Marks) -> bool:
     """Return whether the data may be half initialised, half migrated or damaged by a boot."""
     local = inputs.local
-    if local.is_updating or local.problem or (marks.is_updating and local.has_running_job):
+    is_rolling_out = marks.is_updating and local.revision == marks.applied
+    if local.is_updating or local.problem or (is_rolling_out and not local.has_failed_revision):
         return True
     if local.is_running:
         return marks.is_unverified or not local.is_healthy
-    return (marks.is_unverified or marks.is_updating) and not local.is_healthy
+    return marks.is_unverified and not local.is_healthy

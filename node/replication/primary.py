@@ -395,8 +395,8 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         if settings is None:
             return self._forget_if_unneeded(inputs, record) or decision
         self._needed_at = inputs.now
-        order, wake_at = self._next_sync(inputs, record, settings, plan)
-        return replace(decision, order=order, wake_at=wake_at)
+        sync, wake_at = self._next_sync(inputs, record, settings, plan)
+        return replace(decision, order=sync, wake_at=wake_at)
 
     def _next_sync(
         self, inputs: UnitInput, record: UnitRecord, settings: Replicate, plan: LocalCopyPlan

@@ -54,7 +54,7 @@ def _has_revision(inputs: UnitInput, marks: Marks) -> bool:
     """Return whether a backup is from after the update to the revision that runs here."""
     newest = inputs.newest
     # A fleet that was set up again counts its revisions from 1, so the number alone proves nothing.
-    if marks.is_updating or (marks.applied == newest.number and marks.spec != newest.spec):
+    if marks.applied == newest.number and marks.spec != newest.spec:
         return False
     return marks.applied == inputs.local.revision
 
@@ -67,7 +67,8 @@ def _promotion(inputs: UnitInput, new: UnitRecord, backup: Snapshot) -> UnitReco
     history = replace(
         new.history,
         marks=Marks(finished=backup.marks.finished if is_current else ()),
-        unfinished=0 if is_current else inputs.local.revision,
+        # Even a backup of this revision may be from before a job on another device had finished.
+        unfinished=inputs.local.revision,
         is_staged=True,
         cause=inputs.cause("an unused volume that a restored backup replaced"),
     )

@@ -128,7 +128,7 @@ def site(tmp_path_factory) -> Iterator[Site]:
         lab.edgectl("node", "approve", "n1")
         lab.edgectl("secret", "set", "shop/backup", "--from-file", "-", "--yes", given=PASSWORD)
         site.database.create(VOLUMES)
-        disk.written_bytes()  # syncs the disk, which the test image's initdb does not
+        disk.written_bytes()  # syncs it, as the image writes pg_hba.conf without a sync
         yield site
         for command in ("events", "ps", "volumes", "status"):
             print(lab.edgectl(command, code=None).stdout)

@@ -8,7 +8,7 @@ import pytest
 from edge.sim.device import restic
 from tests.sim.combined import edgectl
 from tests.sim.unattended.operator import Operator
-from tests.sim.unattended.shops import DATABASE, Shop
+from tests.sim.unattended.shops import DATABASE, WEB, Shop
 from tests.sim.unattended.site import Site
 
 pytestmark = pytest.mark.long
@@ -94,11 +94,15 @@ def test_migration_runs_again_on_a_backup_of_an_older_revision(devices):
         assert rows <= site.live_rows()
 
 
-def test_migration_does_not_run_again_on_a_backup_of_its_own_revision():
+def test_migration_is_not_repeated_by_a_reboot_after_the_restore():
     with backed_up_site() as site:
         site.wait_until(site.snapshots)
         site.wait(30)
-        assert site.replace_all_devices() == ["db", "web"]
+        site.replace_all_devices()
+        count = len(site.simulation.container_runs)
+        site.nodes["n1"].reboot()
+        site.wait(120)
+        assert {e.slot for e in site.simulation.container_runs[count:]} == {DATABASE, WEB}
 
 
 def test_update_cancels_a_slow_upload_to_get_its_restore_point(monkeypatch):
@@ -125,3 +129,22 @@ def test_move_cancels_a_slow_upload_and_its_target_makes_the_backup(monkeypatch)
         assert not site.snapshots()
         site.wait_until(site.snapshots)
         assert rows <= site.live_rows()
+
+
+@pytest.mark.parametrize("lost", ["db", "copy"])
+def test_a_local_copy_does_not_hide_the_loss_of_a_pairs_second_device(lost):
+    with backed_up_site(2) as site:
+        manifest = Path("shop.toml")
+        settings = 'replicate = { every = "10s", max_lag = "1m", failover_after = "10s" }\nserves'
+        manifest.write_text(manifest.read_text().replace("serves", settings))
+        site.operator.require("deploy shop.toml --yes")
+        site.wait(40)
+        node = site.find_device(lost)
+        node.cut_power()
+        site.wait(120)
+        site.operator.require(f"node revoke {node.name} --yes")
+        site.wait(90)
+        survivor = site.find_device("db")
+        (status,) = survivor.daemon.driver.coordinator.statuses()
+        assert status.is_behind
+        assert not status.has_local_copy

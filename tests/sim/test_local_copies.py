@@ -7,6 +7,7 @@ from msgspec import structs
 
 from tests.sim.data_helpers import database, deploy, diverged, fault, rows_on, run_site, running
 
+pytestmark = pytest.mark.slow
 HOURLY = {"every": 3600.0, "max_lag": 7200.0}
 ALONE = database("none", copies=0, **HOURLY)
 
@@ -49,6 +50,7 @@ def test_point_has_the_rows_from_before_an_update(manifest, devices, edit):
     assert not any(each.storage.copies for each in simulation.nodes.values())
 
 
+@pytest.mark.long
 def test_point_has_the_last_sync_before_a_power_cut():
     simulation = run_site(
         database("none", copies=0), fault("kill", "n1@40s-45s"), until=70, devices=1
@@ -58,12 +60,14 @@ def test_point_has_the_last_sync_before_a_power_cut():
     assert rows_before(simulation, 28) <= {*point.files["data"].rows} <= rows_before(simulation, 40)
 
 
+@pytest.mark.long
 def test_device_whose_standby_is_down_does_not_count_as_alone():
     simulation = run_site(database(max_lag=20.0), fault("kill", "n2@20s"), until=60)
     assert status(simulation).is_behind
     assert not simulation.nodes["n1"].storage.local_copies
 
 
+@pytest.mark.long
 def test_per_device_replicas_keep_separate_data_through_a_stop_and_an_update():
     manifest = edited(ALONE, every="*", replicas=0)
     stopped = edited(ALONE, replicas=0)
