@@ -3,6 +3,8 @@
 from collections.abc import Mapping
 from functools import lru_cache
 
+from msgspec.structs import replace
+
 from edge import conditions
 from edge.api.nodes import ReplicaRow
 from edge.model import Run
@@ -56,9 +58,9 @@ def _with_backup(
         other_history=status.other_history,
         volume=min(names, default=""),
     )
-    return row.with_note(
-        "" if conditions.find(row, conditions.RESTORE) else status.problem, condition
-    )
+    if not (row.data_note or row.state == "unknown" or conditions.find(row, conditions.RESTORE)):
+        row = replace(row, data_note=status.problem)
+    return row.with_note("", condition)
 
 
 @lru_cache(maxsize=1024)  # a workload may run on thousands of devices

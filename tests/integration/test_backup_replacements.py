@@ -154,6 +154,7 @@ class TestOneDeviceSites:
         set_secret(lab, "meter/backup-password", "for-the-meters")
         set_secret(lab, "meter/login", restic.S3_SECRET)
         with restic.BackupServer(lab.folder / "s3", lab.layout.host_address, is_s3=True) as server:
+            (server.folder / "meters").mkdir()
             meter = BackedUp(LoadedSqlite(lab, "meter", loaded_sqlite.PORT), SQLITE, server)
             meter.deploy()
             yield meter

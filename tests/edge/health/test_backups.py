@@ -62,7 +62,7 @@ def test_an_offline_device_may_be_backing_up():
 def test_why_and_ps_show_the_problem_of_a_healthy_replica():
     row = replica(BackupHub().runs(problem="the repository is full"))
     assert row.healthy
-    assert "is full" in row.reason
+    assert "is full" in row.data_note
     assert "is full" in backups.describe_backups(row, NOW)
 
 
