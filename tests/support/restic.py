@@ -123,7 +123,7 @@ class BackupServer:
     def _options(self) -> list[str]:
         """Caches are off, because tests change the server's files."""
         if self.is_s3:
-            return ["s3", f"--auth-key={S3_KEY},{S3_SECRET}", "--dir-cache-time=0s"]
+            return ["s3", f"--auth-key={S3_KEY},{S3_SECRET}", "--dir-cache-time=1s"]  # 0 spins
         options = ["restic", "--cache-objects=false", f"--append-only={self.is_append_only}"]
         if self.logins:
             file = self.folder.with_suffix(".htpasswd")
