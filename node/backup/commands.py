@@ -44,7 +44,9 @@ class ResticCommands:
         return output.decode(stdout, RepositoryConfig).id
 
     async def initialise(self) -> None:
-        await self._require(_command("init", within=QUERY_TIMEOUT))
+        """An interrupted `init` can leave a folder that only a person can remove."""
+        arguments = ("init", *COMMON_OPTIONS)
+        await self._require(ResticCommand(arguments, QUERY_TIMEOUT, is_interruptible=False))
 
     async def list_snapshots(self, repository_id: str) -> RepositoryListing:
         """`restic snapshots` leaves out damaged ones without an error, so the files are listed."""

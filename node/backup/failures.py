@@ -15,7 +15,8 @@ REMEDIES = {
     "wrong-password": "set the repository's password; if another fleet uses it, use a new path",
     "shared": "give each its own path",
     "full": "free space on the server",
-    "denied": "check the login, and that the repository is writable",
+    # A full append-only server also refuses restic's second attempt to write a file.
+    "denied": "check the login, the server's free space, and that the repository is writable",
     "locked": "a stale lock is removed after 30 minutes",
     "partial": "check the device's disk",
     "damaged": "run restic check --read-data on the repository, and follow its advice",

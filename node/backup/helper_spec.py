@@ -29,6 +29,7 @@ LOW_MEMORY_ENVIRONMENT = {
 LOG_BYTES_MAX = 4 * MIB
 STOP_TIMEOUT = 3.0
 """Seconds in which an interrupted restic can remove its lock."""
+FINISH_TIMEOUT = 8.0  # systemd gives the daemon 10 seconds to stop
 OOM_SCORE = 1000
 """Without enough memory, the kernel kills the backup and not a workload."""
 
@@ -42,6 +43,8 @@ class ResticCommand(Struct, frozen=True):
     folder: str = ""
     """The working directory."""
     is_writable: bool = False
+    is_interruptible: bool = True
+    """If not, a cancelled command has `FINISH_TIMEOUT` to finish."""
 
 
 class HelperSettings(Struct, frozen=True, kw_only=True):
@@ -69,8 +72,6 @@ def helper_workload(helper: Workload, host_name: str) -> Workload:
         env=LOW_MEMORY_ENVIRONMENT | helper.env | fixed,
         secrets=helper.secrets | {path: path for path in helper.files},
         files={},
-        stop_signal="SIGINT",
-        stop_after=STOP_TIMEOUT,
     )
 
 
@@ -79,6 +80,8 @@ def command_replica(helper: HelperSettings, command: ResticCommand) -> Replica:
     workload = replace(
         helper.replica.workload,
         command=command.arguments,
+        stop_signal="SIGINT" if command.is_interruptible else "SIGCONT",
+        stop_after=STOP_TIMEOUT if command.is_interruptible else FINISH_TIMEOUT,
         working_folder=COPY_PATH if command.folder else "/",
         security=Security(capabilities=capabilities if command.folder else (), read_only=True),
     )

@@ -34,6 +34,7 @@ BENCHES = {
     "failover": "time from a device failure until clients are served, compared with keepalived",
     "address": "CPU use of the device that holds a floating address",
     "replication": "disk writes, traffic and pauses of volume replication, compared with rsync",
+    "backup": "upload size, disk writes and memory of backups, compared with plain restic",
     "data_moves": "downtime of a database in a drain, compared with its own stop and start",
     "plan": "duration of edgectl plan for 1,000 devices, and 10,000 replicas",
     "shops": "duration of edgectl plan and of generating secrets for 50 and 500 shops",

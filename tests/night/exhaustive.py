@@ -218,6 +218,12 @@ EXHAUSTIVE_PARTS = {
         integration("backup_replacements"),
         ("node/backup", "hub/placement/restores.py", "hub/fleet/backup_records.py"),
     ),
+    "backup-servers": Part(
+        15,
+        "backups with damaged, full, shared and append-only repositories",
+        integration("backup_repositories backup_sites"),
+        ("node/backup",),
+    ),
     "series-history": Part(
         5, "application metrics at the hub", integration("series_history"), ("hub/series",)
     ),

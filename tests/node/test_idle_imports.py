@@ -6,6 +6,7 @@ import sys
 OPTIONAL_PACKAGES = (
     "edge.bundles.",
     "edge.services.floating_address",
+    "node.backup",
     "node.bundles.",
     "node.desired.site_needs",
     "node.failover.readiness",
