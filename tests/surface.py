@@ -46,6 +46,7 @@ TYPES = (
     "edge.documents.upgrades.UpgradePermit",
     "edge.documents.upgrades.UpgradeStatus",
     "edge.folders.FolderContents",
+    "edge.manifest.drafts.BackupDraft",
     "edge.manifest.drafts.FileDraft",
     "edge.manifest.drafts.LocalFolder",
     "edge.manifest.fields.Place",
