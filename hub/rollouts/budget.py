@@ -14,7 +14,8 @@
 - A rollback reverts a replica before its dependencies on other devices, but does not wait for it
   to become healthy, which may need their rollback.
 - An offline replica is not updated. If it goes offline during its update, it counts until the
-  progress deadline. Its update is then cancelled, unless it has started the new revision.
+  progress deadline. Its update is then cancelled, unless it has started the new revision or
+  replaced another replica. A standby could then take over neither of the two.
 - Once the rollout is done or rolling back, no replica counts beyond the deadline, so it cannot
   block the others for ever.
 - A workload that no earlier wave has tested is updated on one device, until it has passed there.
@@ -105,7 +106,7 @@ def select_replicas_to_update(
         for unit in scope.units
         if unit.slot in changing
         and inputs.now >= inputs.progress_deadline_from(changing[unit.slot])
-        and not unit.online
+        and not (unit.online or unit.has_replaced)
         and unit.running != scope.version
     )
     stuck = scope.with_dependants(memory.failing).difference(changing)

@@ -79,6 +79,8 @@ class RolloutReplica(Struct, frozen=True, kw_only=True):
     """When its device last went offline or came back; 0.0 if it did neither."""
     is_withheld: bool = False
     """Whether it does not start before its wave, because its site runs a revision without it."""
+    has_replaced: bool = False
+    """Whether it is new on a device that has yet to stop a replica which is no longer assigned."""
     can_roll_back: bool = True
     """Whether the previous revision has this replica and may run on this device."""
     reason: str = ""

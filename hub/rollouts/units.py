@@ -241,10 +241,17 @@ def _unit(
         online=device.is_reporting,
         reconnect_by=device.reconnect_by,
         presence_since=device.presence_since,
+        has_replaced=status is None and _has_removed_replica(newest, snapshot, source),
         can_roll_back=_can_roll_back(spec, slot, device),
         reason=failure.reason if failure else status.reason if status else "",
         log=failure.sealed_log if failure else None,
     )
+
+
+def _has_removed_replica(newest: Deployment, snapshot: FleetSnapshot, node: str) -> bool:
+    reported = snapshot.reported_replica_statuses(node).statuses
+    own = (slot for slot, each in reported.items() if each.deployment == newest.name)
+    return any(slot not in snapshot.previous_places for slot in own)
 
 
 def _has_new_values(spec: RolloutSpec, workload: str, device: DeviceStatus) -> bool:

@@ -181,7 +181,7 @@ def _continuations(place: ReplicaPlace, rules: PlacementRules) -> Candidates:
 
 
 def _is_added_in_open_wave(place: ReplicaPlace, rules: PlacementRules) -> bool:
-    """Return whether only the newest revision has a replica, and its lost owner could start it.
+    """Return whether a replica has no older revision to run, and its lost owner could update it.
 
     After a rename, its predecessor is gone, so waiting for this device's wave would be an outage.
     """
@@ -189,9 +189,9 @@ def _is_added_in_open_wave(place: ReplicaPlace, rules: PlacementRules) -> bool:
     planned = rules.device.planned.get(place.slot)
     if planned is None or planned.node not in rules.device.site_members:
         return False
-    if planned.version < place.version or replica_spec(
-        place.slot, newest.fallback, rules.revisions
-    ):
+    fits_data = newest.fallback >= data_revision(place.slot, rules)
+    has_fallback = fits_data and replica_spec(place.slot, newest.fallback, rules.revisions)
+    if has_fallback or planned.version <= newest.fallback:
         return False
     gates = rules.device.rollout_gates
     return revision_rules.check_update(newest, gates, planned.node, is_running=False) is None
