@@ -29,6 +29,7 @@ class Cause(StrEnum):
     JOB_INTERRUPTED = "the job's attempts were interrupted (guides/jobs.md#device-failure)"
     MOVE_INTERRUPTED = "a move failed (guides/replication.md#move-a-workload-with-its-data)"
     ROLLOUT_HALTED = "the rollout has halted (guides/rollouts.md#effect-on-other-devices)"
+    NO_CANARY = "the first site cannot test a workload (guides/rollouts.md#waves-of-sites)"
     OUTSIDE_HOURS = "a workload is outside its hours (guides/deploy.md#operating-hours)"
 
 
@@ -76,6 +77,8 @@ def _deployment_gaps(facts: Facts, newest: Deployment) -> list[Gap]:
     causes = frozenset[Cause]().union(*(e.causes for e in gaps if not _is_spare(e)))
     if not all(is_within_hours(each, facts.now) for each in newest.workloads):
         causes |= {Cause.OUTSIDE_HOURS}  # its bake time has yet to begin
+    if _lacks_canary(facts, newest):
+        causes |= {Cause.NO_CANARY}
     has_finished = (newest.name, newest.version) in facts.converged
     if not causes and (has_finished or not _was_interrupted(facts, signed_at(newest))):
         return gaps
@@ -91,6 +94,21 @@ def _deployment_gaps(facts: Facts, newest: Deployment) -> list[Gap]:
     # The halt itself explains an infeasible replica that has never started.
     started = {each.slot for each in facts.runs(newest.name)}
     return [halted, *(each if each.subject in started else each.with_halt() for each in down)]
+
+
+def _lacks_canary(facts: Facts, revision: Deployment) -> bool:
+    """Return whether the first sites have only unschedulable devices for a per-device workload."""
+    assert revision.rollout is not None
+    sites = revision.rollout.waves[0].sites
+    first = {name for name, each in facts.devices.items() if each.site in sites} - facts.revoked
+    usable = facts.schedulable_devices()
+    running = {each.slot for each in facts.running()}
+    for workload in (each for each in revision.workloads if each.every not in {"", "site"}):
+        slots = {name: f"{revision.name}/{workload.name}@{name}" for name in first}
+        matching = {name for name, slot in slots.items() if facts.allowed_devices(slot, workload)}
+        if matching and not any(name in usable or slots[name] in running for name in matching):
+            return True
+    return False
 
 
 def _is_spare(gap: Gap) -> bool:
