@@ -11,7 +11,7 @@ from edge.documents import Deployment
 from edge.model import Workload
 from edge.placement.renames import strict_only_in
 from edge.placement.slot_kinds import replica_id_separator
-from edge.rollout.replacement import can_keep_container
+from edge.rollout.replacement import container_spec
 
 
 def may_reuse_name(newest: Deployment, after: Deployment) -> bool:
@@ -28,7 +28,7 @@ def reused_name_problem(older: Sequence[Deployment], newest: Deployment, after: 
     for added in _only_in(after, newest):
         name = added.name
         namesakes = [(e, e.workloads_by_name[name]) for e in older if name in e.workloads_by_name]
-        if any(can_keep_container(old, added) for _, old in namesakes):
+        if any(_is_same_program(old, added) for _, old in namesakes):
             continue  # the same workload returns, as in an undo
         for revision, old in namesakes:
             if replica_id_separator(old) != replica_id_separator(added):
@@ -41,6 +41,11 @@ def reused_name_problem(older: Sequence[Deployment], newest: Deployment, after: 
                     f" first: roll out a revision without {name} everywhere, or choose another name"
                 )
     return ""
+
+
+def _is_same_program(old: Workload, new: Workload) -> bool:
+    """Return whether two workloads' containers differ at most in the image's version."""
+    return old.image.reference == new.image.reference and container_spec(old) == container_spec(new)
 
 
 def _other_name(workload: Workload, own: Deployment, newest: Deployment, other: Deployment) -> str:
