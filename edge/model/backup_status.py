@@ -56,3 +56,5 @@ class RestorePermit(Value, frozen=True):
     """That replica's takeover counter. The permit ends when the replica changes device."""
     record: BackupRecord | None = None
     """The newest backup of any of the volumes; None if no device has reported one."""
+    replaces_volumes: bool = False
+    """Whether the original was on a revoked device, so that any volumes here are outdated."""

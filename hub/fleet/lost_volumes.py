@@ -7,6 +7,7 @@ A loss is remembered until an operator restores the volume, accepts the loss or 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from msgspec import Struct, json
+from msgspec.structs import replace
 
 from edge import decoding
 from edge.api.nodes import LostVolume
@@ -28,13 +29,15 @@ class LossLog(Struct, frozen=True):
     examined: frozenset[str] = frozenset()
     """The IDs of the revoked devices whose losses have been determined."""
     volumes: tuple[LostVolume, ...] = ()
+    unrestored: tuple[LostVolume, ...] = ()
+    """The volumes that exist only in a backup. They are lost if its table is removed."""
 
     def encode(self) -> dict[str, str]:
         """Return the entry for the database's metadata table."""
         return {META_KEY: json.encode(self, order="deterministic").decode()}
 
     def without(self, ended: Collection[LostVolume]) -> "LossLog":
-        return LossLog(self.examined, tuple(each for each in self.volumes if each not in ended))
+        return replace(self, volumes=tuple(each for each in self.volumes if each not in ended))
 
 
 def load_log(meta: Mapping[str, str], ledger: Ledger) -> LossLog:
@@ -46,11 +49,18 @@ def load_log(meta: Mapping[str, str], ledger: Ledger) -> LossLog:
 def update_log(
     log: LossLog, ledger: Ledger, reports: Mapping[str, ReceivedReport], backups: BackupsByDevice
 ) -> LossLog | None:
-    """Return the log after new revocations and deletions, or None if it is unchanged."""
+    """Return the log after revocations, restores and edits, or None if it is unchanged."""
     revoked = set(filter(ledger.is_revoked, reports)) - log.examined if ledger.revocation else set()
-    new = (e for device in sorted(revoked) for e in _find_losses(device, ledger, reports, backups))
-    current = [e for e in dict.fromkeys((*log.volumes, *new)) if e.deployment in ledger.deployments]
-    updated = LossLog(log.examined | revoked, tuple(current[-REMEMBERED_MAX:]))
+    missing = _without_restored(log.unrestored, ledger, reports)
+    missing += (e for device in sorted(revoked) for e in _find_losses(device, ledger, reports))
+    unrestored = _with_backup(missing, ledger, backups)
+    lost = (*log.volumes, *(each for each in missing if each not in unrestored))
+    current = [each for each in dict.fromkeys(lost) if each.deployment in ledger.deployments]
+    updated = LossLog(
+        examined=log.examined | revoked,
+        volumes=tuple(current[-REMEMBERED_MAX:]),
+        unrestored=tuple(unrestored)[-REMEMBERED_MAX:],
+    )
     return None if updated == log else updated
 
 
@@ -84,7 +94,7 @@ def _current_slots(loss: LostVolume, ledger: Ledger) -> list[str]:
 
 
 def _find_losses(
-    device: str, ledger: Ledger, reports: Mapping[str, ReceivedReport], backups: BackupsByDevice
+    device: str, ledger: Ledger, reports: Mapping[str, ReceivedReport]
 ) -> Iterator[LostVolume]:
     report = reports[device].report
     survivors = [each.report for key, each in reports.items() if not ledger.is_revoked(key)]
@@ -95,7 +105,7 @@ def _find_losses(
     originals = {(each.deployment, each.volume): each for each in used}
     copies = {(each.deployment, each.volume): each for each in _replicated_volumes(report, ledger)}
     for volume in (copies | originals).values():
-        if not (_has_copy(volume, survivors) or _has_backup(volume, ledger, backups)):
+        if not _has_copy(volume, survivors):
             yield LostVolume(
                 deployment=volume.deployment,
                 volume=volume.volume,
@@ -124,11 +134,33 @@ def _has_copy(volume: VolumeStatus, reports: Iterable[Report]) -> bool:
     )
 
 
-def _has_backup(volume: VolumeStatus, ledger: Ledger, backups: BackupsByDevice) -> bool:
-    """Return whether a replacement restores a volume before it starts."""
-    names = data_moves.backup_names(ledger.deployments.get(volume.deployment), volume)
-    keys = {volume_key(volume.slot, name) for name in names}
-    return any(e.record and e.volume in keys for kept in backups.values() for e in kept)
+def _without_restored(
+    losses: Collection[LostVolume], ledger: Ledger, reports: Mapping[str, ReceivedReport]
+) -> list[LostVolume]:
+    if not losses:
+        return []
+    survivors = (each.report for key, each in reports.items() if not ledger.is_revoked(key))
+    originals = (e for report in survivors for e in report.data if e.role == "primary")
+    present = {volume_key(each.slots[0], name) for each in originals for name in each.volumes}
+    return [each for each in losses if present.isdisjoint(_backup_keys(each, ledger))]
+
+
+def _with_backup(
+    losses: Collection[LostVolume], ledger: Ledger, backups: BackupsByDevice
+) -> Collection[LostVolume]:
+    """Return the volumes that a replacement restores before it starts."""
+    if not losses:
+        return ()
+    stored = {each.volume for kept in backups.values() for each in kept if each.record}
+    return dict.fromkeys(e for e in losses if not stored.isdisjoint(_backup_keys(e, ledger)))
+
+
+def _backup_keys(loss: LostVolume, ledger: Ledger) -> set[str]:
+    volume = VolumeStatus(
+        deployment=loss.deployment, volume=loss.volume, slot=loss.slot, from_image=loss.from_image
+    )
+    names = data_moves.backup_names(ledger.deployments.get(loss.deployment), volume)
+    return {volume_key(loss.slot, name) for name in names}
 
 
 def _covers(slot: str, names: Collection[str], volume: VolumeStatus) -> bool:

@@ -119,9 +119,8 @@ def compute_scheduling_decision(
     plan = assignments.compute_assignment_changes(replace(desired, permits=upgrade.permits), inputs)
     sources = replace(state.rollout_health_sources, rollouts=states)
     evidence = health_reports.pick_reports_to_forward(sources)
-    scaled, placed = autoscaler.drop_unschedulable_replicas(
-        snapshot.scales, _with_waiting(placed, state, plan)
-    )
+    placed = _with_waiting(placed, state, plan)
+    scaled, placed = autoscaler.drop_unschedulable_replicas(snapshot.scales, placed)
     former, orphaned = _stored_data(state, snapshot, targets, plan)
     failover_input = _site_plan_input(state, snapshot.statuses, targets, plan, upgrade.rebooting)
     failover_input = replace(failover_input, reverted=manager.reverted_replicas(states))
@@ -141,7 +140,7 @@ def compute_scheduling_decision(
         placement=placed,
         former_slots=former,
         left_behind=orphaned,
-        losses=lost_volumes.update_log(state.losses, state.ledger, state.reports, state.backups),
+        losses=snapshot.losses,
         scales=scaled,
         plan=plan,
         site_plans=site_plans.build_failover_plans(failover_input, now),
@@ -227,6 +226,7 @@ class _FleetSnapshot(Struct, frozen=True, kw_only=True):
 
     statuses: Mapping[NodeName, devices.DeviceStatus]
     reports: Iterable[Report]
+    losses: lost_volumes.LossLog | None
     taken_over: TakenOverReplicas
     holders: Mapping[Slot, NodeName]
     scales: AutoscalerStatuses
@@ -273,6 +273,7 @@ def _snapshot(state: HubState, now: float, exported: frozenset[str]) -> _FleetSn
     )
     scaled = autoscaler.decide_replica_counts(inputs, state.scales, now)
     return _FleetSnapshot(
+        losses=lost_volumes.update_log(state.losses, state.ledger, state.reports, state.backups),
         statuses=statuses,
         scales=scaled,
         sizes=replica_counts.count_replicas(each for each in holders if "@" not in each)
@@ -308,6 +309,7 @@ def _schedule(
         reported_terms=takeovers.highest_reported_terms(snapshot.reports),
         reports=snapshot.reports,
         backups=state.backups,
+        unrestored=(snapshot.losses or state.losses).unrestored,
         plans=ledger.plans,
         voters=ledger.voters,
         handed_over=drains.replicas_drained_by_peers(drain_input, now),

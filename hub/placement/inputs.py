@@ -6,6 +6,7 @@ import msgspec
 from msgspec import Struct, field
 
 from edge import documents
+from edge.api.nodes import LostVolume
 from edge.documents import Assignment, Deployment, Report, Voters
 from edge.documents.upgrades import UpgradePermit
 from edge.model import ReplicaPlace
@@ -85,6 +86,8 @@ class CurrentPlacement(Struct, frozen=True, kw_only=True):
     reports: Iterable[Report] = ()
     """The last report of each device, including revoked and replaced ones."""
     backups: BackupsByDevice = field(default_factory=dict)
+    unrestored: tuple[LostVolume, ...] = ()
+    """See `LossLog.unrestored`."""
     finished_runs: Mapping[Slot, int] = field(default_factory=dict)
     """The last finished run of each job that is between two devices, so that none reports it."""
     lease_ends: Mapping[Slot, float] = field(default_factory=dict)

@@ -89,7 +89,10 @@ class RestorePlanner:
             may_have_run = was_primary or is_unknown
             if may_have_run and _may_have_volumes(other, place, names, was_primary=was_primary):
                 return None
-        return RestorePermit(slot=place.slot, term=place.term, record=record)
+        is_lost = record is not None and not self._unrestored.isdisjoint(keys)
+        return RestorePermit(
+            slot=place.slot, term=place.term, record=record, replaces_volumes=is_lost
+        )
 
     def _possible_holders(self, device: DeviceStatus, place: ReplicaPlace) -> list[DeviceStatus]:
         separator = parts_of(place.slot)[1]
@@ -101,6 +104,10 @@ class RestorePlanner:
     @cached_property
     def _newest(self) -> Mapping[str, VolumeBackup]:
         return backup_records.newest_by_volume(self._current.backups)
+
+    @cached_property
+    def _unrestored(self) -> set[str]:
+        return {backup_records.volume_key(e.slot, e.volume) for e in self._current.unrestored}
 
     @cached_property
     def _sites(self) -> Mapping[str, Sequence[DeviceStatus]]:

@@ -119,6 +119,8 @@ class BackupInput(Struct, frozen=True, kw_only=True):
     """Whether restic may be reading the local copy, even if it has been cancelled."""
     permit: RestorePermit | None = None
     """Set if the hub knows of no device with the data."""
+    is_takeover: bool = False
+    """Whether the replica came by a failover that the hub has not adopted."""
     restore: RestoreProgress = RestoreProgress()
 
     @property

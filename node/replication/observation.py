@@ -118,8 +118,14 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
     def _backup(self, spec: UnitSpec) -> BackupInput:
         if not (slot := spec.backup_slot):
             return BackupInput()
-        permit = self._restore_permit(slot)
-        return BackupInput(slot=slot, workload=spec.workloads[slot], permit=permit)
+        assignment = self.agent.ledger.assignment
+        from_hub = (each.slot for each in (assignment.replicas if assignment else ()))
+        return BackupInput(
+            slot=slot,
+            workload=spec.workloads[slot],
+            permit=self._restore_permit(slot),
+            is_takeover=slot not in from_hub,
+        )
 
     def _local_interval(self, spec: UnitSpec) -> float | None:
         devices = {*self.failover.view.peers, *self.failover.nodes}

@@ -13,9 +13,14 @@ SEARCHING = "looking for a backup of its volumes"
 def may_restore(inputs: UnitInput) -> bool:
     """Return whether both the hub and the neighbours know of no version of the data."""
     local = inputs.local
-    if not (inputs.backup.permit and local.is_assigned and local.has_volumes is False):
+    if not (_needs_restore(inputs) and local.is_assigned and local.has_volumes is not None):
         return False
     return inputs.has_awaited_site and not any(each.notice.has_data for each in inputs.peers)
+
+
+def _needs_restore(inputs: UnitInput) -> bool:
+    permit = inputs.backup.permit
+    return permit is not None and (permit.replaces_volumes or not inputs.local.has_volumes)
 
 
 def step_restore(inputs: UnitInput, new: UnitRecord) -> RecordChange | UnitDecision:
@@ -44,8 +49,7 @@ def usable_volumes(unit: Unit, backup: Snapshot) -> tuple[VolumeSpec, ...]:
 def repeats_jobs(inputs: UnitInput) -> bool:
     """Return whether earlier runs of one-time jobs, such as migrations, do not count."""
     if inputs.record is None:
-        local = inputs.local
-        return bool(inputs.backup.permit) and local.has_moved and not local.has_volumes
+        return _needs_restore(inputs) and inputs.local.has_moved
     history = inputs.record.history
     return history.unfinished >= max(1, history.marks.applied)
 

@@ -255,7 +255,9 @@ def _step_first_start(
         return restoring.step_restore(inputs, new_primary(inputs))
     is_complete = local.has_volumes and not local.missing_volumes
     is_new = inputs.unit.is_per_device or not local.has_moved
-    needs_permit = inputs.backup.is_enabled and not local.has_volumes
+    # Only the hub knows whether volumes from before a takeover are older than the backup.
+    may_use_volumes = local.has_volumes and (inputs.backup.permit or not inputs.backup.is_takeover)
+    needs_permit = inputs.backup.is_enabled and not may_use_volumes
     if not (is_known or needs_permit) and (is_complete or is_new):
         return RecordChange(new_primary(inputs))
     return waiting.wait_for_data(inputs, original)

@@ -48,8 +48,9 @@ class BackedUpSite(Site):
             assert self.now < deadline
             self.wait(0.5)
 
-    def deploy(self, release, volumes=("data:/data",)):
-        Path("shop.toml").write_text(MANIFEST.format(release=release, volumes=list(volumes)))
+    def deploy(self, release, volumes=("data:/data",), *, has_backup=True):
+        text = MANIFEST.format(release=release, volumes=list(volumes))
+        Path("shop.toml").write_text(text if has_backup else text.replace("backup =", "#"))
         self.operator.require("deploy shop.toml --yes")
 
     def snapshots(self):
@@ -69,13 +70,13 @@ class BackedUpSite(Site):
 
 
 @contextmanager
-def backed_up_site(devices=1):
+def backed_up_site(devices=1, *, has_backup=True):
     site = BackedUpSite(devices)
     with edgectl.workstation(site.simulation, lambda _: None):
         site.wait(10)
         Path("key").write_text("invented")
         site.operator.require("secret set shop/key --from-file key --yes")
-        site.deploy(1)
+        site.deploy(1, has_backup=has_backup)
         yield site
     assert not site.violations
     assert not site.simulation.oracle.violations
@@ -148,3 +149,38 @@ def test_a_local_copy_does_not_hide_the_loss_of_a_pairs_second_device(lost):
         (status,) = survivor.daemon.driver.coordinator.statuses()
         assert status.is_behind
         assert not status.has_local_copy
+
+
+def test_volume_that_was_left_on_a_neighbour_gives_way_to_the_backup():
+    with backed_up_site(2, has_backup=False) as site:
+        former = site.find_device("db").name
+        old_rows = site.live_rows()
+        site.operator.require(f"node drain {former} --leave-data --wait")
+        site.operator.require(f"node uncordon {former}")
+        rows = site.live_rows()
+        site.deploy(1)
+        site.wait_until(site.snapshots)
+        site.wait(20)
+        node = site.find_device("db")
+        node.cut_power()
+        site.wait(100)
+        site.operator.replace_device(node.name)
+        site.wait_until(lambda: site.running(DATABASE))
+        assert rows
+        assert rows <= site.live_rows()
+        (set_aside,) = site.diverged_volumes().values()
+        assert old_rows <= {*set_aside}
+
+
+@pytest.mark.parametrize("is_restored", [False, True])
+def test_removing_the_table_is_a_loss_only_before_the_restore(is_restored):
+    with backed_up_site() as site:
+        site.wait_until(site.snapshots)
+        site.wait(20)
+        site.backup_server.is_up = is_restored
+        site.replace_all_devices()
+        site.deploy(1, has_backup=False)
+        lost = [each.volume for each in site.simulation.hub.state.losses.volumes]
+        assert lost == ([] if is_restored else ["data"])
+        if lost:  # the edit asked for this start
+            assert site.simulation.oracle.violations.pop().startswith("empty-start")
