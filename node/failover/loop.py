@@ -295,8 +295,7 @@ class FailoverLoop:
         if self._forwarder.is_due(view, now) or self._detours.is_due(view, now):
             self.request_report()
         before = self.failover.ownership.copy()
-        for slot in (*self.agent.given_up, *self._obsolete_takeovers(view)):
-            self.failover.release_replica(Slot(slot))
+        self._release_replicas(view)
         self._forget_outdated_announcements()
         self.revisions.step(view, now)
         inputs = self._constrained_input(view, now)
@@ -581,6 +580,26 @@ class FailoverLoop:
         for slot, version in self._superseded_announcements().items():
             if self.agent.assigned_revision(slot) not in {0, version}:
                 del self.failover.ownership.versions[Slot(slot)]
+
+    def _release_replicas(self, view: MeshView) -> None:
+        takeovers = (*self._obsolete_takeovers(view), *self._unstartable_takeovers(view))
+        for slot in (*self.agent.given_up, *takeovers):
+            self.failover.release_replica(Slot(slot))
+
+    def _unstartable_takeovers(self, view: MeshView) -> Iterator[str]:
+        """Yield the takeovers that lack a secret or a label here, once the former owner is back.
+
+        This device has only a copy of their data, and the original moves only to a device that can
+        start them. The hub does not adopt a takeover that waits, so it would never move them back.
+        """
+        agent = self.agent
+        for slot in sorted(agent.site_decision.data.standby.intersection(self.outcome.owned)):
+            device, _ = self.site_config.planned.get(Slot(slot), ("", 0))
+            if device not in view.alive_devices or slot in agent.hub_assigned_replica_ids():
+                continue
+            replica = agent.replica(slot)
+            if replica and replica.waits_for:
+                yield from self.site_config.filter_movable_replicas([slot])
 
     def _obsolete_takeovers(self, view: MeshView) -> list[Slot]:
         """Return the replicas that wait for a lease here, but run on a peer without failover.
