@@ -11,7 +11,6 @@ from edge.errors import RequestError
 from hub.api import permissions, requests
 from hub.api.openapi import Route
 from hub.api.permissions import Access
-from hub.fleet import lost_volumes
 from hub.intake.writer import StateWriter
 from hub.keys import readers
 from hub.store.records import WriteBatch
@@ -38,7 +37,7 @@ class LossRoutes(Struct):
             if not permissions.owns_deployment(request.state.operator, deployment, ledger):
                 problem = f"{deployment[:63]} is outside your scope; ask a fleet-wide operator"
                 raise RequestError(HTTPStatus.FORBIDDEN, "out-of-scope", problem)
-            by_device = lost_volumes.losses_by_device(state.losses, ledger, state.assignments)
+            by_device = state.losses_by_device()
             losses = by_device.get(ledger.names.get(node, ""), ())
             ended = tuple(e for e in losses if (e.deployment, e.volume) == (deployment, volume))
             if ended:

@@ -4,16 +4,16 @@ Each revocation is examined once, because later reports no longer show who had a
 A loss is remembered until an operator restores the volume, accepts the loss or stops using it.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 
 from msgspec import Struct, json
 from msgspec.structs import replace
 
 from edge import decoding
 from edge.api.nodes import LostVolume
-from edge.documents import Assignment, Report
+from edge.documents import Report
 from edge.model import VolumeStatus
-from edge.names import deployment_of, parts_of
+from edge.names import Slot, deployment_of, parts_of
 from edge.placement import data_moves, replicated, volumes
 from edge.trust import Ledger
 from hub.fleet.backup_records import BackupsByDevice, volume_key
@@ -65,20 +65,16 @@ def update_log(
 
 
 def losses_by_device(
-    log: LossLog, ledger: Ledger, assignments: Mapping[str, Assignment]
+    log: LossLog, ledger: Ledger, last_node: Callable[[Slot], str]
 ) -> dict[str, tuple[LostVolume, ...]]:
-    """Return the losses by the ID of the device that now has their replicas."""
-    by_slot: dict[str, list[LostVolume]] = {}
+    """Return the losses by the ID of the device that has their replicas, even stopped ones."""
+    losses: dict[str, tuple[LostVolume, ...]] = {}
     for loss in log.volumes:
-        for slot in _current_slots(loss, ledger):
-            by_slot.setdefault(slot, []).append(loss)
-    if not by_slot:
-        return {}
-    return {
-        device: tuple(dict.fromkeys(e for r in each.replicas for e in by_slot.get(r.slot, ())))
-        for device, each in assignments.items()
-        if not ledger.is_revoked(device)
-    }
+        for node in sorted({last_node(Slot(each)) for each in _current_slots(loss, ledger)}):
+            device = ledger.names.get(node)
+            if device and not ledger.is_revoked(device):
+                losses[device] = (*losses.get(device, ()), loss)
+    return losses
 
 
 def _current_slots(loss: LostVolume, ledger: Ledger) -> list[str]:

@@ -117,8 +117,7 @@ def compute_scheduling_decision(
     desired = replace(desired, versions=_revisions(state, snapshot, states), exported=exported)
     upgrade = state.plan_upgrade(snapshot.statuses, now) if state.ledger.upgrade else UpgradePlan()
     plan = assignments.compute_assignment_changes(replace(desired, permits=upgrade.permits), inputs)
-    sources = replace(state.rollout_health_sources, rollouts=states)
-    evidence = health_reports.pick_reports_to_forward(sources)
+    evidence = _pick_evidence(state, states)
     placed = _with_waiting(placed, state, plan)
     scaled, placed = autoscaler.drop_unschedulable_replicas(snapshot.scales, placed)
     former, orphaned = _stored_data(state, snapshot, targets, plan)
@@ -152,6 +151,13 @@ def compute_scheduling_decision(
         new_evidence=_changed(state.evidence, evidence),
         upgrade=upgrade,
     )
+
+
+def _pick_evidence(
+    state: HubState, rollouts: Mapping[str, RolloutState]
+) -> Mapping[str, RolloutHealthReports]:
+    sources = replace(state.rollout_health_sources, rollouts=rollouts)
+    return health_reports.pick_reports_to_forward(sources)
 
 
 def _changed(before: Mapping[str, _T], after: Mapping[str, _T]) -> dict[str, _T]:

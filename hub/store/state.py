@@ -257,9 +257,15 @@ class HubState(Struct, kw_only=True):
             rotations=self.rotations,
             former_slots=self.former_slots,
             left_behind=self.left_behind,
-            lost_volumes=lost_volumes.losses_by_device(self.losses, self.ledger, self.assignments),
+            lost_volumes=self.losses_by_device(),
             backups=self.backups,
             lapsed=find_lapsed_revisions(self.placed, self.ledger, self.cache.history, now),
+        )
+
+    def losses_by_device(self) -> dict[str, tuple[LostVolume, ...]]:
+        owners = self.slot_owners
+        return lost_volumes.losses_by_device(
+            self.losses, self.ledger, lambda slot: owners[slot].node if slot in owners else ""
         )
 
     def plan_upgrade(self, statuses: Mapping[NodeName, DeviceStatus], now: float) -> UpgradePlan:

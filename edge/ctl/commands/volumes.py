@@ -220,7 +220,9 @@ def promote(  # noqa: PLR0913 - one for each option
             prepared = volumes_replace.prepare_version(fleet, request, node, version)
         volumes_promote.confirm(prepared.notes, f"promote {name}", is_yes=yes)
         volumes_promote.promote(fleet, prepared, timeout)
-        if version is not None or empty:
+        source = prepared.request.source
+        ends_loss = source.kind == "backup" if source else empty
+        if ends_loss:  # other versions are from after a loss
             backups.end_loss_alert(fleet, prepared.request, prepared.node)
 
 

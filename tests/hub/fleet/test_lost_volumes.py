@@ -39,6 +39,13 @@ def test_the_alert_follows_the_replica_through_a_rename_until_the_deletion(fleet
     assert alerts(fleet) == []
 
 
+def test_a_loss_stays_listed_while_its_workload_is_stopped_for_the_restore(fleet):
+    revoke(fleet, "n1")
+    (name,) = alerts(fleet)
+    fleet.deploy(database(replicas=0))
+    assert alerts(fleet) == [name]
+
+
 def test_an_accepted_loss_is_not_found_again_after_a_restart(fleet):
     revoke(fleet, "n1")
     log = fleet.state.losses
