@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import units
+from edge import conditions, units
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.deploy import reattach, submission
 from edge.ctl.deploy.planning import planner
@@ -71,7 +71,7 @@ def prepare_promotion(fleet: Fleet, request: PromoteVolumeRequest, node: str) ->
     listing = volumes.list_volumes(fleet, [node], has_sizes=False)
     deployment, rows = fetch_volume_revision(fleet, request, node)
     holders = data_holders.find_holders(fleet, request, node, deployment)
-    notes = _describe_choice(listing, request, node, holders)
+    notes = _describe_choice(_without_unrestored(listing, rows.replicas), request, node, holders)
     _refuse_diverged(deployment, request, node, listing)
     workload = users.find_owner(deployment, request, rows.nodes)
     request = replace(request, slots=next((each.slots for each in holders), ()))
@@ -122,6 +122,13 @@ def prepare_promotion(fleet: Fleet, request: PromoteVolumeRequest, node: str) ->
         services=frozenset(tracker.moving),
         draft=draft,
     )
+
+
+def _without_unrestored(listing: FleetVolumes, replicas: Sequence[ReplicaRow]) -> FleetVolumes:
+    """Leave out the empty volumes of replicas that wait for their backup."""
+    waiting = {row.slot for row in replicas if conditions.find(row, conditions.RESTORE)}
+    with_data = (row for row in listing.volumes if waiting.isdisjoint(row.used_by))
+    return replace(listing, volumes=tuple(with_data))
 
 
 def confirm(notes: Sequence[str], action: str, *, is_yes: bool) -> None:

@@ -6,6 +6,7 @@ from functools import partial
 import pytest
 from msgspec.structs import replace
 
+from edge import conditions
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.hub.api import HubClient
 from edge.model import Volume
@@ -186,6 +187,16 @@ def test_backups_are_listed_by_their_counter_and_can_be_promoted(site):
     assert site.run("volumes promote shop/data --from 11111111 --yes") == 0
     node, _, request, _ = site.calls[-1]
     assert (node, request.source.kind, request.source.id) == ("n1", "backup", "1" * 64)
+
+
+def test_a_blocked_restore_offers_a_backup_instead_of_its_empty_volume(site):
+    site.features.append(conditions.FEATURE)
+    site.backups["n1"] = [{"id": "1" * 64, "deployment": "shop", "volumes": ["data"]}]
+    blocked = (conditions.create(conditions.RESTORE, "blocked"),)
+    report_primary(site, {"role": "none"}, state="waiting", healthy=False, conditions=blocked)
+    site.report("n2", data=[])
+    assert (site.run("volumes promote shop/data@n1 --yes"), site.calls) == (3, [])
+    assert "--from 11111111" in site.err
 
 
 def test_a_failed_update_waits_for_the_restore_point_of_a_single_device(site):
