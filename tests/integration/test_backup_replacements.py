@@ -57,9 +57,9 @@ class BackedUp:
         self.manifest = manifest.replace("SERVER", server.url(""))
         self.server = server
 
-    def deploy(self, workload="db", *options):
+    def deploy(self, workload="db", *options, code=0):
         path = self.lab.manifest(self.database.name, self.manifest.replace("NAME", workload))
-        self.lab.edgectl("deploy", "--yes", *options, path)
+        self.lab.edgectl("deploy", "--yes", *options, path, code=code)
 
     def backups(self):
         listed = self.lab.rows("volumes")["backups"]
@@ -169,7 +169,7 @@ class TestOneDeviceSites:
     def test_a_renamed_workload_waits_for_its_repository_and_is_restored(self, lab, meter, shop):
         meter.deploy("store")
         backups = fail_under_load(("n1", "n2"), shop, meter)
-        shop.deploy("store", "--no-wait")
+        shop.deploy("store", "--timeout=10s", code=None)  # its only device is dead
         repository = shop.server.folder / "bakery"
         hidden = repository.rename(lab.folder / "hidden")
         finish, _ = install_new_hardware(lab, "n1")
@@ -179,10 +179,11 @@ class TestOneDeviceSites:
         lab.edgectl(*finish)
         replace(lab, "n2")
         meter.check_restored(backups[1])
-        wait(lambda: "repository" in lab.edgectl("why", "shop").stdout, "the reason", every=3)
+        wait(lambda: "cannot look" in lab.edgectl("why", "shop").stdout, "the reason", every=3)
         assert (shop.database.connect(), repository.exists()) == (None, False)
         hidden.rename(repository)
         shop.check_restored(backups[0])
+        assert {row["workload"] for row in lab.rows("ps")} == {"store"}
 
     def test_an_earlier_backup_is_promoted(self, lab, meter):
         with meter.database.under_load():

@@ -78,14 +78,15 @@ RELEASE_PARTS = {
         ),
     ),
     "release-data": Part(
-        25,
-        "replication, restore points, a full disk, a planned reboot and slow restarts",
+        30,
+        "replication, restore points, backups, a full disk, a planned reboot and slow restarts",
         on_labs(
             "replication",
             "slow_restarts::a_group_and_the_address_outlast_restarts",
             "replication_tails::failover_that_lost_nothing_leaves_only_a_copy",
             "replication_boots::restored_disk_yields_to_the_newer_copy",
             "volume_versions::dropped_table_returns_after_the_printed_undo",
+            "backup_replacements::all_three_devices_of_a_shop_are_replaced",
             "full_disk::device_that_boots_with_a_full_disk_is_repaired_remotely",
             "reboot::a_site_reboots_without_losing_a_request_or_data",
         ),
