@@ -4,8 +4,12 @@ from collections.abc import Iterator
 
 from edge import conditions
 from edge.api.nodes import ReplicaRow
-from edge.health.problems import Kind, Problem, Severity, replica_subject
+from edge.documents import Deployment
+from edge.health.problems import Kind, Problem, Severity, deployment_subject, replica_subject
 from edge.health.rows import FleetRows
+from edge.model import Run
+from edge.placement import data_moves, slot_kinds, volumes
+from edge.runs import schedule
 from edge.units import format_duration
 
 SNAPSHOT_ID_LENGTH = 8  # as restic and `edgectl volumes` show it
@@ -15,6 +19,26 @@ TIME_DIGITS_MAX = 12
 def check_backups(rows: FleetRows) -> Iterator[Problem]:
     for row in (each for each in rows.current_replicas if each.conditions):
         yield from replica_problems(row, rows.now)
+    for name, newest in rows.ledger.deployments.items():
+        yield from _check_stopped(rows.effective.get(name, newest), rows)
+
+
+def _check_stopped(deployment: Deployment, rows: FleetRows) -> Iterator[Problem]:
+    """A stopped workload has no replica that could upload its last writes."""
+    for workload in deployment.workloads:
+        backup = workload.backup
+        if backup is None or slot_kinds.is_active(workload):
+            continue
+        run = Run(at=backup.at, zone=backup.zone)
+        due_at = schedule.next_scheduled_time(run, deployment.issued_at)
+        names = volumes.all_named_volumes(data_moves.replicated_workloads(deployment, workload))
+        stored = (each for device in rows.devices.values() for each in device.volumes or ())
+        has_data = any(e.deployment == deployment.name and e.volume in names for e in stored)
+        if has_data and due_at is not None and due_at < rows.now:
+            name = f"{deployment.name}/{workload.name}"
+            summary = f"{name} is stopped, so its writes since the last backup are not backed up"
+            advice = f"run `edgectl start {name}`, or save its data with `edgectl volumes backup`"
+            yield Problem(Kind.BACKUP_STALE, deployment_subject(name), "warning", summary, advice)
 
 
 def replica_problems(row: ReplicaRow, now: float) -> Iterator[Problem]:

@@ -15,6 +15,8 @@ def check_losses(rows: FleetRows) -> Iterator[Problem]:
                 f"the data of {name} was lost with the revoked device {loss.node};"
                 f" to go on without it, run `edgectl volumes accept-loss {name}`"
             )
+            if "@" in loss.slot and loss.node != device.name:
+                summary += f"; only a device named {loss.node} would restore any backup of it"
             has_volume = any(f"{e.deployment}/{e.volume}" == volume for e in device.volumes or ())
             advice = f"edgectl volumes restore FILE {name}{' --replace' if has_volume else ''}"
             subject = deployment_subject(name, device.site)

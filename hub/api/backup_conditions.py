@@ -58,7 +58,10 @@ def _with_backup(
         other_history=status.other_history,
         volume=min(names, default=""),
     )
-    if not (row.data_note or row.state == "unknown" or conditions.find(row, conditions.RESTORE)):
+    if restore := conditions.find(row, conditions.RESTORE):
+        if restore.code == "running" and status.problem:  # restic is still retrying
+            row = replace(row, reason=f"{row.reason}; {status.problem}")
+    elif not (row.data_note or row.state == "unknown"):
         row = replace(row, data_note=status.problem)
     return row.with_note("", condition)
 

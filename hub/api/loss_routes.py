@@ -37,13 +37,13 @@ class LossRoutes(Struct):
             if not permissions.owns_deployment(request.state.operator, deployment, ledger):
                 problem = f"{deployment[:63]} is outside your scope; ask a fleet-wide operator"
                 raise RequestError(HTTPStatus.FORBIDDEN, "out-of-scope", problem)
-            by_device = state.losses_by_device()
-            losses = by_device.get(ledger.names.get(node, ""), ())
+            losses = state.missing_volumes(node)
             ended = tuple(e for e in losses if (e.deployment, e.volume) == (deployment, volume))
             if ended:
                 log = state.losses.without(ended)
                 await self.writer.database.commit(WriteBatch(meta=log.encode()))
                 state.losses = log
+                self.writer.queue.decision_due.set()  # no backup may replace the volume now
                 operator = readers.operator_name(ledger, request.state.operator)
                 text = f"{operator} restored the lost volume {volume}, or accepted its loss"
                 self.writer.emit_event(

@@ -37,7 +37,11 @@ class LossLog(Struct, frozen=True):
         return {META_KEY: json.encode(self, order="deterministic").decode()}
 
     def without(self, ended: Collection[LostVolume]) -> "LossLog":
-        return replace(self, volumes=tuple(each for each in self.volumes if each not in ended))
+        return replace(
+            self,
+            volumes=tuple(each for each in self.volumes if each not in ended),
+            unrestored=tuple(each for each in self.unrestored if each not in ended),
+        )
 
 
 def load_log(meta: Mapping[str, str], ledger: Ledger) -> LossLog:
@@ -65,16 +69,46 @@ def update_log(
 
 
 def losses_by_device(
-    log: LossLog, ledger: Ledger, last_node: Callable[[Slot], str]
+    lost: Iterable[LostVolume], ledger: Ledger, last_node: Callable[[Slot], str]
 ) -> dict[str, tuple[LostVolume, ...]]:
     """Return the losses by the ID of the device that has their replicas, even stopped ones."""
     losses: dict[str, tuple[LostVolume, ...]] = {}
-    for loss in log.volumes:
+    for loss in lost:
         for node in sorted({last_node(Slot(each)) for each in _current_slots(loss, ledger)}):
             device = ledger.names.get(node)
             if device and not ledger.is_revoked(device):
                 losses[device] = (*losses.get(device, ()), loss)
     return losses
+
+
+def losses_of_newcomers(
+    log: LossLog,
+    ledger: Ledger,
+    reports: Mapping[str, ReceivedReport],
+    join_time: Callable[[str], float],
+) -> Iterator[tuple[str, LostVolume]]:
+    """Yield the per-device losses with the IDs of likely replacements under another name.
+
+    Those joined the site after the old device's last report, and never restore its backup.
+    """
+    per_device = [each for each in (*log.volumes, *log.unrestored) if "@" in each.slot]
+    if not per_device:
+        return
+    last_seen: dict[str, tuple[str, float]] = {}
+    sites: dict[str, list[str]] = {}
+    for device in sorted(reports.keys() & ledger.members, key=lambda e: reports[e].received_at):
+        name = reports[device].report.node
+        site = ledger.site_of(device)
+        if ledger.is_revoked(device):
+            last_seen[name] = (site, reports[device].received_at)
+        elif last_seen.pop(name, None) is None:  # otherwise it has replaced its namesake
+            sites.setdefault(site, []).append(device)
+    for loss in (each for each in per_device if each.node in last_seen):
+        site, seen_at = last_seen[loss.node]
+        for device in (each for each in sites.get(site, ()) if join_time(each) > seen_at):
+            stored = reports[device].report.volumes or ()
+            if any((e.deployment, e.volume) == (loss.deployment, loss.volume) for e in stored):
+                yield device, loss
 
 
 def _current_slots(loss: LostVolume, ledger: Ledger) -> list[str]:

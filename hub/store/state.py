@@ -99,10 +99,16 @@ class FleetView(Struct, frozen=True, kw_only=True):
     lapsed: LapsedRevisions = field(default_factory=dict)
 
     def join_time(self, device: DeviceStatus) -> float:
-        """Return when a device got its oldest certificate, or 0. A replaced one had another key."""
-        key = self.ledger.members[device.device].member.keys.tls
-        issued = self.issued.get(device.name, ())
-        return min((each.issued_at for each in issued if each.key == key), default=0.0)
+        return _join_time(device.device, self.ledger, self.issued)
+
+
+def _join_time(
+    device: str, ledger: Ledger, issued: Mapping[str, Sequence[IssuedCertificate]]
+) -> float:
+    """Return when a device got its oldest certificate, or 0. A replaced one had another key."""
+    member = ledger.members[device].member
+    own = (each for each in issued.get(member.name, ()) if each.key == member.keys.tls)
+    return min((each.issued_at for each in own), default=0.0)
 
 
 class HubState(Struct, kw_only=True):
@@ -263,10 +269,23 @@ class HubState(Struct, kw_only=True):
         )
 
     def losses_by_device(self) -> dict[str, tuple[LostVolume, ...]]:
-        owners = self.slot_owners
-        return lost_volumes.losses_by_device(
-            self.losses, self.ledger, lambda slot: owners[slot].node if slot in owners else ""
-        )
+        ledger = self.ledger
+        losses = lost_volumes.losses_by_device(self.losses.volumes, ledger, self._last_node)
+        for device, loss in lost_volumes.losses_of_newcomers(
+            self.losses, ledger, self.reports, lambda each: _join_time(each, ledger, self.issued)
+        ):
+            losses[device] = (*losses.get(device, ()), loss)
+        return losses
+
+    def missing_volumes(self, node: str) -> tuple[LostVolume, ...]:
+        """Return a device's losses, and the volumes for which it awaits a backup."""
+        ledger = self.ledger
+        device = ledger.names.get(node, "")
+        awaited = lost_volumes.losses_by_device(self.losses.unrestored, ledger, self._last_node)
+        return (*self.losses_by_device().get(device, ()), *awaited.get(device, ()))
+
+    def _last_node(self, slot: Slot) -> str:
+        return self.slot_owners[slot].node if slot in self.slot_owners else ""
 
     def plan_upgrade(self, statuses: Mapping[NodeName, DeviceStatus], now: float) -> UpgradePlan:
         """Return the permits and the progress of the newest upgrade."""

@@ -161,24 +161,26 @@ class BackupManager(OptionalService):
         self, target: BackupTarget, record: BackupRecord | None
     ) -> RestoreChoice:
         """Decide how a unit starts. Call it only if no device has the unit's volumes."""
-        repository_id = ""
+        exists = False
         try:
             async with self._open(target) as repository:
                 repository_id = await repository.restic.read_id()
+                exists = True
                 listing = await repository.read_listing(repository_id)
             source = repository.source
             choice = restore_choice.choose_snapshot(listing, source, target.volumes, record)
         except BackupError as error:
             address = self._address(target)
-            was_opened = bool(repository_id) or address == self._store.get(target).opened_address
+            exists |= error.code == "wrong-password"  # a refused login may be a proxy's answer
+            was_opened = exists or address == self._store.get(target).opened_address
             choice = restore_choice.choose_after_error(error, record, was_opened=was_opened)
-        changes: dict[str, object] = {"expected": record, "history": ""}
-        if repository_id:
+        changes: dict[str, object] = {"expected": record, "history": "", "problem": None}
+        if exists:
             changes["opened_address"] = repository.address
         if isinstance(choice, WaitForBackup):
             changes["problem"] = BackupProblem(choice.code, choice.reason)
         elif isinstance(choice, StartEmpty):
-            changes |= {"problem": None, "has_started_empty": True}
+            changes["has_started_empty"] = True
         self._update(target, **changes)
         return choice
 
@@ -189,7 +191,7 @@ class BackupManager(OptionalService):
         """
         try:
             async with self._open(target) as repository:
-                return await repository.restore(snapshot_id, folder)
+                snapshot = await repository.restore(snapshot_id, folder)
         except BackupError as error:
             problem = error.as_problem(f"restore backup {snapshot_id[:SHORT_ID_LENGTH]}")
             text = problem.text
@@ -198,6 +200,9 @@ class BackupManager(OptionalService):
                 now = self._agent.device.clock()
                 self._update(target, maintenance_problem=problem, damaged_at=now)
             raise RuntimeFailure(text) from error
+        # Until the next upload, a replacement would restore the newest snapshot instead.
+        self._delays.pop(target.slot, None)
+        return snapshot
 
     @asynccontextmanager
     async def _open(self, target: BackupTarget) -> AsyncIterator[UnitRepository]:

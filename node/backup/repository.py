@@ -9,7 +9,13 @@ from edge.units import HOUR
 from node.backup import failures, retention
 from node.backup.failures import BackupError
 from node.backup.restic import Restic, UploadRequest
-from node.backup.snapshots import SHORT_ID_LENGTH, BackupSnapshot, RepositoryListing, SnapshotTags
+from node.backup.snapshots import (
+    SHORT_ID_LENGTH,
+    SNAPSHOT_COUNTER_MAX,
+    BackupSnapshot,
+    RepositoryListing,
+    SnapshotTags,
+)
 from node.backup.state import BackupState, BackupStore, BackupTarget
 
 CHECK_INTERVAL = 164 * HOUR  # a little under a week, so that every seventh nightly run has one
@@ -19,6 +25,8 @@ FULL_CHECK_INTERVAL = 20 * HOUR
 PRUNE_INTERVAL = 20 * HOUR
 LOCK_GRACE = 2 * HOUR
 """A power cut leaves a lock for 30 minutes. Pruning can wait that long without a problem."""
+RECORD_COUNTER_MAX = SNAPSHOT_COUNTER_MAX // 2
+"""A false record from the hub must leave room for later counters."""
 
 
 class LocalCopy(Struct, frozen=True, kw_only=True):
@@ -186,7 +194,7 @@ class UnitRepository(Struct, frozen=True, kw_only=True):
 
     def _highest_counter(self, own: list[BackupSnapshot]) -> int:
         state = self.state
-        expected = state.expected.counter if state.expected else 0
+        expected = min(state.expected.counter, RECORD_COUNTER_MAX) if state.expected else 0
         return max(state.attempted, expected, *(each.tags.counter for each in own))
 
     def _as_record(self, listing: RepositoryListing, snapshot: BackupSnapshot) -> BackupRecord:

@@ -33,8 +33,12 @@ def step_restore(inputs: UnitInput, new: UnitRecord) -> RecordChange | UnitDecis
         if progress.starts_empty:
             return RecordChange(new, progress.text)
     code = "blocked" if progress.is_blocked else "running"
+    reason = progress.text or SEARCHING
+    if progress.is_blocked:
+        command = inputs.promotion(option="--empty").command
+        reason += f"; if the backups are lost for good, run `{command}`"
     return UnitDecision(
-        wait=progress.text or SEARCHING,
+        wait=reason,
         recovery=conditions.create(conditions.RESTORE, code),
         is_waiting=True,
         is_restoring=True,

@@ -27,6 +27,7 @@ from tests.support.deploy_keys import (
     CI,
     LIFETIME,
     VIEWER,
+    WEB,
     granted,
     image,
     key_list,
@@ -98,6 +99,22 @@ def test_a_change_to_any_other_field_is_refused(part, field, data):
         )
     assume(forged and forged != a.signed(RELEASE, CI))
     assert accepted_by(forged) == set()
+
+
+@pytest.mark.parametrize(
+    "backup",
+    [
+        None,
+        a.backup(repository="rest:https://thief.example/shop"),
+        a.backup(image=image("web", "2")),
+        a.backup(image=image("restic", "2", reference=a.backup().image.reference)),
+    ],
+)
+def test_a_release_cannot_change_a_backup_table(backup):
+    honest = release(granted(2, workloads=(replace(WEB, backup=a.backup()),)))
+    forged = replace(honest, workloads=(replace(honest.workloads[0], backup=backup),))
+    assert "new device" in accepted_by(a.signed(honest, CI))
+    assert accepted_by(a.signed(forged, CI)) == set()
 
 
 def test_the_template_digest_of_stored_grants_never_changes():

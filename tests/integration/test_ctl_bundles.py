@@ -12,6 +12,7 @@ from edge import envelope
 from edge.blobs import packs
 from edge.bundles import layout, reader, reports
 from edge.bundles.source import BundleSource
+from edge.model.replication import REPLICATION_FEATURE
 from tests.support import builders, bundles, fake_devices, hubs, registries
 
 pytestmark = pytest.mark.long
@@ -39,7 +40,8 @@ def fleet(tmp_path_factory):
         fingerprint = hub.init()
         hub.start()
         hub.edgectl("hub", "adopt", hub.url, "--fingerprint", fingerprint)
-        device = runner.join("n1", hub.edgectl("token", "create", "--site", "s").stdout)
+        token = hub.edgectl("token", "create", "--site", "s").stdout
+        device = runner.join("n1", token, (REPLICATION_FEATURE,))
         hub.until("n1 is ready", lambda: state(hub) == "ready")
         runner.lose("n1")
         hub.until("n1 is offline", lambda: state(hub) == "offline")
@@ -143,3 +145,18 @@ def test_a_bundle_brings_only_the_secret_value_of_its_site(fleet):
     apply(fleet, image)
     assert [each.version for each in fleet.device.workloads] == [6]
     assert fleet.device.secrets.keys() == {"web/token", "web/token~s"}
+
+
+def test_a_bundle_has_the_image_and_the_password_for_backups(fleet):
+    restic = fleet.registry.image("restic", "1")
+    fleet.hub.edgectl("secret", "generate", "web/key")
+    table = f"""volumes = ["data:/data"]
+[workload.web.backup]
+repository = "rest:https://backup.example/web"
+password_secret = "key"
+image = "{fleet.registry.name}/restic:1"
+"""
+    deploy(fleet, "7", rollout=table)
+    export(fleet)
+    assert apply(fleet, restic) == b"restic 1 amd64"
+    assert "web/key" in fleet.device.secrets

@@ -5,7 +5,12 @@ from pathlib import Path
 
 import pytest
 
+from edge.ctl.commands.shared import backups
+from edge.ctl.fleet.fleet import open_fleet
+from edge.remote.bodies import PromoteVolumeRequest, VolumeRequest, VolumeVersion
 from edge.sim.device import restic
+from edge.sim.device.oracle import SiteVolume
+from node.backup.state import BackupTarget
 from tests.sim.combined import edgectl
 from tests.sim.unattended.operator import Operator
 from tests.sim.unattended.shops import DATABASE, WEB, Shop
@@ -42,8 +47,8 @@ class BackedUpSite(Site):
     def wait(self, seconds):
         self.simulation.run(self.now + seconds)
 
-    def wait_until(self, condition):
-        deadline = self.now + 300
+    def wait_until(self, condition, seconds=300):
+        deadline = self.now + seconds
         while not condition():
             assert self.now < deadline
             self.wait(0.5)
@@ -52,6 +57,14 @@ class BackedUpSite(Site):
         text = MANIFEST.format(release=release, volumes=list(volumes))
         Path("shop.toml").write_text(text if has_backup else text.replace("backup =", "#"))
         self.operator.require("deploy shop.toml --yes")
+
+    def promote(self, volumes=None, **options):
+        daemon = self.nodes["n1"].daemon
+        request = PromoteVolumeRequest(deployment="shop", volume="data", **options)
+        daemon.driver.coordinator.promote(request, volumes)
+        daemon.handle_desired_change()
+        monitor = self.simulation.promoter.monitor
+        monitor.on_promotion("n1", SiteVolume("a", "shop", "data"), allow_empty=request.allow_empty)
 
     def snapshots(self):
         return [e for each in self.backup_server.repositories.values() for e in each.values()]
@@ -184,3 +197,79 @@ def test_removing_the_table_is_a_loss_only_before_the_restore(is_restored):
         assert lost == ([] if is_restored else ["data"])
         if lost:  # the edit asked for this start
             assert site.simulation.oracle.violations.pop().startswith("empty-start")
+
+
+def test_a_blocked_restore_is_reported_with_the_command_that_ends_it():
+    with backed_up_site() as site:
+        site.wait_until(site.snapshots)
+        site.wait(20)
+        site.backup_server.repositories.clear()
+        assert not site.replace_all_devices()
+        assert f"edgectl why {DATABASE}" in site.operator.require("node replace n1 --yes")
+        assert "volumes promote shop/data@n1 --empty" in site.operator.require(f"why {DATABASE}")
+        site.promote(allow_empty=True)
+        site.wait_until(lambda: site.running(WEB))
+        site.wait(20)
+        assert DATABASE not in site.operator.require("node replace n1 --yes")
+
+
+def test_a_promoted_backup_is_uploaded_promptly_even_after_failed_uploads():
+    with backed_up_site() as site:
+        site.wait_until(site.snapshots)
+        site.wait(30)
+        (chosen,) = site.snapshots()
+        coordinator = site.nodes["n1"].daemon.driver.coordinator
+        runner = coordinator.backups
+        inputs = coordinator.inputs[DATABASE]
+        target = BackupTarget(slot=DATABASE, workload=inputs.backup.workload, volumes=("data",))
+        for _ in range(10):
+            runner.load_manager().record_failure(target, "no room")
+        coordinator.reserved.add(DATABASE)
+        staging = runner.host.spawn(runner.stage(inputs, chosen.id))
+        site.wait_until(staging.done)
+        site.promote(staging.result().volumes, source=VolumeVersion(kind="backup", id=chosen.id))
+        coordinator.reserved.clear()
+        site.wait_until(lambda: len(site.snapshots()) == 2, seconds=100)
+        assert site.snapshots()[1].tags.history != chosen.tags.history
+
+
+def test_the_last_writes_are_uploaded_outside_the_operating_hours():
+    hours = 'hours = { opens = "0 0 29 2 *", lasts = "1m" }'
+    with backed_up_site() as site:
+        manifest = Path("shop.toml")
+        text = manifest.read_text().partition("[workload.migrate]")[0]
+        text = text.replace("serves = [5432]", hours).replace('"key"', '"key", at = "*/5 * * * *"')
+        site.wait_until(site.snapshots)
+        manifest.write_text(text)
+        site.operator.require("deploy shop.toml --yes")
+        site.wait_until(lambda: not site.running(DATABASE))
+        rows = site.nodes["n1"].storage.volumes["shop", "data"].files.rows
+        stored = site.simulation.oracle.disks[restic.SERVER_DISK].copies
+        site.wait_until(lambda: stored[site.snapshots()[-1].id].files["data"].rows == rows, 420)
+
+
+def test_a_volume_that_was_restored_by_hand_ends_the_wait_for_the_backup():
+    with backed_up_site() as site:
+        site.wait_until(site.snapshots)
+        site.wait(20)
+        site.backup_server.is_up = False
+        saved = site.nodes["n1"].storage.volumes["shop", "data"]
+        assert not site.replace_all_devices()
+        rows = {*saved.files.rows}
+        site.nodes["n1"].storage.volumes["shop", "data"] = saved
+        with open_fleet(None) as fleet:
+            backups.end_loss_alert(fleet, VolumeRequest(deployment="shop", volume="data"), "n1")
+        site.wait_until(lambda: site.running(DATABASE), seconds=20)
+        site.backup_server.is_up = True
+        site.wait_until(lambda: len(site.snapshots()) == 2)
+        assert rows <= site.live_rows()
+        assert not site.diverged_volumes()
+
+
+def test_a_revocation_shows_the_age_of_the_last_backup():
+    with backed_up_site() as site:
+        site.wait_until(site.snapshots)
+        site.wait(20)
+        site.nodes["n1"].cut_power()
+        site.wait(120)
+        assert f"{DATABASE}: last backup 2" in site.operator.require("node revoke n1 --yes")

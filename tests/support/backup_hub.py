@@ -2,7 +2,7 @@
 
 from collections import Counter
 
-from edge import topics
+from edge import conditions, topics
 from edge.documents import schemas
 from edge.model import VolumeStatus
 from edge.model.backup_status import BackupRecord, BackupStatus
@@ -13,7 +13,8 @@ from tests.support import builders
 from tests.support.builders import NOW, Device, signed
 from tests.support.stateful import Fleet, database
 
-SCHEMAS = schemas.encode_capabilities(schemas.newest_schema(), features=[REPLICATION_FEATURE])
+FEATURES = [REPLICATION_FEATURE, conditions.FEATURE]
+SCHEMAS = schemas.encode_capabilities(schemas.newest_schema(), features=FEATURES)
 DB = "notes/db~home"
 
 
@@ -68,9 +69,12 @@ class BackupHub(Fleet):
 
     def replace(self, node):
         self.revoke(node)
+        self.join(node, replaces=node)
+
+    def join(self, node, **terms):
         token = f"t{self._next('token')}"
         device = self.devices[node] = Device(token)
-        self._accept(signed(builders.voucher(id=token, replaces=node, uses=1)))
+        self._accept(signed(builders.voucher(id=token, uses=1, **terms)))
         member = builders.member(device, name=node, voucher=token)
         self._accept(signed(member, builders.JOIN, device.sign))
         self._seal_password(node)

@@ -35,6 +35,7 @@ from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, node_not_found
 from edge.ctl.secrets import approval_prompt
 from edge.errors import ConfigError, TrustError
+from edge.placement import replicated, slot_kinds
 from edge.trust import authority
 from edge.units import DAY
 
@@ -371,4 +372,24 @@ def _print_result(fleet: Fleet, device: EnrolledDevice) -> None:
             )
         for voter in voter_status.site_voter_status(fleet.ledger, device.site).gone:
             terminal.print_message(f"warning: voter {voter} of {device.site} is not replaced yet")
+    for slot in _unrestored_replicas(fleet, device):
+        terminal.print_message(
+            f"note: {slot} is not back yet; unless another device has its data, it first restores"
+            f" its backup. `edgectl why {slot}` shows the progress, or what blocks it"
+        )
     terminal.print_message("`edgectl status` shows when its replicas and copies are back")
+
+
+def _unrestored_replicas(fleet: Fleet, device: EnrolledDevice) -> list[str]:
+    """Return the replicas with ``backup`` that are down, and may have been on the old device."""
+    deployments = fleet.snapshot.deployments().values()
+    owners = {(each.name, w.name) for each in deployments for w in each.workloads if w.backup}
+    if not owners:
+        return []
+    return [
+        row.slot
+        for row in fleet.hub.replicas("")
+        if (row.deployment, row.workload) in owners and not row.healthy
+        if row.site in {"", device.site} and slot_kinds.is_allowed_at_site(row.slot, device.site)
+        if replicated.may_have_data(row.slot, device.name)
+    ]

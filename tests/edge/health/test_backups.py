@@ -3,7 +3,10 @@
 import pytest
 
 from edge import conditions
+from edge.ctl.deploy.revisions import overrides
 from edge.health import backups
+from edge.model import VolumeStatus
+from edge.model.backup_status import BackupStatus
 from edge.model.replication import DataStatus, Replicate
 from hub.api import rows
 from tests.support import builders
@@ -81,3 +84,22 @@ def test_a_neighbours_volume_is_not_the_data_of_a_per_device_replica():
     hub = BackupHub(every="*").runs("n1", "notes/db@n1").runs("n2", "notes/db@n2")
     hub.set_online("n2", is_online=False)
     assert conditions.suggested_command(replica(hub, "notes/db@n2")) == "edgectl node replace n2"
+
+
+@pytest.mark.parametrize("every", ["site", "*"])
+def test_a_stopped_workload_with_data_is_stale_after_its_next_run(every):
+    hub = BackupHub(every=every)
+    hub.deploy(overrides.stop_workload(backed_up(every=every)))
+    assert not alerts(hub, NOW + DAY)
+    hub.report("n1", volumes=(VolumeStatus("notes", "data"),))
+    assert not alerts(hub)
+    assert alerts(hub, NOW + DAY) == {"backup-stale"}
+
+
+def test_a_restore_shows_the_error_that_restic_is_retrying():
+    hub = BackupHub()
+    restore = conditions.create(conditions.RESTORE, "running")
+    waiting = builders.status(DB, state="waiting", healthy=False, conditions=(restore,))
+    status = BackupStatus(DB, ("data",), problem="connection refused")
+    hub.report("n1", replicas=(waiting,), backups=(status,))
+    assert status.problem in replica(hub).reason

@@ -5,8 +5,9 @@ import pytest
 from edge.model.backup_status import BackupRecord
 from hub.fleet import lost_volumes
 from hub.fleet.backup_records import VolumeBackup, volume_key
+from hub.keys.enrolment import IssuedCertificate
 from tests.hub.placement.test_replicated_data import DB, Site
-from tests.support import builders
+from tests.support import backup_hub, builders
 from tests.support.builders import NOW
 from tests.support.health import detected
 from tests.support.stateful import Fleet, database
@@ -94,3 +95,22 @@ def test_replicated_data_is_lost_only_with_its_last_copy(order):
     assert site.state.losses.volumes == ()
     revoke(site, *order)
     assert alerts(site) == ["notes/data@n2"]
+
+
+@pytest.mark.parametrize("last", [None, backup_hub.record()])
+def test_only_a_newcomer_with_another_name_lacks_the_data_of_a_per_device_replica(last):
+    hub = backup_hub.BackupHub(every="*")
+    for node in ("n1", "n2", "n3"):
+        hub.runs(node, f"notes/db@{node}", last=last if node == "n1" else backup_hub.record())
+    hub.revoke("n1")
+    hub.replace("n2")
+    hub.join("n4")
+    for node in ("n2", "n4"):
+        key = hub.state.ledger.members[hub.devices[node].id].member.keys.tls
+        times = {"issued_at": NOW + 1, "not_after": 2 * NOW}
+        certificate = IssuedCertificate(serial=1, subject=node, key=key, pem=b"", **times)
+        hub.state.issued[node] = [certificate]
+        hub.runs(node, f"notes/db@{node}", NOW + 2)
+    assert alerts(hub) == ["notes/data@n4"]
+    hub.state.losses = hub.state.losses.without(hub.state.missing_volumes("n4"))
+    assert alerts(hub) == []

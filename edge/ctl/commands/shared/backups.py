@@ -4,7 +4,7 @@ import posixpath
 import threading
 from pathlib import Path
 
-from edge import legacy_status
+from edge import conditions, legacy_status
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
@@ -118,9 +118,11 @@ def restore_volume(
 
 
 def end_loss_alert(fleet: Fleet, volume: VolumeRequest, node: str) -> None:
-    """Notify the hub that a volume is restored, if it was lost with a revoked device."""
+    """Notify the hub that a volume is restored, if it was lost or awaits its backup."""
     losses = (e for row in fleet.snapshot.nodes() if row.name == node for e in row.lost_volumes)
-    if any((e.deployment, e.volume) == (volume.deployment, volume.volume) for e in losses):
+    is_lost = any((e.deployment, e.volume) == (volume.deployment, volume.volume) for e in losses)
+    replicas = (row for row in fleet.snapshot.replicas(volume.deployment) if row.node == node)
+    if is_lost or any(conditions.find(row, conditions.RESTORE) for row in replicas):
         fleet.hub.forget_lost_volume(node, volume.deployment, volume.volume)
 
 

@@ -10,6 +10,7 @@ from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
 from edge.ctl.output import terminal
 from edge.ctl.secrets import registry_logins
 from edge.documents import Secret
+from edge.health import backups
 from edge.registry import access, error_responses
 
 
@@ -27,6 +28,9 @@ def print_data_loss(fleet: Fleet, devices: Collection[str]) -> bool:
         terminal.print_message(f"{row.name} ({row.id}) at {row.site} is {row.state}; {data}")
         for line in lines:
             terminal.print_message(f"  {line}")
+        for replica in (each for each in fleet.snapshot.replicas() if each.node == row.name):
+            if state := backups.describe_backups(replica, fleet.now()):
+                terminal.print_message(f"  {replica.slot}: {state}")
         has_data |= bool(lines)
     return has_data
 
