@@ -5,6 +5,7 @@ from collections.abc import Collection
 from msgspec import Struct
 
 from edge.model.backup_status import BackupRecord
+from edge.runs import schedule
 from node.backup.failures import BackupError
 from node.backup.snapshots import SHORT_ID_LENGTH, BackupSnapshot, RepositoryListing
 
@@ -53,6 +54,11 @@ def choose_snapshot(
         usable = [each for each in usable if each.tags.history == record.history]
     if current := [each for each in usable if _is_current(each, record)]:
         return Restore(current[-1])
+    if listing.id != record.repository:
+        taken_at = schedule.format_local_time(record.taken_at, "UTC")
+        name = f"backup {record.snapshot[:SHORT_ID_LENGTH]} of {taken_at} UTC"
+        advice = f"deploy the address of that time again; {OLDER_BACKUP_ADVICE}"
+        return WaitForBackup(f"{name} is in another repository; {advice}", "missing")
     return _wait_for(
         record.snapshot, "damaged" if record.snapshot in listing.damaged else "missing"
     )

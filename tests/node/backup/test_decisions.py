@@ -102,6 +102,7 @@ def test_no_other_snapshot_replaces_the_recorded_one(other):
 def test_another_repository_counts_only_with_the_recorded_history():
     assert isinstance(choose(snapshot(2), repository="copied"), Restore)
     assert isinstance(choose(snapshot(9, history="b"), repository="old"), WaitForBackup)
+    assert "1970-01-01" in choose(repository="old").reason
 
 
 @pytest.mark.parametrize(

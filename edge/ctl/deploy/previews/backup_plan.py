@@ -77,7 +77,12 @@ def _repository_warnings(inputs: ImpactInput, owner: Workload, backup: Backup) -
     if owner.every and not per:
         advice = f'write {name} = {{ per = "site" }} under [secret]'
         yield f"all sites share one backup password, so a stolen device exposes them all; {advice}"
-    previous = (each.backup for each in inputs.old_workloads.values() if each.backup)
+    previous = [each.backup for each in inputs.old_workloads.values() if each.backup]
+    if previous and _access(backup) not in map(_access, previous):
+        yield (
+            "its backup repository or login changes, which the deploy does not test; check the next"
+            " backup with `edgectl status`. A new address gets a new, empty repository"
+        )
     if any(e.repository == backup.repository and _password(e) != (name, per) for e in previous):
         yield f"its backup password changes, {backups.OLD_PASSWORD_WARNING}"
     for slot, held in sorted(inputs.others.items()):
@@ -92,6 +97,10 @@ def _repository_warnings(inputs: ImpactInput, owner: Workload, backup: Backup) -
 
 def _may_run_at(owner: Workload, node: NodeView) -> bool:
     return not owner.every or matches_site(owner.sites, node.site)
+
+
+def _access(backup: Backup) -> object:
+    return backup.repository, backup.env, backup.secrets, backup.files
 
 
 def _password(backup: Backup) -> tuple[str, str]:

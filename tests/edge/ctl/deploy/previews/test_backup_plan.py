@@ -34,6 +34,7 @@ def test_one_device_gets_its_disk_space_and_no_warning(workload):
     ("changes", "word"),
     [
         ({}, "no longer"),
+        ({"backup": a.backup(repository="rest:https://backup.example/typo")}, "edgectl status"),
         ({"backup": a.backup(password_secret="other")}, "restic key add"),
         ({"backup": a.backup(values=("host",))}, "@{host}"),
         ({"backup": a.backup(image=a.image(platforms=()))}, "amd64"),
