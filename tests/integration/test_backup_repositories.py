@@ -27,9 +27,9 @@ WITHOUT_CAPABILITIES = ("setpriv", "--bounding-set=-all")
 def server(request, tmp_path):
     kind = getattr(request, "param", "rest")
     options = {"is_s3": kind == "s3", "is_append_only": kind == "append-only"}
+    if kind == "s3":
+        (tmp_path / "server/shop").mkdir(parents=True)  # the bucket
     with BackupServer(tmp_path / "server", **options) as server:
-        if server.is_s3:
-            (server.folder / "shop").mkdir()  # the bucket
         yield server
 
 
