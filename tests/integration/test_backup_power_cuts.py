@@ -4,6 +4,7 @@ Its volumes are on a loop file, so that a cut also drops their unsynced writes. 
 restores the last backup of the first.
 """
 
+import json
 import os
 import shutil
 import signal
@@ -21,7 +22,7 @@ from edge.units import MIB
 from node.replication.engine.copy_store import JOURNAL_FILE, PARTIAL_JOURNAL_FILE, SNAPSHOT_FILE
 from node.replication.engine.freezer import NOTE_PREFIX
 from node.replication.engine.jobs import STORE_FOLDER
-from tests.integration.test_node_replace import install_new_hardware
+from tests.integration.test_node_replace import cut_power, install_new_hardware
 from tests.support import labs, postgres_image, restic
 from tests.support.disks_and_cgroups import FORGETFUL, LoopDisk
 from tests.support.labs import Lab, wait
@@ -66,6 +67,10 @@ class Site:
         shutil.rmtree(folder, ignore_errors=True)
         folder.symlink_to(self.disk.path)
 
+    def manifest_with_backup(self) -> str:
+        text = MANIFEST.format(name="shop", image=postgres_image.NAME, port=5432) + VOLUMES
+        return self.lab.manifest("shop", text + BACKUP.format(self.server.url("shop")))
+
     def add_file(self) -> None:
         """Give the next backup more than one pack to upload."""
         with (self.files / os.urandom(4).hex()).open("wb") as file:
@@ -109,7 +114,9 @@ class Site:
 
     def wait_until_healthy(self) -> None:
         def is_healthy() -> bool:
-            return self.lab.edgectl("status", code=None).returncode == 0
+            """The alert about frequent reconnects is expected."""
+            status = json.loads(self.lab.edgectl("status", "-o", "json", code=None).stdout)
+            return not status["problems"]
 
         wait(is_healthy, "no problems", within=120, every=5)
 
@@ -148,8 +155,7 @@ def test_cuts_during_backups_harm_neither_the_database_nor_the_repository(site: 
         "a later upload": (site.repository, f"data/*/{stored}"),
         "the index is stored": (site.repository, f"index/{stored}"),
     }
-    text = MANIFEST.format(name="shop", image=postgres_image.NAME, port=5432) + VOLUMES
-    manifest = site.lab.manifest("shop", text + BACKUP.format(site.server.url("shop")))
+    manifest = site.manifest_with_backup()
     snapshots = set()
     with site.database.under_load(), ThreadPoolExecutor() as pool:
         for number, (point, where) in enumerate(points.items()):
@@ -188,10 +194,15 @@ def restore_points(site: Site) -> Iterator[tuple[str, Condition]]:
 
 def test_cuts_during_a_restore_never_start_the_database_without_its_rows(site: Site) -> None:
     lab = site.lab
+    if not site.repository.exists():  # this test runs alone
+        site.add_file()
+        with site.database.under_load():
+            site.add_file()
+        lab.edgectl("deploy", "--yes", site.manifest_with_backup())
+        wait(lambda: lab.rows("volumes").get("backups"), "a backup", within=TIMEOUT, every=5)
     files = tree(site.files)
-    lab.lab("kill", "n1")
+    cut_power(lab, "n1")
     site.server.stop()  # holds the restore back until the test is watching
-    wait(lambda: not lab.rows("get", "nodes")[0]["reporting"], "the loss", within=150, every=3)
     finish, _ = install_new_hardware(lab, "n1")
     site.attach_blank_disk()
     print(lab.edgectl(*finish, "--timeout", "30s", code=None).stderr)
