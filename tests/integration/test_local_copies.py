@@ -60,7 +60,7 @@ def test_vanished_files_return_from_the_local_copy(lab: Lab) -> None:
     lab.lab("boot", "n1")
 
     def find_advice() -> set[str]:
-        reasons = " ".join(each.get("reason", "") for each in lab.rows("ps", "notes"))
+        reasons = lab.edgectl("ps", "notes").stdout
         return set(re.findall(r"edgectl (volumes promote [^`;]+@n1)", reasons))
 
     (command,) = wait(find_advice, "the advice", every=2)
