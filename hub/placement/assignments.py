@@ -20,6 +20,7 @@ from collections.abc import Container, Iterable, Mapping
 from types import MappingProxyType
 
 from msgspec import Struct, field
+from msgspec.structs import replace
 
 from edge.documents import Assignment, Deployment, schemas
 from edge.model import ReplicaPlace, Workload
@@ -125,7 +126,25 @@ def minimise_moves(desired: DesiredPlacement, current: CurrentPlacement) -> dict
 
 def previous_replica_placements(current: CurrentPlacement) -> PreviousPlacements:
     """Return the devices that currently have each replica. During a move there can be two."""
-    return _previous_places(current.last.values(), current.taken_over)
+    last = (_without_outdated(each, current) for each in current.last.values())
+    return _previous_places(last, current.taken_over)
+
+
+def _without_outdated(old: Assignment, current: CurrentPlacement) -> Assignment:
+    """Drop a replaced device's replicas once its namesake has them, or has another revision.
+
+    A revoked device gets no further assignment, so a later rollout would revive them.
+    """
+    status = current.statuses.get(NodeName(old.node))
+    new = current.last.get(status.device, old) if status else old
+    if new is old:
+        return old
+    return replace(old, replicas=tuple(e for e in old.replicas if not _is_outdated(e, new)))
+
+
+def _is_outdated(place: ReplicaPlace, successor: Assignment) -> bool:
+    versions = {e.slot: e.version for e in successor.replicas if e.deployment == place.deployment}
+    return place.slot in versions or (bool(versions) and place.version not in versions.values())
 
 
 def current_replica_owner(

@@ -141,3 +141,13 @@ def test_only_a_running_restore_suspends_the_deadline_of_a_rollout(code, phase):
     hub.decide()
     hub.decide(after=DAY / 2)
     assert hub.phase == phase
+
+
+def test_a_rollout_does_not_revive_a_removed_replica_of_a_replaced_device():
+    hub = BackupHub(every="*")
+    hub.replace("n2")
+    hub.deploy(backed_up("pg", every="*"))
+    hub.deploy(backed_up("sql", every="*"), rollout=builders.rollout(), fallback=2)
+    assigned = hub.state.assignments[hub.devices["n2"].id].replicas
+    assert [each.workload for each in assigned] == ["pg"]
+    assert "notes/db@n2" not in {each.slot for each in hub.state.placement.waiting}
