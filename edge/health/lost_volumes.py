@@ -4,6 +4,8 @@ from collections.abc import Iterator
 
 from edge.health.problems import Kind, Problem, deployment_subject
 from edge.health.rows import FleetRows
+from edge.model import VolumeStatus
+from edge.placement import data_moves
 
 
 def check_losses(rows: FleetRows) -> Iterator[Problem]:
@@ -15,8 +17,12 @@ def check_losses(rows: FleetRows) -> Iterator[Problem]:
                 f"the data of {name} was lost with the revoked device {loss.node};"
                 f" to go on without it, run `edgectl volumes accept-loss {name}`"
             )
+            deployment = rows.ledger.deployments.get(loss.deployment)
             if "@" in loss.slot and loss.node != device.name:
                 summary += f"; only a device named {loss.node} would restore any backup of it"
+            elif data_moves.backup_names(deployment, VolumeStatus(loss.deployment, loss.volume)):
+                command = f"edgectl volumes promote {name} --from ID"
+                summary += f"; if `edgectl volumes` lists an earlier backup, run `{command}`"
             has_volume = any(f"{e.deployment}/{e.volume}" == volume for e in device.volumes or ())
             advice = f"edgectl volumes restore FILE {name}{' --replace' if has_volume else ''}"
             subject = deployment_subject(name, device.site)

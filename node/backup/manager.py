@@ -161,21 +161,19 @@ class BackupManager(OptionalService):
         self, target: BackupTarget, record: BackupRecord | None
     ) -> RestoreChoice:
         """Decide how a unit starts. Call it only if no device has the unit's volumes."""
-        exists = False
+        repository_id = ""
         try:
             async with self._open(target) as repository:
                 repository_id = await repository.restic.read_id()
-                exists = True
                 listing = await repository.read_listing(repository_id)
             source = repository.source
             choice = restore_choice.choose_snapshot(listing, source, target.volumes, record)
         except BackupError as error:
             address = self._address(target)
-            exists |= error.code == "wrong-password"  # a refused login may be a proxy's answer
-            was_opened = exists or address == self._store.get(target).opened_address
+            was_opened = bool(repository_id) or address == self._store.get(target).opened_address
             choice = restore_choice.choose_after_error(error, record, was_opened=was_opened)
         changes: dict[str, object] = {"expected": record, "history": "", "problem": None}
-        if exists:
+        if repository_id:
             changes["opened_address"] = repository.address
         if isinstance(choice, WaitForBackup):
             changes["problem"] = BackupProblem(choice.code, choice.reason)

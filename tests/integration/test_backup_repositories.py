@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from edge.errors import RuntimeFailure
 from edge.units import DAY, MIB
-from node.backup.restore_choice import StartEmpty, WaitForBackup
+from node.backup.restore_choice import StartEmpty
 from tests.support import backup_hub, restic
 from tests.support.backup_device import PASSWORD, BackupDevice
 from tests.support.disks_and_cgroups import tmpfs
@@ -256,7 +256,7 @@ async def test_a_second_fleet_neither_restores_nor_writes(server, device, tmp_pa
     before = {*server.folder.rglob("*")}
     other = BackupDevice(tmp_path / "other", server.url("shop"), fleet_id="namesake")
     other.password = password
-    assert isinstance(await other.find(), StartEmpty if code == "shared" else WaitForBackup)
+    assert await other.find() == StartEmpty()
     assert not await other.back_up("other rows", history="b2")
     assert other.status.code == code
     assert {*server.folder.rglob("*")} == before

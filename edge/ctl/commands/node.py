@@ -253,7 +253,13 @@ def revoke(opts: GlobalOptions, names: tuple[str, ...], *, wipe: bool, yes: bool
         devices = _device_ids(fleet, names)
         if wipe:
             wipes.check_can_wipe(fleet, devices)
-        if print_data_loss(fleet, devices.values()) and not wipe:
+        has_data = print_data_loss(fleet, devices.values())
+        if has_data and wipe:
+            terminal.print_message(
+                "warning: a wipe makes no final backup; to keep the latest writes, first run"
+                " `edgectl volumes backup`"
+            )
+        elif has_data:
             terminal.print_message(
                 "warning: this data and the images stay on the disk, and edgectl cannot delete"
                 " them after the revocation; --wipe deletes them first"

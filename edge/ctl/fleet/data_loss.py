@@ -24,7 +24,7 @@ def describe_data_loss(
         outcome = _describe_original(unit, others) if unit else "LOST, it has no copy"
         has_backup = data_moves.backup_names(deployments.get(volume.deployment), volume)
         if has_backup and not (unit and _best_holder(unit, others)):
-            outcome = "restored from its last backup, if there is one; later writes are LOST"
+            outcome = "a replacement restores its last backup, if any; later writes are LOST"
         yield f"{volume.deployment}/{volume.volume}: {outcome}"
     for unit in device.data or ():
         if unit.role == "copy":

@@ -114,3 +114,12 @@ def test_only_a_newcomer_with_another_name_lacks_the_data_of_a_per_device_replic
     assert alerts(hub) == ["notes/data@n4"]
     hub.state.losses = hub.state.losses.without(hub.state.missing_volumes("n4"))
     assert alerts(hub) == []
+
+
+def test_a_lost_volume_that_has_a_backup_table_again_points_to_its_backups():
+    hub = backup_hub.BackupHub().runs(last=backup_hub.record())
+    hub.deploy(backup_hub.backed_up(backup=None))
+    hub.replace("n1")
+    hub.deploy(backup_hub.backed_up())
+    (alert,) = detected(hub.state, "data-lost")
+    assert "--from" in alert.text
