@@ -120,7 +120,7 @@ RELEASE_PARTS = {
         ),
     ),
     "release-upgrades": Part(
-        30,
+        25,
         "upgrades from the last release, packages under systemd, and log forwarding",
         on_labs(
             "package_upgrades::a_released_device_upgrades_rolls_back_and_upgrades_twice",
