@@ -107,12 +107,12 @@ class Error(Struct, frozen=True, kw_only=True):
     error: Problem
 
 
-class Challenge(Struct, frozen=True, kw_only=True):
+class Challenge(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The nonce that an operator signs to log in for read access."""
 
     nonce: str
     hub: Annotated[str, doc("the hub's key")]
-    trust: Annotated[Counter, doc("the version of the hub's list of trusted keys, or 0")] = 0
+    trust: Annotated[Counter, doc("the version of the hub's list of trusted keys")] = 0
 
 
 class Token(Struct, frozen=True, kw_only=True):

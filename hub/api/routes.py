@@ -328,13 +328,16 @@ class Api:
         Access.PUBLIC,
         "A login challenge: a single-use nonce to sign within a minute",
         Challenge,
+        parameters=[query_param("trust", Counter, "1 adds the field `trust`")],
     )
     async def create_login_challenge(self, request: Request) -> Response:
         self._admit(request)
         now = self._writer.clock()
         nonce = self._sessions.challenge(os.urandom(NONCE_RANDOM_BYTES), now)
         state = self._writer.state
-        version = state.ledger.trust.version if state.ledger.trust else 0
+        # Only on request, because a script may copy the whole challenge into its signed login.
+        is_requested = requests.get_int_query_param(request, "trust", 0)
+        version = state.ledger.trust.version if is_requested and state.ledger.trust else 0
         return requests.as_json(Challenge(nonce=nonce, hub=state.hub, trust=version))
 
     @Route(

@@ -565,7 +565,7 @@ class HubClient:
 
     def _log_in(self) -> str:
         """Log in by signing the hub's challenge, then cache and return the session token."""
-        challenge = _decode(self._connection.get("/v1/challenge"), hub_api.Challenge)
+        challenge = _decode(self._connection.get("/v1/challenge?trust=1"), hub_api.Challenge)
         if challenge.hub not in self._credentials.hubs:
             self._on_unknown_hub()
         login = self._credentials
