@@ -184,8 +184,11 @@ class Checker:
         """Forget the volumes of a device that is scrapped."""
         scrapped = {each for each in self._diverged if each.endswith(f"@{name}")}
         self._diverged -= scrapped
-        self.forks -= scrapped
         self.unannounced = {k: v for k, v in self.unannounced.items() if k not in scrapped}
+
+    def forget_forks(self, name: str) -> None:
+        """Expect no more alerts about a disk. The hub learns of its loss only at the revocation."""
+        self.forks -= {each for each in self.forks if each.endswith(f"@{name}")}
 
     def check_data(self) -> dict[str, int]:
         """Check the data of a site that has settled, and count what the incident has cost."""

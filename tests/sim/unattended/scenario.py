@@ -193,6 +193,7 @@ class UnattendedRun:
         if "cut-restore" in event.options:  # or the restore could end before the last command
             site.backup_server.is_up = False
         for name in names:
+            self._checker.forget_forks(name)
             self._operator.replace_device(name, restarts_hub="hub-restart" in event.options)
         if "no-server" in event.options:
             self._wait(self._rng.uniform(*LATE_SERVER_SECONDS))
@@ -235,6 +236,7 @@ class UnattendedRun:
         self._await_service()
         self._wait(max(RECONNECT_SECONDS, began_at + DELIVERY_SECONDS - self.site.now))
         self._checker.forget_disk(node.name)
+        self._checker.forget_forks(node.name)
         self._operator.replace_device(node.name)
         self._counts["replacements"] += 1
 
