@@ -158,6 +158,7 @@ class ConflictResolver(Struct, kw_only=True):
         self._drop_unleased_term(slot, owner, holding)
         better = [each for each in holding if each.term > self.ownership.current_term(slot)]
         if not better:
+            self._follow_replacement(slot, owner, holding)
             return self._follow_only_claimant(slot, holding)
         if self._is_held_by(owner, holding, better):
             return []
@@ -175,6 +176,18 @@ class ConflictResolver(Struct, kw_only=True):
             term = max(claim.term, self.snapshot.hub_term(slot))
             if term < self.ownership.current_term(slot):
                 self.ownership.follow_lease(slot, owner, term)
+
+    def _follow_replacement(self, slot: Slot, owner: str, holding: list[OwnershipClaim]) -> None:
+        """Accept the planned device in place of a revoked owner, once it runs the replica.
+
+        The hub counts terms by device name, so a replacement gets no higher one.
+        """
+        inputs = self.snapshot
+        if not owner or owner in inputs.nodes or owner in inputs.listed:
+            return
+        planned, _ = inputs.planned.get(slot, ("", 0))
+        if any(each.device == planned for each in holding):
+            self.ownership.correct_owner(slot, planned)
 
     def _follow_only_claimant(
         self, slot: Slot, holding: list[OwnershipClaim]

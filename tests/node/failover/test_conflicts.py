@@ -53,6 +53,20 @@ def test_plan_that_agrees_with_a_claim_does_not_take_a_slot_away() -> None:
         assert SLOT in machine.step(inputs, 130.0).owned
 
 
+@pytest.mark.parametrize("term", [1, 3])
+@pytest.mark.parametrize(
+    ("listed", "planned", "owner"),
+    [("", HOLDER, HOLDER), ("d-9", HOLDER, "d-9"), ("", "d-9", "d-9")],
+)
+def test_planned_replacement_of_a_revoked_owner_needs_no_higher_term(term, listed, planned, owner):
+    machine = failover()
+    machine.ownership.owners[SLOT] = ReplicaOwner(device="d-9", term=term)
+    seen = view("alive", "alive", gossiped={HOLDER: claim(HOLDER, 1)})
+    inputs = site_input(seen, planned={SLOT: (planned, 1)}, listed=frozenset({listed}))
+    machine.step(replace(inputs, can_take_over=False), 100.0)
+    assert machine.ownership.owners[SLOT] == ReplicaOwner(device=owner, term=term)
+
+
 def test_claim_with_a_newer_revision_is_contested_only_if_the_hub_stays_silent() -> None:
     """After `edgectl move`, the new owner's claim can arrive before the hub's assignment."""
     machine, local = failover(), {SLOT: replace(RUNS, version=1)}
