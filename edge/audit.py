@@ -42,6 +42,11 @@ class AuditRecord(Value, frozen=True):
     """The ID of the call or export, in hex."""
     version: Counter = 0
     """The secret's version."""
+    user: Short = ""
+    """For a call through the console service: the person whom its login proxy reported.
+
+    Release 0.4.0 rejects this field, but only support keys set it, and it rejects those anyway.
+    """
 
     @property
     def deployment(self) -> str:

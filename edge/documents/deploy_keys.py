@@ -16,10 +16,16 @@ from edge.names import Counter, Digest, KeyText, Name, Seconds, Short
 RESTRICTED_KEYS_STREAM = "restricted-keys"
 RESTRICTED_KEYS_MAX = 1024
 KeyRole = Literal["deploy", "read-only"]
+SUPPORT_QUOTA = 1
+"""The `RestrictedKey.quota` that makes a read-only operator's key a support key.
+
+Release 0.4.0 rejects a list with a new role or field, and would then miss every later removal.
+It ignores the quota of a read-only operator, and keeps it when it signs the list again.
+"""
 
 
 class RestrictedKey(model.Value, frozen=True):
-    """A deploy key or a read-only operator. Neither has a sealing key."""
+    """A deploy key, a read-only operator or a support key. None has a sealing key."""
 
     name: Short
     role: KeyRole
@@ -31,8 +37,15 @@ class RestrictedKey(model.Value, frozen=True):
     """Removed keys stay listed, so that stored releases and the audit log can be verified."""
 
     @property
+    def is_support(self) -> bool:
+        """Return whether a read-only operator may also make the calls of `edge.remote.support`."""
+        return self.role == "read-only" and self.quota == SUPPORT_QUOTA
+
+    @property
     def title(self) -> str:
         """Return the role and name for messages, such as ``deploy key ci``."""
+        if self.is_support:
+            return f"support key {self.name}"
         return f"{'deploy key' if self.role == 'deploy' else 'read-only operator'} {self.name}"
 
 

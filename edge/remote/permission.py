@@ -4,7 +4,7 @@ The rules are those for deployments, since an operator who may deploy a workload
 make it do the same. A scope covers the containers of its own deployments on its own
 devices, and those with host access only with ``host``, which also allows a reboot and
 reading the journal. Anything else needs an unscoped operator. A volume belongs to its
-deployment, even after that is deleted.
+deployment, even after that is deleted. A support key has the rules of `edge.remote.support`.
 """
 
 from dataclasses import dataclass, replace
@@ -12,9 +12,10 @@ from dataclasses import dataclass, replace
 from msgspec import structs
 
 from edge import documents, envelope
-from edge.documents import Command, Scope
+from edge.documents import Command, RestrictedKey, Scope
 from edge.errors import TrustError, WireError
 from edge.model import Workload
+from edge.remote import support
 from edge.text_utils import join_truncated
 from edge.trust import Ledger, Refused, authority, host_access
 from edge.trust.authority import ScopeCheck
@@ -29,6 +30,8 @@ class VerifiedCommand:
     operators: str
     """The names of the operators who signed the command."""
     context: VerificationInput
+    is_support: bool = False
+    """Whether a support key signed it instead of operators."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,7 +56,7 @@ HOST = RemoteCallTarget(deployment="", workload=None, is_host=True)
 def verify_signed_command(
     data: bytes, ledger: Ledger, now: float, *, nonce: str, key: str
 ) -> VerifiedCommand:
-    """Verify that operators signed a command for this device and this call.
+    """Verify that operators or a support key signed a command for this device and this call.
 
     ``nonce`` and ``key`` are the call's two ephemeral keys. Raises `TrustError`.
     """
@@ -66,21 +69,59 @@ def verify_signed_command(
     context = VerificationInput(
         document=document, digest=sealed.digest, signers=signers, ledger=ledger, now=now
     )
-    signed = authority.verified_signing_operators(ledger, signers, context.expiry_check_at)
-    if isinstance(signed, Refused):
-        raise TrustError(signed.reason, f"remote call rejected: {signed.problem}")
+    is_support = _is_signed_by_support_key(context)
+    if is_support:
+        names = _verify_support_key(context).title
+    else:
+        signed = authority.verified_signing_operators(ledger, signers, context.expiry_check_at)
+        if isinstance(signed, Refused):
+            raise TrustError(signed.reason, f"remote call rejected: {signed.problem}")
+        names = join_truncated(each.name for each in signed)
     if not isinstance(document, Command):
         raise TrustError("wrong-kind", "remote call rejected: the signed document is not a command")
     addressed_to = (document.fleet, document.device, document.nonce, document.key)
     if addressed_to != (ledger.fleet, ledger.me, nonce, key):
         raise TrustError("wrong-recipient", "remote call rejected: it was signed for another call")
-    names = join_truncated(each.name for each in signed)
-    return VerifiedCommand(command=document, operators=names, context=context)
+    return VerifiedCommand(
+        command=document, operators=names, context=context, is_support=is_support
+    )
+
+
+def _is_signed_by_support_key(context: VerificationInput) -> bool:
+    """A key that is also a current operator's has that operator's permissions."""
+    ledger = context.ledger
+    keys = (ledger.restricted_keys.get(each) for each in context.signers)
+    is_operator = authority.are_current_operators(ledger, context.signers)
+    return not is_operator and any(key and key.is_support for key in keys)
+
+
+def _verify_support_key(context: VerificationInput) -> RestrictedKey:
+    check_at = context.expiry_check_at
+    key = authority.verified_restricted_key(context.ledger, context.signers, check_at)
+    if isinstance(key, Refused):
+        raise TrustError(key.reason, f"remote call rejected: {key.problem}")
+    if not key.is_support:
+        raise TrustError("not-authorised", f"remote call rejected: {key.title} may not do this")
+    return key
+
+
+def require_support_request(permission: VerifiedCommand) -> None:
+    """Raise `TrustError` unless a command's support key is valid, and may make such a request."""
+    key = _verify_support_key(permission.context)
+    if problem := support.request_problem(permission.command.call, permission.command.body):
+        raise TrustError("not-authorised", f"remote call rejected: {key.title} {problem}")
 
 
 def require_authorised(permission: VerifiedCommand, subject: RemoteCallTarget | None) -> None:
     """Raise `TrustError` unless enough signers may access the target workload or device."""
     ledger = permission.context.ledger
+    if permission.is_support:
+        require_support_request(permission)
+        workload = subject.workload if subject else None
+        if why := support.workload_problem(permission.command.call, workload):
+            problem = f"remote call rejected: {permission.operators} {why}"
+            raise TrustError("not-authorised", problem)
+        return
     if subject is None:
         covers: ScopeCheck = authority.is_fleet_wide_scope
         problem = "only an operator with fleet-wide permissions may do this"

@@ -15,6 +15,8 @@ from edge.documents import Deployment, codec, schemas
 from edge.errors import StoreError, WireError
 from edge.health.addresses import ADDRESS_SCHEMA
 from edge.names import Counter, is_name
+from edge.remote.support import SUPPORT_SCHEMA
+from edge.trust import Ledger
 from edge.units import HOUR
 from hub.api import requests
 from hub.api.openapi import Route, query_param
@@ -31,11 +33,18 @@ def _without_newer_revision(item: AuditItem, schema: int) -> AuditItem:
     return item
 
 
+def _without_support_record(item: AuditItem, ledger: Ledger) -> AuditItem:
+    """Leave out a support key's record, which an older client would report as tampering."""
+    is_support = item.stream.startswith("call/") and item.operator not in ledger.operators
+    return replace(item, envelope="") if is_support else item
+
+
 @dataclass(frozen=True, slots=True)
 class AuditRoutes:
     """Serves the audit log from the database."""
 
     database: DatabaseThread
+    get_ledger: Callable[[], Ledger]
 
     @Route(
         "GET /v1/audit",
@@ -57,6 +66,8 @@ class AuditRoutes:
         schema = requests.get_int_query_param(request, "schema", ADDRESS_SCHEMA - 1)
         if ADDRESS_SCHEMA <= schema < schemas.newest_schema():
             items = tuple(_without_newer_revision(each, schema) for each in items)
+        if schema < SUPPORT_SCHEMA:
+            items = tuple(_without_support_record(each, self.get_ledger()) for each in items)
         if schema < ADDRESS_SCHEMA:
             # Such a client would report the unknown kind of document as tampering.
             items = tuple(

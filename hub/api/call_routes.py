@@ -21,6 +21,7 @@ from edge.names import Counter
 from edge.rate_limit import RateLimit
 from edge.remote import frames, handshake
 from edge.remote.frames import RemoteCallFrame
+from edge.remote.support import SUPPORT_SCHEMA
 from hub.api import requests
 from hub.api.openapi import LONG_POLL_LIMIT_TEXT, Route, query_param
 from hub.api.permissions import Access
@@ -54,7 +55,7 @@ class RemoteCallRoutes:
 
     @Route(
         "POST /v1/nodes/{name}/calls",
-        Access.OPERATOR,
+        Access.CALL,
         "Send the end-to-end encrypted data of a remote call to a device",
         Passed,
         body=Outbound,
@@ -64,6 +65,8 @@ class RemoteCallRoutes:
         """Forward a remote call's data frames to a device; the first frame opens the call."""
         node = request.path_params["name"]
         self._require_callable(node)
+        if request.state.restricted:
+            self._require_support_keys(node)
         address = request.client.host if request.client else ""
         with self.bodies.reserve(address) as reservation:
             body = await requests.read_body(request, REQUEST_BODY_MAX_BYTES, reservation)
@@ -79,7 +82,7 @@ class RemoteCallRoutes:
 
     @Route(
         "GET /v1/nodes/{name}/calls/{call}",
-        Access.OPERATOR,
+        Access.CALL,
         "Receive a device's replies to a remote call (logs, exec, cp)",
         Inbound,
         parameters=[
@@ -119,6 +122,14 @@ class RemoteCallRoutes:
             raise RequestError(HTTPStatus.CONFLICT, "not-connected", problem)
         if latest and latest.schema < REMOTE_CALL_MIN_SCHEMA:
             problem = f"{node} is too old for remote calls (logs, exec, cp); upgrade its edge-node"
+            raise RequestError(HTTPStatus.CONFLICT, "too-old", problem)
+
+    def _require_support_keys(self, node: str) -> None:
+        """Explain why an older device would take a support key for a read-only operator."""
+        state = self.writer.state
+        latest = state.reports.get(state.ledger.names[node])
+        if latest and latest.schema < SUPPORT_SCHEMA:
+            problem = f"{node} is too old for support keys; an operator must upgrade its edge-node"
             raise RequestError(HTTPStatus.CONFLICT, "too-old", problem)
 
     def _admit(self, frame: RemoteCallFrame, node: str, operator_key: str) -> None:
@@ -175,7 +186,7 @@ class RemoteCallRoutes:
             return True
         if record.action in audit.STATUS_CALLS:
             return False
-        read = f"{operator_key} {record.node} {record.action} {record.target}"
+        read = f"{operator_key} {record.node} {record.action} {record.target} {record.user}"
         return self.log_reads.take(read, self.writer.clock())
 
 

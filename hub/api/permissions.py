@@ -1,4 +1,4 @@
-"""The access levels of routes, and which of them deploy keys and read-only operators have."""
+"""The access levels of routes, and which of them each kind of restricted key has."""
 
 from enum import Enum, auto
 
@@ -15,8 +15,10 @@ class Access(Enum):
     """A monitoring integration; the handler checks its token."""
     OPERATOR = auto()
     """Only full operators. They also have all of the following levels."""
+    CALL = auto()
+    """Support keys. The hub cannot read a remote call, so its device decides what is allowed."""
     VIEW = auto()
-    """Read-only operators."""
+    """Read-only operators, which include support keys."""
     VIEW_DEPLOYMENT = auto()
     """Read-only operators, and the deploy keys that the requested deployment names."""
     UPLOAD = auto()
@@ -34,6 +36,8 @@ READ_ONLY_ACCESS = frozenset({Access.VIEW, Access.VIEW_DEPLOYMENT, Access.ANY_SE
 
 def route_problem(key: RestrictedKey, access: Access, deployment: str, ledger: Ledger) -> str:
     """Return why a key may not use a route, or ""; ``deployment`` is the name in the request."""
+    if key.is_support and access not in READ_ONLY_ACCESS:
+        return "" if access is Access.CALL else f"{key.title} may not do this; ask an operator"
     if key.role == "read-only":
         return "" if access in READ_ONLY_ACCESS else f"{key.title} may only view the fleet"
     if access is Access.VIEW_DEPLOYMENT and deployment:

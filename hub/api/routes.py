@@ -147,7 +147,7 @@ class Api:
         self.links = DashboardLinkRoutes(writer, info.dashboard)
         self.bundles = BundleRoutes(writer, self._bodies)
         self.certificates = CertificateRoutes(writer)
-        self.audit = AuditRoutes(writer.database)
+        self.audit = AuditRoutes(writer.database, lambda: writer.state.ledger)
         self.exports = ExportRoutes(writer, self._bodies)
         self.blobs = BlobRoutes(writer)
         self.losses = LossRoutes(writer)

@@ -7,7 +7,8 @@ import re
 from collections.abc import Callable
 from urllib.parse import unquote
 
-from edge.names import deployment_of
+from edge.names import deployment_of, workload_of
+from edge.remote import support
 from edge.trust import Ledger, authority, host_access
 from hub.api import permissions
 
@@ -32,7 +33,8 @@ def remove_unusable(html: str, key: str, check: ActionCheck | None) -> str:
 def is_in_scope(key: str, action: str, target: str, ledger: Ledger) -> bool:
     """Return whether an operator's scope includes an action; False for a read-only operator."""
     if key not in ledger.operators:
-        return False
+        entry = ledger.restricted_keys.get(key)
+        return entry is not None and entry.is_support and _is_for_support(action, target, ledger)
     scope = ledger.operators[key].scope
     if authority.is_fleet_wide_scope(scope):
         return True
@@ -42,3 +44,11 @@ def is_in_scope(key: str, action: str, target: str, ledger: Ledger) -> bool:
         return permissions.owns_deployment(key, deployment_of(target), ledger)
     device = ledger.word_on(ledger.names.get(target, ""))
     return device is not None and authority.scope_covers_device(scope, device.site, device.labels)
+
+
+def _is_for_support(action: str, target: str, ledger: Ledger) -> bool:
+    if action not in {"restart", "run"}:
+        return action in {"logs", "device-logs", "reboot"}
+    deployment = ledger.deployments.get(deployment_of(target))
+    workload = deployment.workloads_by_name.get(workload_of(target)) if deployment else None
+    return not support.workload_problem(action, workload)

@@ -22,6 +22,6 @@ def may_grant_read_access(ledger: Ledger, signers: Collection[str]) -> bool:
 
 
 def operator_name(ledger: Ledger, key: str) -> str:
-    """Return the name of a current or former operator, "" for an unknown key."""
-    operator = ledger.operators.get(key)
+    """Return the name of a current or former operator or restricted key; "" if unknown."""
+    operator = ledger.operators.get(key) or ledger.restricted_keys.get(key)
     return operator.name if operator else ""

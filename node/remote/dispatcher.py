@@ -201,6 +201,7 @@ class CallDispatcher(OptionalService):
                 key=pending.operator,
             )
             self._check_audit_record(allowed, pending.audit_digest)
+            self._check_support_request(allowed)
             handler, call = self._authorise(allowed)
             async with run_in_background(self._enforce_access(call)):
                 await handler.serve(call, stream)
@@ -227,6 +228,18 @@ class CallDispatcher(OptionalService):
             agent.emit_event("refused", agent.device.name, text)
             raise TrustError("not-authorised", f"remote call rejected: {problem}")
 
+    def _check_support_request(self, allowed: VerifiedCommand) -> None:
+        """Refuse a support key's forbidden call before anything looks at its target."""
+        if not allowed.is_support:
+            return
+        try:
+            permission.require_support_request(allowed)
+        except TrustError as error:
+            agent = self.context.agent
+            text = f"refused {allowed.command.call[:32]} of {allowed.operators}: {error}"
+            agent.emit_event("refused", agent.device.name, text)
+            raise
+
     async def _enforce_access(self, call: RemoteCall) -> None:
         """Raise `TrustError` once a call's operator is removed, expires or loses the scope."""
         while (error := call.access_error()) is None:  # noqa: ASYNC110 - expiry sets no event
@@ -244,7 +257,7 @@ class CallDispatcher(OptionalService):
         agent = self.context.agent
         current = permission.with_current_trust(allowed, agent.ledger, agent.device.clock())
         try:
-            if not handler.filters_by_scope:
+            if allowed.is_support or not handler.filters_by_scope:
                 permission.require_authorised(current, target)
         except TrustError as error:
             return error

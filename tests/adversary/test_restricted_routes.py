@@ -9,10 +9,20 @@ from edge import envelope
 from edge.errors import RequestError
 from hub.api import openapi
 from hub.api.routes import ROUTE_GROUPS
-from tests.support import blob_hub
+from tests.support import blob_hub, offline_hub
 from tests.support import builders as a
 from tests.support.blob_hub import layer, noise, push
-from tests.support.deploy_keys import CI, DB, LIFETIME, WEB, granted, image, key_list, release
+from tests.support.deploy_keys import (
+    CI,
+    DB,
+    LIFETIME,
+    WEB,
+    granted,
+    image,
+    key_list,
+    release,
+    with_support_key,
+)
 
 N1 = a.Device("n1")
 GRANTED = granted()
@@ -52,6 +62,23 @@ def test_a_read_only_operator_changes_nothing_and_reaches_no_device_or_image(hub
     assert ("get", "/v1/nodes") in routes
     assert {method for method, _ in routes} == {"get"}
     assert not [route for _, route in routes if "calls" in route or "{digest}" in route]
+
+
+def test_a_support_key_has_only_the_calls_beyond_a_read_only_operator(hub):
+    assert not hub.submit(with_support_key(2), a.ROOT)
+    calls = {("post", "/v1/nodes/{name}/calls"), ("get", "/v1/nodes/{name}/calls/{call}")}
+    assert open_routes(hub, "helpdesk", "n1") == open_routes(hub, "viewer", "n1") | calls
+
+
+def test_a_device_of_0_4_0_is_too_old_for_a_support_key(hub):
+    async def report():
+        offline_hub.report(hub.writer, N1, schemas=("12",))
+
+    assert not hub.submit(with_support_key(2), a.ROOT)
+    hub.run(report())
+    for key, status in (("helpdesk", 409), ("operator", 400)):
+        reply = hub.ask("POST", "/v1/nodes/n1/calls", authorization=hub.bearer(key))
+        assert reply.status == status
 
 
 @pytest.mark.parametrize("change", [{"is_removed": True}, {"expires_at": a.NOW - LIFETIME}])

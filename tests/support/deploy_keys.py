@@ -4,11 +4,12 @@ from msgspec.structs import replace
 
 from edge.blobs.image_index import sha256_digest
 from edge.documents import RestrictedKey, RestrictedKeys
+from edge.documents.deploy_keys import SUPPORT_QUOTA
 from edge.model import PlatformImage
 from edge.trust import grants
 from tests.support import builders as a
 
-CI, BACKEND, VIEWER = map(a.signing_key, ("ci", "backend", "viewer"))
+CI, BACKEND, VIEWER, HELPDESK = map(a.signing_key, ("ci", "backend", "viewer", "helpdesk"))
 LIFETIME = 90 * a.DAY
 
 
@@ -20,6 +21,13 @@ def key_list(version=1, **changes_to_ci):
     ci = replace(entry("ci", "deploy"), **changes_to_ci)
     keys = (ci, entry("backend", "deploy"), entry("viewer", "read-only"))
     return RestrictedKeys(fleet=a.FLEET, version=version, issued_at=a.NOW, keys=keys)
+
+
+def with_support_key(version=1, **changes):
+    """Return the list of restricted keys with the support key `helpdesk`."""
+    listed = key_list(version)
+    entry = replace(listed.keys[-1], name="helpdesk", key=HELPDESK.public, quota=SUPPORT_QUOTA)
+    return replace(listed, keys=(*listed.keys, replace(entry, **changes)))
 
 
 def image(name, tag="1", image_id="", **changes):

@@ -33,6 +33,7 @@ class AuditEntry(Struct, frozen=True, kw_only=True):
     revision: int = 0
     deployment: str = ""
     node: str = ""
+    user: str = ""
     detail: str = ""
     digest: str = ""
 
@@ -69,18 +70,23 @@ class AuditVerifier(Struct, kw_only=True):
         payload_type, body, keys = envelope.opened(data)
         if not (owners := self._identify(keys)):
             raise WireError("no valid signature by a key of this fleet")
-        is_release = False
+        is_release = is_call = False
         if payload_type == audit.RECORD_TYPE:
             record = audit.parse_record(payload_type, body)
             fleet = record.fleet
             entry = _record_entry(record)
+            is_call = record.action not in audit.SECRET_ACTIONS
         else:
             document = documents.parse(payload_type, body)
             fleet = document.fleet
             entry = _document_entry(document, self.chain)
             is_release = grants.is_release(document)
-        if not is_release and all(each.role == "deploy" for each in owners):
+        roles = {each.role for each in owners}
+        if not is_release and roles == {"deploy"}:
             raise WireError("signed by a deploy key, but not a release")
+        # A read-only operator's key may have been a support key when it made a call.
+        if not is_call and roles.isdisjoint({"operator", "root"}) and roles != {"deploy"}:
+            raise WireError("signed by a support key or a read-only operator, but not a call")
         if fleet != self.ledger.fleet:
             raise WireError(f"signed for another fleet, {fleet}")
         return replace(entry, signers=owners, digest=envelope.digest(payload_type, body))
@@ -119,6 +125,8 @@ def _record_entry(record: audit.AuditRecord) -> AuditEntry:
         revision=record.version if is_secret else 0,
         deployment=record.deployment,
         node=record.node,
+        user=record.user,
+        detail=f"for {record.user}, as reported by the login proxy" if record.user else "",
     )
 
 

@@ -34,8 +34,9 @@ class AuditFilter(Struct, frozen=True, kw_only=True):
     def matches(self, entry: AuditEntry) -> bool:
         """Either time may match, so that neither a signer's nor the hub's clock hides an entry."""
         owners = (*entry.signers, *entry.reported_signers)
+        is_signer = any(self.operator in {each.name, each.key} for each in owners)
         return (
-            (not self.operator or any(self.operator in {e.name, e.key} for e in owners))
+            (is_signer or self.operator in {"", entry.user})
             and self.deployment in {"", entry.deployment}
             and any(self.since <= at < self.until for at in (entry.time, entry.received_at))
         )

@@ -25,8 +25,9 @@ def identify_signer(key: str, ledger: Ledger, chain: Sequence[Trust]) -> SignerI
     if operator := ledger.operators.get(key):
         is_removed = operator not in chain[-1].operators
         return SignerInfo(name=operator.name, role="operator", key=key, removed=is_removed)
-    if (entry := ledger.restricted_keys.get(key)) and entry.role == "deploy":
-        return SignerInfo(name=entry.name, role="deploy", key=key, removed=entry.is_removed)
+    if entry := ledger.restricted_keys.get(key):
+        role = "support" if entry.is_support else entry.role
+        return SignerInfo(name=entry.name, role=role, key=key, removed=entry.is_removed)
     if any(key in each.root.keys for each in chain):
         return SignerInfo(name="root", role="root", key=key, removed=key not in chain[-1].root.keys)
     return None

@@ -23,7 +23,9 @@ CLOCK_DIFFERENCE_MAX = 300.0
 
 
 @click.command()
-@click.option("--operator", default="", metavar="NAME", help="Only this signer, by name or key.")
+@click.option(
+    "--operator", default="", metavar="NAME", help="Only this signer or console user, or this key."
+)
 @click.option(
     "--deployment",
     type=options.NAME_PARAM,

@@ -64,12 +64,17 @@ def list_keys(opts: GlobalOptions) -> None:
 @click.option("--name", required=True, help="Your operator name.")
 @click.option("--no-passphrase", is_flag=True, help="Store the key unencrypted.")
 @click.option("--read-only", is_flag=True, help="Print the command for a read-only operator.")
+@click.option("--support", is_flag=True, help="Print the command for a support key.")
 @global_options
-def make(opts: GlobalOptions, name: str, *, no_passphrase: bool, read_only: bool) -> None:
+def make(
+    opts: GlobalOptions, name: str, *, no_passphrase: bool, read_only: bool, support: bool
+) -> None:
     """Create an operator key on this machine.
 
     It is not trusted until `edgectl operator add` is run on the machine with the fleet's root key.
     """
+    if read_only and support:
+        raise click.UsageError("give either --read-only or --support")
     with open_fleet(opts.context) as fleet:
         path = fleet.folder / OPERATOR_KEY_FILE
     if path.exists():
@@ -78,8 +83,8 @@ def make(opts: GlobalOptions, name: str, *, no_passphrase: bool, read_only: bool
     created = keys.generate("operator", name, passphrase)
     keys.write(path, created)
     terminal.print_message("on the machine with the root key, run:")
-    options = f"--key={created.public} {'--read-only' if read_only else f'--seal={created.seal}'}"
-    terminal.print_data(f"edgectl operator add {shlex.quote(name)} {options}")
+    role = "--support" if support else "--read-only" if read_only else f"--seal={created.seal}"
+    terminal.print_data(f"edgectl operator add {shlex.quote(name)} --key={created.public} {role}")
 
 
 @key.command()

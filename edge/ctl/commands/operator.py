@@ -27,8 +27,10 @@ from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.secrets import sharing
 from edge.documents import Operator, RestrictedKey, Scope, kinds
+from edge.documents.deploy_keys import SUPPORT_QUOTA
 from edge.errors import ConfigError, EdgeError
 from edge.health import signers
+from edge.remote.support import SUPPORT_SCHEMA
 from edge.sealing import SigningKey, can_seal, is_key
 from edge.text_utils import join_truncated, pluralise, without_advice
 from edge.trust import recovery
@@ -55,6 +57,11 @@ operator.add_command(countersign)
 @click.option("--key", required=True, help="Signing key from `edgectl key make`.")
 @click.option("--seal", default="", help="Encryption key from `edgectl key make`.")
 @click.option("--read-only", is_flag=True, help="Allow only viewing the fleet; needs no --seal.")
+@click.option(
+    "--support",
+    is_flag=True,
+    help="Allow only viewing, logs, restarts, reboots and scheduled jobs; needs no --seal.",
+)
 @click.option("--scope", "scope_name", default="", help="Name of the operator's permission scope.")
 @click.option(
     "--site", "sites", type=NAME_PARAM, multiple=True, help="Limit to this site; repeatable."
@@ -79,6 +86,7 @@ def add(  # noqa: PLR0913 - one parameter for each option
     key: str,
     seal: str,
     read_only: bool,
+    support: bool,
     scope_name: str,
     sites: tuple[str, ...],
     labels: tuple[str, ...],
@@ -97,11 +105,18 @@ def add(  # noqa: PLR0913 - one parameter for each option
     programs and disabling seccomp. Upgrade the hub and every device first: older versions reject
     all updates to the trusted keys while an operator has --host.
     """
-    if read_only:
+    if read_only and support:
+        raise click.UsageError("give either --read-only or --support")
+    if read_only or support:
         if scope_name or sites or labels or host:
-            raise click.UsageError("--read-only covers the whole fleet; omit the scope's options")
+            option = "--support" if support else "--read-only"
+            raise click.UsageError(f"{option} covers the whole fleet; omit the scope's options")
         reader = RestrictedKey(
-            name=name, role="read-only", key=key, expires_at=time.time() + expires
+            name=name,
+            role="read-only",
+            key=key,
+            expires_at=time.time() + expires,
+            quota=SUPPORT_QUOTA if support else 0,
         )
         _add_read_only(opts, reader, root_key)
         return
@@ -123,8 +138,9 @@ def add(  # noqa: PLR0913 - one parameter for each option
         if host:
             _check_host(fleet, is_yes=yes)
         signer = _sync_and_unlock_root(fleet, root_key)
-        if name in restricted_keys.fetch_keys(fleet, "read-only"):
-            raise ConfigError(f"{name} is read-only; run `edgectl operator remove {name}` first")
+        if existing := restricted_keys.fetch_keys(fleet, "read-only").get(name):
+            advice = f"run `edgectl operator remove {name}` first"
+            raise ConfigError(f"{existing.title} exists; {advice}")
         _publish_operator(fleet, entry, signer, now)
     until = tables.format_time(entry.expires_at)
     scope = tables.format_permission_scope(limits)
@@ -191,15 +207,20 @@ def _add_read_only(opts: GlobalOptions, entry: RestrictedKey, root_key: Path | N
             advice = f"run `edgectl operator remove {entry.name}` first"
             raise ConfigError(f"{entry.name} is a full operator; {advice}")
         if entry.key in fleet.ledger.operators:  # the hub still has secrets that are sealed for it
-            advice = "create a new one with `edgectl key make --read-only`"
+            advice = "create a new one with `edgectl key make` in a new context"
             raise ConfigError(f"cannot use a key that has belonged to a full operator; {advice}")
+        if entry.is_support and fleet.snapshot.hub_info().schema < SUPPORT_SCHEMA:
+            raise ConfigError("cannot add a support key: the hub is too old; upgrade it first")
         _publish_read_only(fleet, entry, root_key)
 
 
 def _publish_read_only(fleet: Fleet, entry: RestrictedKey, root_key: Path | None) -> None:
     restricted_keys.publish(fleet, entry, root_key)
-    until = f"view the fleet until {tables.format_time(entry.expires_at)}"
-    permission = "no longer view the fleet" if entry.is_removed else until
+    rights = "view the fleet"
+    if entry.is_support:
+        rights += ", read logs, restart, reboot and run scheduled jobs"
+    until = f"{rights} until {tables.format_time(entry.expires_at)}"
+    permission = f"no longer {rights}" if entry.is_removed else until
     terminal.print_message(f"{entry.name} may {permission}")
 
 
@@ -450,14 +471,26 @@ def list_operators(opts: GlobalOptions) -> None:
     """List operators."""
     with open_fleet(opts.context) as fleet:
         readers = _list_read_only(fleet)
-        operators = (*fleet.trusted_keys.operators, *readers)
+        entries = (
+            Operator(name=each.name, key=each.key, seal="", expires_at=each.expires_at)
+            for each in readers
+        )
+        operators = (*fleet.trusted_keys.operators, *entries)
+    support = {each.key for each in readers if each.is_support}
     fields = ("name", "key", "seal", "expires_at", "scope")
-    data = [{**tables.pick_fields(each, fields), "read_only": not each.seal} for each in operators]
+    data = [
+        {
+            **tables.pick_fields(each, fields),
+            "read_only": not each.seal and each.key not in support,
+            "support": each.key in support,
+        }
+        for each in operators
+    ]
     rows = (
         (
             row.name,
             tables.format_time(row.expires_at),
-            _format_access(row),
+            "support" if row.key in support else _format_access(row),
             row.key,
         )
         for row in operators
@@ -471,13 +504,12 @@ def _format_access(entry: Operator) -> str:
     return tables.format_permission_scope(entry.scope) if entry.seal else "read-only"
 
 
-def _list_read_only(fleet: Fleet) -> list[Operator]:
+def _list_read_only(fleet: Fleet) -> list[RestrictedKey]:
     try:
-        keys = restricted_keys.fetch_keys(fleet, "read-only").values()
+        return list(restricted_keys.fetch_keys(fleet, "read-only").values())
     except EdgeError as error:
         terminal.print_message(f"warning: cannot list the read-only operators: {error}")
         return []
-    return [Operator(name=e.name, key=e.key, seal="", expires_at=e.expires_at) for e in keys]
 
 
 def _check_host(fleet: Fleet, *, is_yes: bool) -> None:

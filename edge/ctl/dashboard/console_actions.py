@@ -32,6 +32,7 @@ from edge.errors import ConfigError, EdgeError
 from edge.remote import exec_stream
 from edge.remote.bodies import DeviceLogsRequest
 
+SUPPORT_ACTIONS = frozenset({"logs", "device-logs", "restart", "run", "reboot"})
 PAST_LOG_LINES = 100  # as in `edgectl logs`, to spare metered links
 SYNC_PREVIEW = "Approved devices get the secrets and registry logins that they lack, in your scope."
 
@@ -73,7 +74,10 @@ def prepare(fleet: Fleet, action: str, target: str) -> Proposal:
     if action not in ACTIONS or not (is_replica or names.is_name(target)):
         raise ConfigError("this link has an unknown action or target; upgrade edgectl")
     fleet.snapshot.trusted_keys()
-    fleet.require_full_operator()
+    if action in SUPPORT_ACTIONS:
+        fleet.require_remote_calls()
+    else:
+        fleet.require_full_operator()
     return ACTIONS[action](fleet, target)
 
 

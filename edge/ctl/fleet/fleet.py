@@ -32,6 +32,7 @@ from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.output.interface import UserInterface
 from edge.documents import (
+    Command,
     Deployment,
     Document,
     Node,
@@ -68,6 +69,8 @@ class Fleet(Struct, kw_only=True, dict=True):
     """The scope that this command hands deployments over to; "" for the whole fleet."""
     is_verbose: bool = False
     """Whether this command prints the output of builds and the progress of every replica."""
+    console_user: str = ""
+    """The person for whom the console service makes remote calls; the audit log names them."""
     _hub: HubClient | None = None
     _connection: http_client.HubConnection | None = None
     _tls: SSLContext | None = None
@@ -211,16 +214,26 @@ class Fleet(Struct, kw_only=True, dict=True):
 
     @property
     def restricted_key(self) -> RestrictedKey | None:
-        """Return this machine's deploy key or read-only operator; None for any other key."""
+        """Return this machine's deploy, read-only or support key; None for any other key."""
         public = self.operator_public_key
         if not self.trusted_keys.hubs or any(e.key == public for e in self.trusted_keys.operators):
             return None
         return self.snapshot.restricted_keys().get(public)
 
     def require_full_operator(self) -> None:
-        """Raise if this machine has only a deploy key or a read-only operator's key."""
+        """Raise if this machine has only a restricted key."""
         if key := self.restricted_key:
             raise CommandExit(ExitCode.NOT_ALLOWED, f"{key.title} may not do this; ask an operator")
+
+    @property
+    def support_key(self) -> RestrictedKey | None:
+        key = self.restricted_key
+        return key if key and key.is_support else None
+
+    def require_remote_calls(self) -> None:
+        """Raise unless this machine has an operator's key or a support key."""
+        if not self.support_key:
+            self.require_full_operator()
 
     def export_credential(self, name: str, seeds: bytes) -> Credential:
         """Return a key together with this context's settings, for an environment variable."""
@@ -357,7 +370,9 @@ class Fleet(Struct, kw_only=True, dict=True):
 
     def sign(self, document: Document) -> bytes:
         """Sign a document with the operator's key and return the signed envelope."""
-        if not grants.is_release(document):
+        if isinstance(document, Command):
+            self.require_remote_calls()
+        elif not grants.is_release(document):
             self.require_full_operator()
         return audit.sign_document(document, self.operator_key.signer)
 

@@ -18,7 +18,7 @@ from edge.ctl.remote.stream import DeviceStream, HubFrameTransport
 from edge.documents import Command, Member
 from edge.model import Value
 from edge.names import deployment_of
-from edge.remote import frames, handshake
+from edge.remote import frames, handshake, support
 from edge.remote.channel import RemoteCallChannel
 from edge.remote.handshake import KEY_BYTES, EphemeralKey
 
@@ -32,11 +32,13 @@ def open_call(fleet: Fleet, node: str, name: str, body: Value) -> DeviceStream:
     ``name`` is a key in `node.remote.handlers`, and ``body`` is the request, of a type from
     `edge.remote.bodies`. Several calls may run at once, each in its own thread.
     """
+    arguments = msgspec.json.encode(body).decode()
+    if (key := fleet.support_key) and (problem := support.request_problem(name, arguments)):
+        raise CommandExit(ExitCode.NOT_ALLOWED, f"{key.title} {problem}; ask an operator")
     member = verify_enrolment(fleet, node)
     call_id = os.urandom(frames.CALL_ID_BYTES)
     ephemeral = EphemeralKey(os.urandom(KEY_BYTES))
     transport = HubFrameTransport(node, call_id, fleet.new_hub_client(), fleet.new_hub_client())
-    arguments = msgspec.json.encode(body).decode()
     action, target = audit.summarise_call(name, arguments)
     record = audit.AuditRecord(
         fleet=fleet.context.fleet,
@@ -45,6 +47,7 @@ def open_call(fleet: Fleet, node: str, name: str, body: Value) -> DeviceStream:
         target=target,
         node=node,
         call=call_id.hex(),
+        user=fleet.console_user,
     )
     signed = audit.sign_record(record, fleet.operator_key.signer)
     transport.send(frames.CLIENT_HELLO_FRAME, handshake.encode_operator_hello(ephemeral), signed)
@@ -71,7 +74,7 @@ def candidate_replicas(fleet: Fleet, text: str) -> tuple[ReplicaRow, ...]:
 
 def verify_enrolment(fleet: Fleet, node: str) -> Member:
     """Return a device's verified enrolment record; raise if it is unknown or revoked."""
-    fleet.require_full_operator()
+    fleet.require_remote_calls()
     if fleet.ledger.member_named(node) is None:
         fleet.snapshot.fetch_enrolment(node)
     enrolled = fleet.ledger.member_named(node)

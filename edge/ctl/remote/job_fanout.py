@@ -28,7 +28,7 @@ def find_runs(fleet: Fleet, job: str) -> list[ReplicaRun]:
     full_name = named.full_workload_name
     if job in {named.slot, names.replica_of(named.slot)}:
         raise CommandExit(ExitCode.USAGE, f"cannot use --all with one replica: name {full_name}")
-    fleet.require_full_operator()
+    fleet.require_remote_calls()
     if not any(each.job for each in rows if each.full_workload_name == full_name):
         _require_job(fleet, full_name)
     runs = job_results.plan_runs(each for each in rows if each.full_workload_name == full_name)

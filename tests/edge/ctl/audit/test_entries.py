@@ -20,7 +20,7 @@ EXEC = audit.AuditRecord(fleet=a.FLEET, action="exec", issued_at=a.NOW, target="
 def verify(*envelopes, at=a.NOW):
     """Verify envelopes whose unsigned fields all claim something else."""
     verifier = AuditVerifier(
-        ledger=a.ledger_of(map(a.signed, (*CHAIN, deploy_keys.key_list()))), chain=CHAIN
+        ledger=a.ledger_of(map(a.signed, (*CHAIN, deploy_keys.with_support_key()))), chain=CHAIN
     )
     claim = AuditItem(at=at, stream="deployment/db", version=2, operator=a.OPERATOR.public)
     return [verifier.verify(replace(claim, envelope=each.decode())) for each in envelopes]
@@ -83,6 +83,19 @@ def test_a_deploy_key_signs_only_releases():
     )
     assert [(each.name, each.role) for each in release.signers] == [("ci", "deploy")]
     assert {each.type for each in others} == {"invalid"}
+
+
+def test_a_support_key_signs_only_calls_and_may_name_a_user():
+    key = deploy_keys.HELPDESK
+    call, *others = verify(
+        audit.sign_record(replace(EXEC, action="restart", user="ada"), key),
+        audit.sign_record(replace(EXEC, action=audit.EXPORT_ACTION), key),
+        a.signed(a.deployment(), key),
+    )
+    assert (call.type, call.signers[0].role, call.user) == ("verified", "support", "ada")
+    assert {each.type for each in others} == {"invalid"}
+    names = ("helpdesk", "ada", "bob")
+    assert [AuditFilter(operator=each).matches(call) for each in names] == [True, True, False]
 
 
 def with_other_payload():

@@ -1,0 +1,43 @@
+"""The remote calls that a support key may make. Everything else is denied.
+
+Devices enforce these rules. edgectl applies them first, and the dashboard uses them for buttons.
+"""
+
+from edge.model import Workload
+from edge.remote import bodies
+from edge.remote.bodies import RebootRequest, RestartRequest, RunJobRequest
+
+SUPPORT_SCHEMA = 13
+"""The schema version of the first release that knows support keys."""
+
+
+def request_problem(call: str, body: str) -> str:
+    """Return why a support key may not make a call, or ""; raise `WireError` for a bad body."""
+    match call:
+        case "log" | "logs":
+            return ""
+        case "restart":
+            recreate = bodies.decode_request_body(body, RestartRequest).recreate
+            return "may not recreate a container, which deletes its files" if recreate else ""
+        case "reboot":
+            now = bodies.decode_request_body(body, RebootRequest).now
+            return "may not reboot without waiting for workloads" if now else ""
+        case "run":
+            request = bodies.decode_request_body(body, RunJobRequest)
+            has_input = request.has_message or request.again
+            return "may not give a job input, which could act as a command" if has_input else ""
+        case _:
+            return "may only read logs, restart, reboot and run scheduled jobs"
+
+
+def workload_problem(call: str, workload: Workload | None) -> str:
+    """Return why a support key may not start a workload, or ""; None is an unknown workload.
+
+    A restart of a job repeats its run, such as a migration, so it follows the rule for a run.
+    """
+    if call not in {"restart", "run"}:
+        return ""
+    if workload is None:
+        return "may not start a container of an unknown revision"
+    is_unscheduled_job = workload.run is not None and not workload.run.at
+    return f"may not start job {workload.name}, which has no schedule" if is_unscheduled_job else ""
