@@ -49,6 +49,7 @@ class LinkRow(Struct, frozen=True, kw_only=True):
     made_at: Timestamp
     ends_at: Timestamp
     series: SeriesFilter = ALL_SERIES
+    site: Annotated[str, doc("if set, the link opens only a page about this site")] = ""
 
 
 class Links(Struct, frozen=True, kw_only=True):

@@ -81,7 +81,7 @@ def detect(problems: Iterable[Problem], rows: FleetRows) -> list[DetectedProblem
             kind=kind,
             subject=subject,
             site=first.subject.site,
-            text=join_truncated((each.summary for each in group), separator="; "),
+            text=join_truncated(dict.fromkeys(each.summary for each in group), separator="; "),
             advice=first.advice,
             delay=_delay(first, rows),
             only_sustains=all(each.sites <= silenced for each in certain),

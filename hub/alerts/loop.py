@@ -6,7 +6,7 @@ Alerts are published and queued before they are stored, so a full disk does not 
 """
 
 import asyncio
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -16,19 +16,30 @@ from edge import decoding, health
 from edge.api.alerts import AlertRow, Alerts
 from edge.errors import StoreError
 from edge.events.details import EventFields
-from edge.health import FleetRows, Kind
+from edge.health import FleetRows, Kind, Problem
 from edge.health.problems import HUB_ALERTS
 from edge.health.replicas import restart_key
 from edge.health.rows import Credential
 from edge.text_utils import join_truncated
-from hub.alerts import detection, finished_excursions, inputs, lifecycle, sensor_monitor, storage
+from hub.alerts import (
+    detection,
+    finished_excursions,
+    inputs,
+    lifecycle,
+    sensor_monitor,
+    site_alerts,
+    site_problems,
+    storage,
+)
 from hub.alerts.inputs import HourlyCounters
 from hub.alerts.lifecycle import AlertState
 from hub.alerts.models import Alert, AlertList, DetectedProblem
 from hub.alerts.notifications.delivery import AlertNotifier, LogFunction
 from hub.alerts.sensor_monitor import SensorMonitor
+from hub.alerts.site_alerts import SiteAlerts
 from hub.api import health_rows, rollout_rows
 from hub.intake.writer import StateWriter
+from hub.keys import links
 from hub.store.records import WriteBatch
 from hub.store.state import HubState
 from hub.store.storage_status import read_storage_status
@@ -75,10 +86,13 @@ class AlertEvaluator(Struct, kw_only=True):
     """Queues alert notifications, and returns the database entries to save with the alerts."""
     enqueue_updates: Callable[[tuple[AlertRow, ...]], None] = lambda _: None
     """Queues notifications for alerts that have gained subjects."""
+    notifier: AlertNotifier | None = None
+    """Has the receivers that are limited to sites."""
     failing_receivers: Callable[[], Mapping[str, str]] = dict
     config_problem: Callable[[], str] = str
     """Returns why ``alerts.toml`` cannot be used, or ""."""
     state: AlertState = field(default_factory=AlertState)
+    sites: SiteAlerts = field(default_factory=SiteAlerts)
     reconnects: HourlyCounters = field(default_factory=HourlyCounters)
     restarts: HourlyCounters = field(default_factory=HourlyCounters)
     sensors: SensorMonitor = field(default_factory=SensorMonitor)
@@ -104,27 +118,56 @@ class AlertEvaluator(Struct, kw_only=True):
             await self.writer.roll_back()
         now = self.writer.clock()
         rows = await self.sensors.complete_rows(self.writer, self._collect_rows(now))
-        state = lifecycle.update_alerts(self.state, self._detect_problems(rows), now)
+        problems = health.find_problems(rows)
+        detected = self._detect_problems(problems, rows, self.state.alerts)
+        state = lifecycle.update_alerts(self.state, detected, now)
         alerts, notified = finished_excursions.report_excursions(state.alerts, rows)
         self.state = structs.replace(state, alerts=alerts)
         if self.state.alerts != self.published:
             self._notify()
+        self._evaluate_sites(problems, rows)
         # After a failed write, only another write shows whether the database works again.
-        if self.has_unsaved_changes or self.writer.database.write_error:
+        if self.has_unsaved_changes or self.sites.unsaved or self.writer.database.write_error:
             meta = {ALERTS_DB_KEY: storage.encode_alerts(self.published), **self.enqueue(())}
-            await self.writer.database.commit(WriteBatch(meta=meta))
+            await self.writer.database.commit(WriteBatch(meta=meta | self.sites.encode_unsaved()))
             self.has_unsaved_changes = False
+            self.sites.unsaved.clear()
         if notified:
             await sensor_monitor.mark_notified(self.writer, notified)
 
-    def _detect_problems(self, rows: FleetRows) -> tuple[DetectedProblem, ...]:
+    def _evaluate_sites(self, problems: Sequence[Problem], rows: FleetRows) -> None:
+        """Update the alerts of the sites that have a dashboard link or a receiver of their own."""
+        writer = self.writer
+        valid = links.valid_share_links(writer.share_links, rows.ledger, rows.now)
+        sites = {each.site for each in valid if each.site}
+        sites.update(self.notifier.limited_sites if self.notifier else ())
+        self.sites.track(sites, writer.get_db_metadata)
+        series = writer.series.database.series
+        by_site = site_problems.split_by_site(problems, rows, series, sites) if sites else {}
+        for site, own in by_site.items():
+            before = self.sites.states[site].alerts
+            detected = self._detect_problems(own.problems, rows, before)
+            after = self.sites.update(site, detected, own.excursions, rows)
+            if after != before:
+                self._notify_site(site, before, after)
+        writer.site_alerts = {site: self.sites.rows(site) for site in sites}
+
+    def _notify_site(self, site: str, before: AlertList, after: AlertList) -> None:
+        changes = {False: alerts_to_notify(before, after), True: alerts_to_update(before, after)}
+        for is_update, alerts in changes.items():
+            rows = tuple(site_alerts.notification_row(each, site) for each in alerts)
+            if rows and self.notifier:
+                self.notifier.enqueue_for_site(site, rows, is_update=is_update)
+
+    def _detect_problems(
+        self, problems: Sequence[Problem], rows: FleetRows, alerts: AlertList
+    ) -> tuple[DetectedProblem, ...]:
         """Return the problems that the hub knows enough about, and keep other alerts open."""
         state = self.writer.state
         now = rows.now
         skipped = frozenset[str]() if self.sensors.has_results else lifecycle.SENSOR_KINDS
-        problems = health.find_problems(rows)
         if is_ready_to_evaluate(state, now):
-            return (*self._sustain(skipped), *detection.detect(problems, rows))
+            return (*_sustain(alerts, skipped), *detection.detect(problems, rows))
         has_reports = state.subscribed_since <= now and not state.recovery.is_recovering
         can_resolve = STARTUP_KINDS if has_reports else HUB_ALERTS
         can_start = STARTUP_KINDS | VOLUME_KINDS if has_reports else HUB_ALERTS
@@ -137,17 +180,10 @@ class AlertEvaluator(Struct, kw_only=True):
                 usable.append(problem)
             elif has_documents and problem.kind.alert in REFRESHED_KINDS:
                 usable.append(structs.replace(problem, can_start_alert=False))
-        open_kinds = {alert.kind for alert in self.state.alerts.open}
-        unchecked = self._sustain(skipped | open_kinds.difference(can_resolve))
+        open_kinds = {alert.kind for alert in alerts.open}
+        unchecked = _sustain(alerts, skipped | open_kinds.difference(can_resolve))
         # Of several problems with the same kind and subject, the last one counts.
         return (*unchecked, *detection.detect(usable, rows))
-
-    def _sustain(self, kinds: frozenset[str]) -> Iterator[DetectedProblem]:
-        """Keep the alerts open whose rules cannot run."""
-        for alert in self.state.alerts.open:
-            if alert.kind in kinds:
-                for subject in alert.subjects:
-                    yield DetectedProblem(kind=alert.kind, subject=subject, only_sustains=True)
 
     def _notify(self) -> None:
         """Emit an event for each changed alert, and queue its notifications."""
@@ -216,10 +252,12 @@ async def run_alert_evaluation(writer: StateWriter, folder: Path, log: LogFuncti
         writer=writer,
         enqueue=delivery.enqueue,
         enqueue_updates=delivery.enqueue_updates,
-        failing_receivers=lambda: delivery.queue.errors,
+        notifier=delivery,
+        failing_receivers=delivery.receiver_problems,
         config_problem=lambda: delivery.problem,
     )
     delivery.firing = lambda: (each.row for each in evaluator.published.open if each.is_told)
+    delivery.firing_at_sites = evaluator.sites.firing
     evaluator.load_stored_alerts()
     async with asyncio.TaskGroup() as group:
         group.create_task(delivery.run())
@@ -257,6 +295,14 @@ def alerts_to_update(before: AlertList, after: AlertList) -> Iterator[Alert]:
                 text=f"{alert.text} ({label}: {join_truncated(new)})",
                 subjects=tuple(dict.fromkeys((*new, *alert.subjects))),
             )
+
+
+def _sustain(alerts: AlertList, kinds: frozenset[str]) -> Iterator[DetectedProblem]:
+    """Keep the alerts open whose rules cannot run."""
+    for alert in alerts.open:
+        if alert.kind in kinds:
+            for subject in alert.subjects:
+                yield DetectedProblem(kind=alert.kind, subject=subject, only_sustains=True)
 
 
 def _event_fields(alert: Alert, state: HubState) -> EventFields:

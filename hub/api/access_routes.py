@@ -5,6 +5,7 @@ Only operators with fleet-wide permissions (no scope) may create or revoke them.
 
 import base64
 import secrets
+from functools import partial
 from http import HTTPStatus
 
 from msgspec import Struct
@@ -53,7 +54,26 @@ class DashboardLinkRoutes(Struct):
     )
     async def create(self, request: Request) -> Response:
         """Create a dashboard share link. Its URL is returned only in this response."""
-        operator = require_fleet_wide_operator(request, self._writer.state.ledger, "make a link")
+        return await self._create(request, site="")
+
+    @Route(
+        "POST /v1/sites/{name}/links",
+        Access.OPERATOR,
+        "Create a dashboard link that shows only one site",
+        LinkMade,
+        body=LinkWish,
+        errors=(400, 409, 413),
+    )
+    async def create_for_site(self, request: Request) -> Response:
+        """It has a route of its own, because an older hub would ignore a field and show all."""
+        return await self._create(request, site=request.path_params["name"])
+
+    async def _create(self, request: Request, *, site: str) -> Response:
+        ledger = self._writer.state.ledger
+        operator = require_fleet_wide_operator(request, ledger, "make a link")
+        if site and site not in readers.known_sites(ledger):
+            problem = f"site {site[:63]!r} has no device or join token; see `edgectl get nodes`"
+            raise RequestError(HTTPStatus.BAD_REQUEST, "no-site", problem)
         if not self._url:
             problem = "the hub's shared dashboard is disabled: set `dashboard` in hub.toml"
             raise RequestError(HTTPStatus.BAD_REQUEST, "no-dashboard", problem)
@@ -63,14 +83,16 @@ class DashboardLinkRoutes(Struct):
         link = ShareLink(
             name=spec.name,
             digest=links.hash_share_link_secret(secret),
-            shows=spec.shows,
+            shows="all" if site else spec.shows,
             key=request.state.operator,
             made_at=now,
             ends_at=now + spec.lasts,
             series=spec.series,
+            site=site,
         )
-        await self._writer.update_db_metadata(links.SHARE_LINKS_DB_KEY, lambda _: self._add(link))
-        text = f"created a read-only dashboard link that shows {link.shows}"
+        await self._writer.update_db_metadata(link.db_key, lambda _: self._add(link))
+        shown = f"site {site}" if site else link.shows
+        text = f"created a read-only dashboard link that shows {shown}"
         self._writer.emit_event("link", link.name, text, operator=operator)
         url = f"{self._url}{SHARE_LINK_PATH_PREFIX}{secret}"
         return requests.as_json(LinkMade(url=url, ends_at=link.ends_at, series=spec.series))
@@ -80,7 +102,12 @@ class DashboardLinkRoutes(Struct):
         """Revoke a dashboard share link; browsers that use it lose access."""
         operator = require_fleet_wide_operator(request, self._writer.state.ledger, "revoke a link")
         name = request.path_params["name"]
-        await self._writer.update_db_metadata(links.SHARE_LINKS_DB_KEY, lambda _: self._drop(name))
+        # Both lists can have the name if an older release has created a link meanwhile.
+        keys = {each.db_key for each in self._retained_links() if each.name == name}
+        if not keys:
+            raise requests.not_found(f"there is no dashboard link {name[:63]!r}")
+        for key in sorted(keys):
+            await self._writer.update_db_metadata(key, partial(self._drop, key, name))
         self._writer.changes.notify()
         self._writer.emit_event("link", name, "the dashboard link was revoked", operator=operator)
         return await self.list(request)
@@ -97,21 +124,20 @@ class DashboardLinkRoutes(Struct):
         if any(each.name == link.name for each in kept):
             problem = f"link {link.name!r} already exists; revoke it or use --name"
             raise RequestError(HTTPStatus.CONFLICT, "conflict", problem)
+        kept = [each for each in kept if each.db_key == link.db_key]
+        limit = links.SITE_LINKS_MAX if link.site else links.SHARE_LINKS_MAX
         expired = [each for each in kept if each.ends_at <= link.made_at]
-        if expired and len(kept) >= links.SHARE_LINKS_MAX:
+        if expired and len(kept) >= limit:
             kept.remove(min(expired, key=lambda each: each.ends_at))
-        if len(kept) >= links.SHARE_LINKS_MAX:
+        if len(kept) >= limit:
             problem = f"there are {len(kept)} dashboard links already; revoke some"
             raise RequestError(HTTPStatus.BAD_REQUEST, "too-many", problem)
         return links.encode_share_links((*kept, link))
 
-    def _drop(self, name: str) -> str:
-        """Return the encoded list of dashboard links, without the named link."""
-        kept = self._retained_links()
-        remaining = [each for each in kept if each.name != name]
-        if len(remaining) == len(kept):
-            raise requests.not_found(f"there is no dashboard link {name[:63]!r}")
-        return links.encode_share_links(remaining)
+    def _drop(self, db_key: str, name: str, _stored: str) -> str:
+        """Return one encoded list of dashboard links, without the named link."""
+        listed = (each for each in self._retained_links() if each.db_key == db_key)
+        return links.encode_share_links([each for each in listed if each.name != name])
 
 
 def require_fleet_wide_operator(request: Request, ledger: Ledger, action: str) -> str:

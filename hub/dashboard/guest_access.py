@@ -1,4 +1,4 @@
-"""Guest access to the dashboard by link, for phones and wall displays.
+"""Guest access to the dashboard by link, for phones, wall displays and single sites.
 
 This application serves only pages, on its own address. The link's secret is the cookie,
 so the hub keeps no viewer sessions, and revoking a link ends every screen that uses it.
@@ -20,6 +20,7 @@ from hub.api import requests
 from hub.api.access_routes import SHARE_LINK_PATH_PREFIX
 from hub.api.routes import Endpoint
 from hub.dashboard.routes import HTML_MEDIA_TYPE, PAGE_HEADERS, Dashboard
+from hub.dashboard.site_routes import SiteRoutes
 from hub.fleet.rate_limits import RateLimiter
 from hub.intake.writer import StateWriter
 from hub.keys import links
@@ -32,7 +33,7 @@ ERROR_PAGE_TITLES: dict[int, str] = {
     HTTPStatus.FORBIDDEN: "Access denied",
     HTTPStatus.TOO_MANY_REQUESTS: "Too many attempts",
 }
-NEW_LINK_HINT = "an operator can create a link with `edgectl dashboard --wall`"
+NEW_LINK_HINT = "an operator can create a link with `edgectl dashboard --wall` or `--phone`"
 
 
 class SharedDashboardApp:
@@ -44,14 +45,16 @@ class SharedDashboardApp:
         dashboard: Dashboard,
         rate_limits: RateLimiter,
         monotonic: Callable[[], float],
+        sites: SiteRoutes | None = None,
     ) -> None:
         """Set up the routes. ``rate_limits`` throttles clients that use invalid share links."""
         self._writer = writer
         self._rate_limits = rate_limits
         self._monotonic = monotonic
         login = Route(f"{SHARE_LINK_PATH_PREFIX}{{secret}}", self.log_in_with_share_link)
+        site_routes = sites.routes(self.require_share_link) if sites else []
         self.app = Starlette(
-            routes=[login, *dashboard.routes(self.require_share_link)],
+            routes=[login, *site_routes, *dashboard.routes(self.require_share_link)],
             exception_handlers={
                 HTTPException: _refused,
                 RequestError: _refused,
@@ -66,7 +69,7 @@ class SharedDashboardApp:
         secret = request.path_params["secret"]
         link = self._link(request, secret)
         max_age = int(link.ends_at - self._writer.clock())
-        cookie = f"{GUEST_COOKIE_NAME}={secret}; Path=/; Max-Age={max_age}"
+        cookie = f"{_cookie_name(link.site)}={secret}; Path=/; Max-Age={max_age}"
         headers = {**PAGE_HEADERS, "Set-Cookie": f"{cookie}; Secure; HttpOnly; SameSite=Lax"}
         body = pages.redirect_page(links.share_link_home_path(link))
         return Response(body, media_type=HTML_MEDIA_TYPE, headers=headers)
@@ -75,13 +78,15 @@ class SharedDashboardApp:
         """Wrap an endpoint so that it requires a share link that grants access to the page."""
 
         async def guarded(request: Request) -> Response:
-            secret = pages.cookie_value(request.headers.get("cookie", ""), GUEST_COOKIE_NAME)
+            name = _cookie_name(request.path_params.get("site", ""))
+            secret = pages.cookie_value(request.headers.get("cookie", ""), name)
             link = self._link(request, secret)
             if not links.share_link_allows_path(link, request.scope["path"]):
                 home = links.share_link_home_path(link)
                 problem = f"this dashboard link only gives access to {home}"
                 raise RequestError(HTTPStatus.FORBIDDEN, "not-shown", problem)
             request.state.operator = link.key
+            request.state.is_guest = True
             request.state.series = link.series or ()
             request.state.is_authorised = lambda: self._find(secret) is not None
             return await endpoint(request)
@@ -105,6 +110,11 @@ class SharedDashboardApp:
         writer = self._writer
         valid = links.valid_share_links(writer.share_links, writer.state.ledger, writer.clock())
         return links.find_share_link(valid, secret)
+
+
+def _cookie_name(site: str) -> str:
+    """Each site has its own cookie, so that one browser can hold the links of several."""
+    return f"{GUEST_COOKIE_NAME}-{site}" if site else GUEST_COOKIE_NAME
 
 
 async def _refused(_request: Request, error: Exception) -> Response:

@@ -1,4 +1,4 @@
-"""Hides the readings in sensor alerts from share links that may not show every series."""
+"""Hides the sites' values from all share links, and readings from those with a series filter."""
 
 from msgspec.structs import replace
 
@@ -7,18 +7,20 @@ from edge.api.hub import Event
 from hub.alerts.lifecycle import SENSOR_KINDS
 from hub.dashboard.model.snapshot import DashboardSnapshot
 
+GUEST_QUERY_SUFFIX = "&guest"
+"""Is added to a share link's queries, because viewers with equal queries share a rendering."""
 REDACTED_QUERY_SUFFIX = "&redacted"
-"""Ends the query of such a link's pages, because viewers with equal queries share a rendering."""
+"""Follows it if the link may not show every series."""
 
 
 def redact_readings(snapshot: DashboardSnapshot) -> DashboardSnapshot:
     """Leave only the kinds, sites and times of sensor alerts, and drop their events."""
-    alerts = tuple(map(_redact_alert, snapshot.extras.alerts))
+    alerts = tuple(map(redact_alert, snapshot.extras.alerts))
     events = tuple(each for each in snapshot.extras.events if not _is_sensor_event(each))
     return replace(snapshot, extras=replace(snapshot.extras, alerts=alerts, events=events))
 
 
-def _redact_alert(alert: AlertRow) -> AlertRow:
+def redact_alert(alert: AlertRow) -> AlertRow:
     if alert.kind not in SENSOR_KINDS:
         return alert
     return replace(alert, text="this link does not show the details", advice="edgectl alerts")

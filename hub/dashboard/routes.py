@@ -31,7 +31,7 @@ from hub.dashboard import console_links
 from hub.dashboard.console_links import ActionCheck
 from hub.dashboard.live import HtmlByElementId, LiveUpdates
 from hub.dashboard.pages import RenderedPage
-from hub.dashboard.redaction import REDACTED_QUERY_SUFFIX
+from hub.dashboard.redaction import GUEST_QUERY_SUFFIX, REDACTED_QUERY_SUFFIX
 from hub.intake.work_queue import ChangeNotifier
 
 HTML_MEDIA_TYPE = "text/html"
@@ -102,14 +102,14 @@ class Dashboard:
     def __init__(
         self,
         render: PageRenderer,
-        build: Callable[[], Awaitable[object]],
+        build: Callable[[], Awaitable[Any]],
         poll: LongPoller,
         clock: Callable[[], float],
         load_metrics: MetricsLoader | None = None,
     ) -> None:
         self._load_metrics = load_metrics
         self._render = render
-        self._snapshots = SnapshotCache(poll.changes, build)
+        self.snapshots = SnapshotCache(poll.changes, build)
         self._clock = clock
         self._live = LiveUpdates(poll, self._parts)
         static = (path for path in STATIC_FOLDER.iterdir() if path.is_file())
@@ -176,7 +176,7 @@ class Dashboard:
         return Response(static.body, media_type=static.media_type, headers=headers)
 
     async def _cached_page(self, path: str, query: str) -> RenderedPage | None:
-        snapshot = await self._snapshots.get()
+        snapshot = await self.snapshots.get()
         key = (path, query)
         if snapshot is not self._pages_snapshot or len(self._pages) >= CACHED_PAGES_MAX:
             self._pages = {}
@@ -204,19 +204,27 @@ async def _filter_event_buttons(
             yield _filter_buttons(event.decode(), request, may_act).encode()
 
 
+def read_query(request: Request) -> str:
+    """Return a request's query; reject a cross-site request or a long query."""
+    query: str = request.scope["query_string"].decode("latin-1")
+    if web.is_cross_site(request.headers):
+        problem = "cross-site request refused; open the address directly"
+        raise RequestError(HTTPStatus.FORBIDDEN, "other-site", problem)
+    if len(query) > QUERY_MAX_CHARS:
+        problem = f"the URL's query string has more than {QUERY_MAX_CHARS} characters"
+        raise RequestError(HTTPStatus.BAD_REQUEST, "too-large", problem)
+    return query
+
+
 def _path_and_query(request: Request) -> tuple[str, str]:
     """Return a request's path and query; reject cross-site and invalid requests."""
     # Not `request.url`, which a crafted Host header could alter.
     path = request.scope["path"]
-    query = request.scope["query_string"].decode("latin-1")
-    if web.is_cross_site(request.headers):
-        problem = "cross-site request refused; open the address directly"
-        raise RequestError(HTTPStatus.FORBIDDEN, "other-site", problem)
+    query = read_query(request)
     if not web.is_dashboard_path(path):
         raise _not_found(path)
-    if len(query) > QUERY_MAX_CHARS:
-        problem = f"the URL's query string has more than {QUERY_MAX_CHARS} characters"
-        raise RequestError(HTTPStatus.BAD_REQUEST, "too-large", problem)
+    if getattr(request.state, "is_guest", False):
+        query += GUEST_QUERY_SUFFIX
     if "*" not in _series_filter(request):
         query += REDACTED_QUERY_SUFFIX
     return path, query

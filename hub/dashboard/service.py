@@ -5,6 +5,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from datetime import UTC, datetime
 
+from msgspec.structs import replace
+
 from edge.errors import StoreError
 from hub.api.routes import RATE_LIMIT, Api, ApiInfo
 from hub.dashboard import certificate, console_links, redaction
@@ -14,6 +16,7 @@ from hub.dashboard.model import snapshot
 from hub.dashboard.model.snapshot import DashboardExtras, DashboardSnapshot
 from hub.dashboard.pages import RenderedPage, render_page
 from hub.dashboard.routes import Dashboard
+from hub.dashboard.site_routes import SiteRoutes
 from hub.fleet.rate_limits import RateLimiter
 from hub.intake.writer import StateWriter
 from hub.keys import links
@@ -30,9 +33,11 @@ class DashboardService:
         """Add the dashboard's routes to the API."""
         self._writer = writer
         self._info = info
+        charts = ChartLoader(writer)
         self._dashboard = Dashboard(
-            _render, self._take_snapshot, api.poll, writer.clock, ChartLoader(writer).load
+            _render, self._take_snapshot, api.poll, writer.clock, charts.load
         )
+        self._sites = SiteRoutes(writer, self._dashboard.snapshots, charts)
         api.app.router.routes += self._dashboard.routes(api.require_session, self._may_act)
 
     async def serve_shared_dashboard(self, settings: Settings, log: Callable[[str], None]) -> None:
@@ -40,23 +45,29 @@ class DashboardService:
         if not settings.dashboard:
             return
         await self._save_series_filters()
-        rate_limits = RateLimiter(rate=RATE_LIMIT)
-        clock = asyncio.get_running_loop().time
-        guests = SharedDashboardApp(self._writer, self._dashboard, rate_limits, clock)
+        guests = self.create_guest_app(asyncio.get_running_loop().time)
         counters = self._writer.backlog.counters
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._watch_expiry(settings))
             await certificate.serve_with_tls(guests.app, settings, counters, log, self._set_problem)
 
+    def create_guest_app(self, monotonic: Callable[[], float]) -> SharedDashboardApp:
+        limits = RateLimiter(rate=RATE_LIMIT)
+        return SharedDashboardApp(self._writer, self._dashboard, limits, monotonic, self._sites)
+
     async def _save_series_filters(self) -> None:
         """Store the filters of older links, which a new metrics database would otherwise change."""
         writer = self._writer
         stored = links.decode_share_links(writer.get_db_metadata(links.SHARE_LINKS_DB_KEY))
-        if stored != writer.share_links:
+        if stored != self._fleet_links():
             with suppress(StoreError):  # the next start tries again
                 await writer.update_db_metadata(
-                    links.SHARE_LINKS_DB_KEY, lambda _: links.encode_share_links(writer.share_links)
+                    links.SHARE_LINKS_DB_KEY,
+                    lambda _: links.encode_share_links(self._fleet_links()),
                 )
+
+    def _fleet_links(self) -> tuple[links.ShareLink, ...]:
+        return tuple(each for each in self._writer.share_links if not each.site)
 
     async def _watch_expiry(self, settings: Settings) -> None:
         while True:
@@ -85,6 +96,8 @@ class DashboardService:
 
 
 def _render(path: str, query: str, fleet: DashboardSnapshot, now: float) -> RenderedPage | None:
+    if redaction.GUEST_QUERY_SUFFIX not in query:
+        fleet = replace(fleet, shows_values=True)
     if query.endswith(redaction.REDACTED_QUERY_SUFFIX):
         fleet = redaction.redact_readings(fleet)
     return render_page(path, query, fleet, now)

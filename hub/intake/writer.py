@@ -107,6 +107,8 @@ class StateWriter:
         self.changes = ChangeNotifier()
         self.alerts = Alerts()
         """The current alerts, as last evaluated by `hub.alerts`."""
+        self.site_alerts: dict[str, Alerts] = {}
+        """The same for each site that has a dashboard link or an alert receiver of its own."""
         self.dashboard_problem = ""
         """Why the shared dashboard's port cannot be opened, or ""."""
         self.server_certificates = {"fleet CA": tls.validity(hub_keys.ca_pem)}
@@ -210,7 +212,7 @@ class StateWriter:
     @property
     def share_links(self) -> tuple[links.ShareLink, ...]:
         """Return the stored dashboard links, including those that are no longer valid."""
-        stored = links.decode_share_links(self.get_db_metadata(links.SHARE_LINKS_DB_KEY))
+        stored = links.read_share_links(self.get_db_metadata)
         if all(each.series is not None for each in stored):
             return stored
         metrics_since = read_creation_time(self.series.database.path)

@@ -1,4 +1,4 @@
-"""Read-only dashboard share links, for wall screens and phones.
+"""Read-only dashboard share links, for wall screens, phones and single sites.
 
 The hub stores a digest of a link's secret, never the secret. A link stops working when it expires
 or is revoked, or when the operator who created it is removed or loses fleet-wide permissions.
@@ -7,8 +7,9 @@ or is revoked, or when the operator who created it is removed or loses fleet-wid
 """
 
 import hashlib
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from fnmatch import fnmatchcase
+from functools import lru_cache
 
 import msgspec
 
@@ -21,7 +22,11 @@ from hub.keys import readers
 
 SHARE_LINKS_DB_KEY = "links"
 """The key under which dashboard share links are stored in the database's metadata table."""
+SITE_LINKS_DB_KEY = "site-links"
+"""The key of the links for one site. Under the other, release 0.4.0 would show them every site."""
 SHARE_LINKS_MAX = 200
+SITE_LINKS_MAX = 2000
+CSV_SUFFIX = "/readings.csv"
 WALL_DISPLAY_PATHS = frozenset({"/wall", f"{pages.LIVE_PREFIX}/wall"})
 
 
@@ -37,6 +42,12 @@ class ShareLink(msgspec.Struct, frozen=True, kw_only=True):
     ends_at: float
     series: tuple[str, ...] | None = None
     """Patterns of the application metrics to show; None if 0.4.0 or earlier stored the link."""
+    site: str = ""
+    """If set, the link opens only that site's own page, whatever ``shows`` is."""
+
+    @property
+    def db_key(self) -> str:
+        return SITE_LINKS_DB_KEY if self.site else SHARE_LINKS_DB_KEY
 
     @property
     def is_long_lived(self) -> bool:
@@ -44,6 +55,13 @@ class ShareLink(msgspec.Struct, frozen=True, kw_only=True):
         return self.ends_at > self.made_at + SHORT_LIFETIME_MAX
 
 
+def read_share_links(get_metadata: Callable[[str], str]) -> tuple[ShareLink, ...]:
+    """Return all links from the database's metadata."""
+    keys = (SHARE_LINKS_DB_KEY, SITE_LINKS_DB_KEY)
+    return tuple(link for key in keys for link in decode_share_links(get_metadata(key)))
+
+
+@lru_cache(maxsize=2)  # each request of a guest needs both lists
 def decode_share_links(text: str) -> tuple[ShareLink, ...]:
     """Decode the stored dashboard share links; corrupt data yields none, so access is denied."""
     return decoding.try_decode(text, tuple[ShareLink, ...]) or ()
@@ -95,12 +113,22 @@ def find_share_link(links: Sequence[ShareLink], secret: str) -> ShareLink | None
 
 def share_link_allows_path(link: ShareLink, path: str) -> bool:
     """Return whether a dashboard share link grants access to the page at a URL path."""
+    if link.site:
+        return path.removesuffix(CSV_SUFFIX) == site_page_path(link.site)
+    if path.startswith(site_page_path("")):  # its alerts exist only for a site with its own link
+        return False
     return link.shows == "all" or path in WALL_DISPLAY_PATHS
 
 
 def share_link_home_path(link: ShareLink) -> str:
     """Return the URL path of the page that a dashboard share link opens."""
+    if link.site:
+        return site_page_path(link.site)
     return "/" if link.shows == "all" else "/wall"
+
+
+def site_page_path(site: str) -> str:
+    return f"/site/{site}"
 
 
 def share_link_rows(links: Sequence[ShareLink], ledger: Ledger) -> tuple[LinkRow, ...]:
@@ -115,6 +143,7 @@ def share_link_rows(links: Sequence[ShareLink], ledger: Ledger) -> tuple[LinkRow
             made_at=each.made_at,
             ends_at=each.ends_at,
             series=each.series or (),
+            site=each.site,
         )
         for each in links
     )

@@ -18,7 +18,7 @@ from edge.telemetry import crossings
 from edge.telemetry.crossings import Crossings
 from edge.telemetry.series import READING_LEAD_MAX, SERIES_PER_DEVICE_MAX, SeriesKey, SeriesPoint
 from edge.units import MIB
-from hub.series import tables
+from hub.series import site_history, tables
 from hub.series.records import CommitResult, ReceivedPoints, SeriesChange, StoredSeries
 from hub.store.engines.sqlite import CORRUPTION_ERRORS, remove_database
 
@@ -204,6 +204,7 @@ def _store_points(
     now: float,
     inserted_by_node: Counter[str],
 ) -> SeriesChange:
+    before = series
     changed: dict[int, SeriesPoint] = {}
     inserted = set()
     crossed: dict[int, Crossings] = {}
@@ -231,6 +232,9 @@ def _store_points(
             is_live = last_seen_at > series.newest.at
             series = replace(series, live_until=0 if is_live else last_seen_at)
             tables.update_live_until(connection, series)
+    series = replace(series, site_since=site_history.next_site_since(before, series, received, now))
+    if (series.site, series.site_since) != (before.site, before.site_since):
+        tables.update_site_since(connection, series)
     updated = frozenset(changed) - inserted
     return SeriesChange(series, sorted(changed.values()), updated=updated, crossings=crossed)
 

@@ -40,6 +40,8 @@ class StoredSeries(Struct, frozen=True, gc=False):
     newest: SeriesPoint
     live_until: int = 0
     """If the newest point is from a retained message, the end of the newest one that is not."""
+    site_since: int = 0
+    """From when all its points are from ``site``; 0 if unknown, and for a per-site source."""
 
     @property
     def last_seen_at(self) -> int:

@@ -30,6 +30,9 @@ CREATE TABLE IF NOT EXISTS points (
 CREATE TABLE IF NOT EXISTS retained (
     id INTEGER PRIMARY KEY REFERENCES series ON DELETE CASCADE, at INTEGER, live_until INTEGER
 );
+CREATE TABLE IF NOT EXISTS arrivals (
+    id INTEGER PRIMARY KEY REFERENCES series ON DELETE CASCADE, site TEXT, since INTEGER
+);
 CREATE TABLE IF NOT EXISTS crossings (
     series INTEGER REFERENCES series ON DELETE CASCADE, at INTEGER, crossings BLOB,
     PRIMARY KEY (series, at)
@@ -75,6 +78,10 @@ WITH RECURSIVE buckets(number) AS (
     FROM buckets WHERE number IS NOT NULL
 )
 DELETE FROM points WHERE bucket IN buckets AND series = ?
+"""
+# An older release leaves the joined tables alone, so a row is valid only for its time or site.
+_ALL_SERIES = """
+SELECT * FROM series LEFT JOIN retained USING (id, at) LEFT JOIN arrivals USING (id, site)
 """
 _EACH_POINT = "SELECT * FROM selected LIMIT :limit"
 _EACH_STEP = """
@@ -132,13 +139,15 @@ def write_crossings(connection: Connection, series: int, at: int, crossings: Cro
 
 def read_series(connection: Connection) -> dict[SeriesKey, StoredSeries]:
     series = {}
-    # An older release leaves `retained` alone, so a row is valid only for the point at its time.
-    for row in connection.execute("SELECT * FROM series LEFT JOIN retained USING (id, at)"):
+    for row in connection.execute(_ALL_SERIES):
         key = SeriesKey(*row[1:4])
         creator, node, site, send_every = row[4:8]
         newest = _to_point(row[8:14])
         live_until = row[14] or 0
-        series[key] = StoredSeries(row[0], key, creator, node, site, send_every, newest, live_until)
+        site_since = row[15] or 0
+        series[key] = StoredSeries(
+            row[0], key, creator, node, site, send_every, newest, live_until, site_since
+        )
     return series
 
 
@@ -159,6 +168,11 @@ def update_series(connection: Connection, series: Iterable[StoredSeries]) -> Non
 def update_live_until(connection: Connection, series: StoredSeries) -> None:
     row = (series.id, series.newest.at, series.live_until)
     connection.execute("REPLACE INTO retained VALUES (?, ?, ?)", row)
+
+
+def update_site_since(connection: Connection, series: StoredSeries) -> None:
+    row = (series.id, series.site, series.site_since)
+    connection.execute("REPLACE INTO arrivals VALUES (?, ?, ?)", row)
 
 
 def delete_series(connection: Connection, ids: Iterable[int]) -> None:

@@ -26,7 +26,7 @@ def revoke_read_credentials(
     enabled = (each for _, each in sorted(ledger.integrations.items()) if each.is_on)
     integrations = [each for each in enabled if each.token and each.token not in revoked_tokens]
     revoked_tokens.update(each.token for each in integrations)
-    stored_links = links.decode_share_links(meta.get(links.SHARE_LINKS_DB_KEY, ""))
+    stored_links = links.read_share_links(lambda key: meta.get(key, ""))
     rows = state.viewers.rows(state.issued, ledger, now)
     names = {
         "dashboard link": [
@@ -40,6 +40,7 @@ def revoke_read_credentials(
     return WriteBatch(
         meta={
             links.SHARE_LINKS_DB_KEY: links.encode_share_links(()),
+            links.SITE_LINKS_DB_KEY: links.encode_share_links(()),
             REVOKED_TOKENS_DB_KEY: " ".join(sorted(revoked_tokens)),
             viewers.REVOKED_META_KEY: revoked_keys,
         },

@@ -32,7 +32,7 @@ const load = (tag, src) => new Promise((done) => {
 });
 async function request(url) {
   for (const mode of ["cors", "no-cors"]) {
-    const options = {method: "POST", mode, credentials: "include", headers: {Authorization: "x"}};
+    const options = {method: "POST", mode, credentials: "include", headers: {"Tutti-Token": "x"}};
     await attempt(async () => (await fetch(url, options)).text());
   }
   await attempt(() => navigator.sendBeacon(url));

@@ -41,7 +41,8 @@ def always_healthy(_: ReplicaPlace) -> dict[str, Any]:
 class FakeDevice:
     """One device; everything it holds is in memory."""
 
-    def __init__(self, name: str, join_text: str) -> None:
+    def __init__(self, name: str, join_text: str, identity: str = "") -> None:
+        """The keys follow from the name and ``identity``."""
         self.name = name
         self.mood: StatusPolicy = always_healthy
         self.has_plan = False
@@ -55,7 +56,7 @@ class FakeDevice:
         self.failures: tuple[Failure, ...] = ()
         """The failed revisions that it reports."""
         self.join = joinfile.parse(join_text)
-        self._sign, self._tls = (SigningKey(a.seed(f"{w} {name}")) for w in "st")
+        self._sign, self._tls = (SigningKey(a.seed(f"{w} {name}{identity}")) for w in "st")
         self._seal = OpeningKey(a.seed(f"seal {name}"))
         self.id = device_id(self._sign.public)
         self.ledger = Ledger(fleet=self.join.fleet, anchor=self.join.root, me=self.id)
@@ -221,9 +222,11 @@ class FakeDeviceRunner:
         self._loop = asyncio.new_event_loop()
         self._tasks: dict[str, Any] = {}
 
-    def join(self, name: str, join_text: str, features: tuple[str, ...] = ()) -> FakeDevice:
+    def join(
+        self, name: str, join_text: str, features: tuple[str, ...] = (), identity: str = ""
+    ) -> FakeDevice:
         """Enrol a device and start it."""
-        puppet = FakeDevice(name, join_text)
+        puppet = FakeDevice(name, join_text, identity)
         puppet.has_plan = self.has_plans
         puppet.features = features
         certificate = puppet.enrol()

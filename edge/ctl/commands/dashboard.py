@@ -16,7 +16,7 @@ import click
 from edge import files
 from edge.api.links import ALL_SERIES, SERIES_PATTERN, LinkScope, LinkWish
 from edge.ctl.fleet.fleet import Fleet, open_fleet
-from edge.ctl.options import LIFETIME_PARAM, GlobalOptions, global_options
+from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.errors import ConfigError, RequestError
 from edge.units import DAY
@@ -49,9 +49,18 @@ class _ServerOptions(NamedTuple):
     help="Keep writing a fresh one-time login link to this file.",
 )
 @click.option("--console-link-file", type=click.Path(path_type=Path), hidden=True)  # for labs
+@click.option(
+    "--listen",
+    type=click.Path(file_okay=False, path_type=Path),
+    metavar="FOLDER",
+    help="Run as a service behind a login proxy, on two Unix sockets in this folder.",
+)
+@click.option("--url", help="With --listen: the proxy's URL for dashboard.sock.")
+@click.option("--console-url", help="With --listen: its URL for console.sock, on another host.")
 @click.option("--wall", "kind", flag_value="wall", help="Create a link for a wall display.")
 @click.option("--phone", "kind", flag_value="phone", help="Create a phone link.")
-@click.option("--name", help="Name of the share link (default: wall or phone).")
+@click.option("--site", type=NAME_PARAM, help="With --phone: show only a page about this site.")
+@click.option("--name", help="Name of the share link (default: wall, phone or the site).")
 @click.option("--for", "lasts", type=LIFETIME_PARAM, help="How long the share link is valid.")
 @click.option(
     "--series",
@@ -69,7 +78,11 @@ def dashboard(  # noqa: PLR0913 - one parameter for each option
     console_port: int | None,
     link_file: Path | None,
     console_link_file: Path | None,
+    listen: Path | None,
+    url: str | None,
+    console_url: str | None,
     kind: str | None,
+    site: str | None,
     name: str | None,
     lasts: float | None,
     series: tuple[str, ...],
@@ -82,22 +95,32 @@ def dashboard(  # noqa: PLR0913 - one parameter for each option
     --wall and --phone instead create a share link for a wall display or a phone. It points directly
     at the hub, so the hub must be configured with an address and a certificate for its dashboard. A
     wall link is valid for 365 days and a phone link for 30, unless it is revoked.
+
+    --listen serves the dashboard and the console to the users of your own login proxy, which names
+    them in the header X-Forwarded-User. It needs a support key.
     """
     if click.get_current_context().invoked_subcommand:
         return
     if series and not kind:
         raise click.UsageError("--series applies to a share link; add --wall or --phone")
+    if site and kind != "phone":
+        raise click.UsageError(f"--site applies to a phone link; write --phone --site {site}")
     patterns = _parse_series(series)
+    if listen or url or console_url:
+        if kind or port or console_port or link_file:
+            raise click.UsageError("--listen has no ports or links; omit their options")
+        _serve_behind_proxy(opts, listen, url, console_url)
+        return
     with open_fleet(opts.context) as fleet:
         fleet.snapshot.trusted_keys()
         if kind:
             request = LinkWish(
-                name=name or kind,
+                name=name or site or kind,
                 shows=PAGES_BY_LINK_KIND[kind],
                 lasts=lasts or DEFAULT_LINK_LIFETIMES[kind],
                 series=patterns,
             )
-            _new_link(opts, fleet, request)
+            _new_link(opts, fleet, request, site or "")
         else:
             console_options = _ServerOptions(console_port, console_link_file)
             _serve(fleet, _ServerOptions(port, link_file), console_options, opens=not no_browser)
@@ -106,12 +129,18 @@ def dashboard(  # noqa: PLR0913 - one parameter for each option
 @dashboard.command("links")
 @global_options
 def list_links(opts: GlobalOptions) -> None:
-    """List the dashboard's share links for wall displays and phones."""
+    """List the dashboard's share links for wall displays, phones and sites."""
     with open_fleet(opts.context) as fleet:
         links = fleet.hub.list_dashboard_links()
     rows = (
-        (e.name, e.shows, e.operator, tables.format_time(e.ends_at), ", ".join(e.series) or "none")
-        for e in links
+        (
+            link.name,
+            f"site {link.site}" if link.site else link.shows,
+            link.operator,
+            tables.format_time(link.ends_at),
+            ", ".join(link.series) or "none",
+        )
+        for link in links
     )
     opts.print_table(links, ("NAME", "SHOWS", "CREATED BY", "EXPIRES", "SERIES"), rows)
 
@@ -136,10 +165,16 @@ def _parse_series(patterns: tuple[str, ...]) -> tuple[str, ...]:
     return patterns or ALL_SERIES
 
 
-def _new_link(opts: GlobalOptions, fleet: Fleet, request: LinkWish) -> None:
+def _new_link(opts: GlobalOptions, fleet: Fleet, request: LinkWish, site: str) -> None:
     """Create a dashboard share link on the hub and print it."""
     name = request.name
-    link = fleet.hub.create_dashboard_link(request)
+    try:
+        link = fleet.hub.create_dashboard_link(request, site)
+    except RequestError as error:
+        if not site or error.status != HTTPStatus.NOT_FOUND:
+            raise
+        problem = "cannot create the link: the hub is too old for --site"
+        raise ConfigError(f"{problem}; upgrade it") from error
     if link.series != request.series:  # an older hub ignores the filter
         fleet.hub.revoke_dashboard_link(name)
         raise ConfigError("cannot create the link: the hub is too old for --series; upgrade it")
@@ -184,6 +219,18 @@ def _serve(
             terminal.print_message("serving the dashboard; press Ctrl-C to stop")
             proxy.serve_forever()
         console.shutdown()
+
+
+def _serve_behind_proxy(
+    opts: GlobalOptions, folder: Path | None, url: str | None, console_url: str | None
+) -> None:
+    from edge.ctl.dashboard import login_proxy, service
+
+    if not (folder and url and console_url):
+        raise click.UsageError("--listen, --url and --console-url are needed together")
+    addresses = login_proxy.parse_addresses(folder, url, console_url)
+    with open_fleet(opts.context) as fleet:
+        service.serve(fleet, *addresses)
 
 
 def _write_link(path: Path, link: str) -> None:

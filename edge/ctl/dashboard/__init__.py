@@ -1,1 +1,1 @@
-"""The two local servers of `edgectl dashboard`: the proxy for the hub's pages, and the console."""
+"""The two servers of `edgectl dashboard`: the proxy for the hub's pages, and the console."""

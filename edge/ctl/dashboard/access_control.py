@@ -12,6 +12,9 @@ browser. Therefore:
 * The console uses a token in a header instead of a cookie, and requires its exact origin. The
   hub's pages run on another port of the same host, which browsers treat as the same site.
 
+Behind a login proxy there are no links, sessions or tokens (`edge.ctl.dashboard.login_proxy`).
+Browsers send its login with every request, so the console still requires its origin and the header.
+
 Random values and the caller's uid are passed in as arguments.
 """
 
@@ -22,11 +25,15 @@ from dataclasses import dataclass, field
 from edge.web import pages
 
 SESSION_COOKIE_NAME = "tutti"
+TOKEN_HEADER = "tutti-token"  # noqa: S105 - a name; a login proxy may need Authorization
 LOGIN_PATH = "/enter/"
 """The path prefix of a login link."""
 ALLOWED_HOSTS = frozenset({"127.0.0.1", "localhost"})
 SESSIONS_MAX = 32
 """The most browser sessions at once. A further login ends the oldest session."""
+
+User = int | str | None
+"""The requesting process's uid, the name that a login proxy reported, or None if unknown."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -35,8 +42,7 @@ class BrowserRequest:
 
     path: str
     headers: Mapping[str, str]
-    user: int | None
-    """The uid of the requesting process according to the kernel, None if unknown."""
+    user: User
 
 
 @dataclass(slots=True)
@@ -50,7 +56,7 @@ class DashboardAuth:
     It is set when edgectl opens a browser, because the link is then briefly visible to all users in
     the process list.
     """
-    sessions: dict[str, int | None] = field(default_factory=dict, repr=False)
+    sessions: dict[str, User] = field(default_factory=dict, repr=False)
     """Maps each session's cookie or token to the uid of the user who logged in with it."""
 
     def log_in(self, request: BrowserRequest, cookie: str, link: str) -> bool:
@@ -76,7 +82,7 @@ class DashboardAuth:
 
     def has_token(self, request: BrowserRequest) -> bool:
         """Return whether a request has a console token that belongs to its user."""
-        return self._is_session(request.headers.get("authorization", ""), request)
+        return self._is_session(request.headers.get(TOKEN_HEADER, ""), request)
 
     def _is_session(self, presented: str, request: BrowserRequest) -> bool:
         return any(
@@ -85,10 +91,13 @@ class DashboardAuth:
         )
 
 
-def rejection_reason(request: BrowserRequest) -> str:
+def rejection_reason(request: BrowserRequest, proxied_host: str = "") -> str:
     """Return why a request's host or origin is rejected, or "" if both are allowed."""
-    host = request.headers.get("host", "").rpartition(":")
-    if (host[0] or host[2]) not in ALLOWED_HOSTS:
+    host = request.headers.get("host", "")
+    name, _, port = host.rpartition(":")
+    if proxied_host and host != proxied_host:
+        return f"the host name is not {proxied_host}"
+    if not proxied_host and (name or port) not in ALLOWED_HOSTS:
         return "the host name is not 127.0.0.1"
     if pages.is_cross_site(request.headers):
         return "the request came from another site's page"

@@ -46,6 +46,9 @@ class Output(Protocol):
     def is_closed(self) -> bool:
         """Return whether the operator has left the page."""
 
+    def is_expired(self) -> bool:
+        """Return whether a login proxy must check the user again."""
+
 
 class Proposal(Struct, frozen=True, kw_only=True):
     """A prepared action that has not been signed."""
@@ -125,9 +128,12 @@ def _follow_logs(
         format_line=lambda line: formatter.format_line(line).encode(),
         find_targets=find,
         write=lambda content: output.write(content.decode()),
-        is_cancelled=output.is_closed,
+        is_cancelled=lambda: output.is_closed() or output.is_expired(),
     )
-    if code := printer.run(sources):
+    code = printer.run(sources)
+    if output.is_expired():
+        raise CommandExit(ExitCode.TIMED_OUT, "a log is followed for one hour; start again")
+    if code:
         raise CommandExit(code, "cannot read every log; the output has the reason")
 
 

@@ -8,6 +8,7 @@ has the key ``preview``, ``done`` or ``error``; without one, the outcome is unkn
 import os
 import selectors
 import socket
+import time
 from collections.abc import Callable
 from http import HTTPStatus
 from importlib import resources
@@ -17,16 +18,16 @@ from urllib.parse import parse_qsl
 import msgspec
 
 from edge.ctl.dashboard import console_actions
-from edge.ctl.dashboard.access_control import LOGIN_PATH
+from edge.ctl.dashboard.access_control import LOGIN_PATH, TOKEN_HEADER, BrowserRequest, User
 from edge.ctl.dashboard.console_actions import Proposal
 from edge.ctl.dashboard.local_server import (
     HTML_CONTENT_TYPE,
     LISTEN_HOST,
-    LOGIN_HINT_HTML,
     LocalHandler,
     LocalServer,
     new_secret,
 )
+from edge.ctl.dashboard.login_proxy import ProxiedAddress
 from edge.ctl.dashboard.server import DashboardServer
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.interface import UserInterface
@@ -35,9 +36,9 @@ from edge.text_utils import replace_unprintable, sanitise_output
 from edge.web import pages
 
 TICKETS_MAX = 64
-"""The most unspent previews. A further one invalidates the oldest."""
+"""The most unspent previews of one user. A further one invalidates the oldest."""
 RUNNING_MAX = 5
-"""The most pages with a running action. Browsers queue requests beyond six connections."""
+"""The most pages of one user with a running action. Browsers open only six connections."""
 JSON_LINES = "application/x-ndjson"
 FILES = {
     "/": ("edge", "ctl/dashboard/static/console.html", HTML_CONTENT_TYPE),
@@ -63,8 +64,10 @@ class Ticket(msgspec.Struct, frozen=True):
 class PageStream:
     """Sends messages and output to a page. An action continues if its page is closed."""
 
-    def __init__(self, connection: socket.socket) -> None:
+    def __init__(self, connection: socket.socket, user: User, ends_at: float) -> None:
+        self.user = user
         self._connection = connection
+        self._ends_at = ends_at
         self._lock = Lock()
         self._has_failed = False
 
@@ -88,6 +91,9 @@ class PageStream:
             selector.register(self._connection, selectors.EVENT_READ)
             return self._has_failed or bool(selector.select(0))
 
+    def is_expired(self) -> bool:
+        return time.monotonic() >= self._ends_at
+
     def is_interactive(self) -> bool:
         """Decline further questions, so that no action approves a device in passing."""
         return False
@@ -102,11 +108,13 @@ class PageStream:
 class ConsoleServer(LocalServer):
     """Serves the console's files, and runs its actions."""
 
-    def __init__(self, port: int, open_fleet: FleetFactory, proxy: DashboardServer) -> None:
-        super().__init__(port, _ConsoleHandler, os.getuid())
+    def __init__(
+        self, address: int | ProxiedAddress, open_fleet: FleetFactory, proxy: DashboardServer
+    ) -> None:
+        super().__init__(address, _ConsoleHandler, os.getuid())
         self.proxy = proxy
         self._open_fleet = open_fleet
-        self._tickets: dict[str, Ticket] = {}
+        self._tickets: dict[User, dict[str, Ticket]] = {}
         self._running: set[PageStream] = set()
         proxy.console = self
 
@@ -115,26 +123,33 @@ class ConsoleServer(LocalServer):
         return f"{self.origin}/#{self.auth.link}"
 
     def preview(self, page: PageStream, action: str, target: str) -> None:
-        with self._open_fleet(page) as fleet:
+        with self._open_fleet_for(page) as fleet:
             proposal = console_actions.prepare(fleet, action, target)
-            preview = self._issue_ticket(fleet, action, target, proposal)
+            ticket = Ticket(action, target, proposal.content)
+            preview = self._issue_ticket(fleet, page.user, ticket, proposal)
         page.send(preview=preview)
 
     def submit(self, page: PageStream, ticket_id: str, typed: str) -> None:
         with self.lock:
-            ticket = self._tickets.pop(ticket_id, None)
+            ticket = self._tickets.get(page.user, {}).pop(ticket_id, None)
             if ticket is None:
                 raise ConfigError("this preview was already used or is too old; start again")
-            if sum(not each.is_closed() for each in self._running) >= RUNNING_MAX:
+            own = (each for each in self._running if each.user == page.user)
+            if sum(not each.is_closed() for each in own) >= RUNNING_MAX:
                 raise ConfigError(f"{RUNNING_MAX} console pages are busy; close one first")
             self._running.add(page)
         try:
-            with self._open_fleet(page) as fleet:
+            with self._open_fleet_for(page) as fleet:
                 result = self._submit_if_unchanged(fleet, page, ticket, typed)
         finally:
             with self.lock:
                 self._running.remove(page)
         page.send(**result)
+
+    def _open_fleet_for(self, page: PageStream) -> Fleet:
+        fleet = self._open_fleet(page)
+        fleet.console_user = page.user if isinstance(page.user, str) else ""
+        return fleet
 
     def _submit_if_unchanged(
         self, fleet: Fleet, page: PageStream, ticket: Ticket, typed: str
@@ -148,22 +163,24 @@ class ConsoleServer(LocalServer):
             page.send(started=True)
             proposal.submit(page)
             return {"done": True}
-        preview = self._issue_ticket(fleet, ticket.action, ticket.target, proposal)
-        return {"preview": preview, "reason": reason}
+        ticket = Ticket(ticket.action, ticket.target, proposal.content)
+        return {"preview": self._issue_ticket(fleet, page.user, ticket, proposal), "reason": reason}
 
     def _issue_ticket(
-        self, fleet: Fleet, action: str, target: str, proposal: Proposal
+        self, fleet: Fleet, user: User, ticket: Ticket, proposal: Proposal
     ) -> dict[str, object]:
         """Record a preview, and return it for the page."""
         ticket_id = new_secret()
         with self.lock:
-            if len(self._tickets) >= TICKETS_MAX:
-                del self._tickets[next(iter(self._tickets))]
-            self._tickets[ticket_id] = Ticket(action, target, proposal.content)
+            tickets = self._tickets.setdefault(user, {})
+            if len(tickets) >= TICKETS_MAX:
+                del tickets[next(iter(tickets))]
+            tickets[ticket_id] = ticket
         return {
             "ticket": ticket_id,
             "fleet": fleet.context.fleet,
             "operator": fleet.local_operator.name,
+            "user": fleet.console_user,
             "title": proposal.title,
             "button": proposal.button,
             "lines": [replace_unprintable(line) for line in proposal.lines],
@@ -189,11 +206,14 @@ class _ConsoleHandler(LocalHandler):
         request = self._admit()
         if request is None:
             return
-        if request.path not in FILES:
-            self._refuse(HTTPStatus.NOT_FOUND, "Page not found", LOGIN_HINT_HTML)
-            return
-        package, name, kind = FILES[request.path]
-        self._respond(HTTPStatus.OK, kind, resources.files(package).joinpath(name).read_bytes())
+        if request.path == "/" and self.server.proxied:
+            self._redirect(self.server.proxy.origin)
+        elif request.path not in FILES:
+            link = f'<a href="{self.server.proxy.origin}">To the dashboard</a>'
+            self._refuse(HTTPStatus.NOT_FOUND, "Page not found", link)
+        else:
+            package, name, kind = FILES[request.path]
+            self._respond(HTTPStatus.OK, kind, resources.files(package).joinpath(name).read_bytes())
 
     def do_POST(self) -> None:  # noqa: N802 - named by http.server
         self.close_connection = True  # or an unread body would count as the next request
@@ -202,13 +222,18 @@ class _ConsoleHandler(LocalHandler):
             return
         is_own_page = request.headers.get("origin") == self.server.origin
         is_login = is_own_page and request.path.startswith(LOGIN_PATH)
-        if is_login and (token := self.server.log_in(request)):
+        if is_login and not self.server.proxied and (token := self.server.log_in(request)):
             proxy = self.server.proxy
             self._open_stream().send(token=token, next=proxy.current_login_link)
-        elif is_own_page and self.server.auth.has_token(request):
+        elif is_own_page and self._has_token(request):
             self._call(request.path)
         else:
             self._respond(HTTPStatus.FORBIDDEN, JSON_LINES, b"", (("Connection", "close"),))
+
+    def _has_token(self, request: BrowserRequest) -> bool:
+        if self.server.proxied:  # no other origin can make a browser send this header
+            return TOKEN_HEADER in request.headers
+        return self.server.auth.has_token(request)
 
     def _call(self, path: str) -> None:
         query = dict(parse_qsl(self.path.partition("?")[2]))
@@ -229,4 +254,4 @@ class _ConsoleHandler(LocalHandler):
 
     def _open_stream(self) -> PageStream:
         self._send_headers(HTTPStatus.OK, JSON_LINES, (("Connection", "close"),))
-        return PageStream(self.connection)
+        return PageStream(self.connection, self._user, self.server.stream_deadline())

@@ -1,10 +1,13 @@
-"""An HTTP server on 127.0.0.1 that knows which local user has connected."""
+"""An HTTP server that knows its users: local ones on 127.0.0.1, or those of a login proxy."""
 
 import ipaddress
+import math
 import os
 import secrets
+import socket
 import subprocess
 import sys
+import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable
 from http import HTTPStatus
@@ -12,8 +15,9 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from threading import BoundedSemaphore, Lock
 
-from edge.ctl.dashboard import access_control
-from edge.ctl.dashboard.access_control import BrowserRequest, DashboardAuth
+from edge.ctl.dashboard import access_control, login_proxy, unix_socket
+from edge.ctl.dashboard.access_control import BrowserRequest, DashboardAuth, User
+from edge.ctl.dashboard.login_proxy import USER_HEADER, ProxiedAddress
 from edge.errors import ConfigError
 from edge.web import pages
 
@@ -23,6 +27,8 @@ IDLE_TIMEOUT = 75.0
 """Seconds that a browser connection may be idle."""
 CONNECTIONS_MAX = 64
 """The most connections at once; limited because any local user can connect."""
+PROXIED_CONNECTIONS_MAX = 256
+"""The same behind a login proxy, whose connections serve all its users."""
 HTML_CONTENT_TYPE = "text/html; charset=utf-8"
 LOGIN_HINT_HTML = "A login link works once. Run <code>edgectl dashboard</code> for another."
 PROC_NET_TCP = Path("/proc/net/tcp")
@@ -35,6 +41,10 @@ LSOF = Path("/usr/sbin/lsof")
 """Where macOS, which has no /proc, installs lsof."""
 LSOF_TIMEOUT = 10.0  # seconds
 OTHER_USER_HINT_HTML = "Run the browser as the user who runs <code>edgectl dashboard</code>."
+PROXY_HINT_HTML = (
+    "The login proxy must keep the <code>Host</code> header, and set one "
+    f"<code>{USER_HEADER}</code> header to the user's name, without commas or braces."
+)
 WORKER_REMOVAL_SCRIPT = b"""
 oninstall = () => skipWaiting();
 onactivate = (event) => event.waitUntil((async () => {
@@ -57,20 +67,38 @@ class LocalServer(ThreadingHTTPServer, ABC):
 
     daemon_threads = True
     allow_reuse_address = True
+    request_queue_size = CONNECTIONS_MAX  # a full Unix socket refuses a proxy at once
 
-    def __init__(self, port: int, handler: "type[LocalHandler]", allowed_uid: int | None) -> None:
-        if not PROC_NET_TCP.exists() and not LSOF.exists():
+    def __init__(
+        self, address: int | ProxiedAddress, handler: "type[LocalHandler]", allowed_uid: int | None
+    ) -> None:
+        """Listen on a port of 127.0.0.1, or on the Unix socket of a login proxy."""
+        self.proxied = address if isinstance(address, ProxiedAddress) else None
+        if self.proxied:
+            self.address_family = socket.AF_UNIX
+        elif not PROC_NET_TCP.exists() and not LSOF.exists():
             problem = f"cannot identify the browser's user without {PROC_NET_TCP} or {LSOF}"
             raise ConfigError(f"{problem}; create a share link with `edgectl dashboard --phone`")
-        super().__init__((LISTEN_HOST, port), handler)
+        super().__init__((LISTEN_HOST, address if isinstance(address, int) else 0), handler)
         self.auth = DashboardAuth(link=new_secret(), allowed_uid=allowed_uid)
         self.lock = Lock()
-        self.connection_slots = BoundedSemaphore(CONNECTIONS_MAX)
+        slots = PROXIED_CONNECTIONS_MAX if self.proxied else CONNECTIONS_MAX
+        self.connection_slots = BoundedSemaphore(slots)
         self._on_link: Callable[[str], None] = lambda _: None
+
+    def server_bind(self) -> None:
+        if self.proxied:
+            unix_socket.bind(self.socket, Path(self.proxied.socket))
+        else:
+            super().server_bind()
 
     @property
     def origin(self) -> str:
-        return f"http://{LISTEN_HOST}:{self.server_port}"
+        return self.proxied.origin if self.proxied else f"http://{LISTEN_HOST}:{self.server_port}"
+
+    def stream_deadline(self) -> float:
+        """Return the monotonic time at which a stream that starts now must end."""
+        return time.monotonic() + login_proxy.STREAM_LIFETIME if self.proxied else math.inf
 
     @property
     @abstractmethod
@@ -100,16 +128,17 @@ class LocalHandler(BaseHTTPRequestHandler):
 
     server: LocalServer
     protocol_version = "HTTP/1.1"
-    disable_nagle_algorithm = True
     timeout = IDLE_TIMEOUT
-    _user: int | None = None
+    _user: User = None
 
     def handle(self) -> None:
         """Serve requests until the browser disconnects; drop excess connections."""
         if not self.server.connection_slots.acquire(blocking=False):
             return
         try:
-            self._user = peer_uid(self.client_address[:2], self.connection.getsockname()[:2])
+            if not self.server.proxied:
+                self.connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                self._user = peer_uid(self.client_address[:2], self.connection.getsockname()[:2])
             super().handle()
         finally:
             self.server.connection_slots.release()
@@ -124,9 +153,15 @@ class LocalHandler(BaseHTTPRequestHandler):
     def _admit(self) -> BrowserRequest | None:
         """Check the request's host, site and user; return None if that has answered it."""
         headers = {name.lower(): value for name, value in self.headers.items()}
+        proxied = self.server.proxied
+        if proxied:  # one connection carries the requests of many users
+            self._user = login_proxy.parse_user(self.headers.get_all(USER_HEADER, ()))
         request = BrowserRequest(path=self.path.partition("?")[0], headers=headers, user=self._user)
-        if problem := access_control.rejection_reason(request):
-            self._refuse(HTTPStatus.FORBIDDEN, f"Refused: {problem}", LOGIN_HINT_HTML)
+        if problem := access_control.rejection_reason(request, proxied.host if proxied else ""):
+            hint = PROXY_HINT_HTML if proxied else LOGIN_HINT_HTML
+            self._refuse(HTTPStatus.FORBIDDEN, f"Refused: {problem}", hint)
+        elif proxied and not request.user:
+            self._refuse(HTTPStatus.FORBIDDEN, "Refused: unknown user", PROXY_HINT_HTML)
         elif "service-worker" in headers:
             self._respond(HTTPStatus.OK, "text/javascript", WORKER_REMOVAL_SCRIPT)
         elif request.user is None and not PROC_NET_TCP.exists():
@@ -136,6 +171,9 @@ class LocalHandler(BaseHTTPRequestHandler):
         else:
             return request
         return None
+
+    def _redirect(self, url: str) -> None:
+        self._respond(HTTPStatus.SEE_OTHER, HTML_CONTENT_TYPE, b"", (("Location", url),))
 
     def _refuse(self, status: int, title: str, advice: str) -> None:
         self._respond(status, HTML_CONTENT_TYPE, pages.error_page(title, advice))

@@ -1,4 +1,4 @@
-"""Proxies the hub's dashboard on 127.0.0.1 over edgectl's verified connection.
+"""Proxies the hub's dashboard over edgectl's verified connection.
 
 Each browser connection gets a thread and its own connection to the hub. Responses are
 forwarded with our own headers, so the hub can neither redirect the browser nor set
@@ -6,12 +6,14 @@ cookies.
 """
 
 import html
+import time
+from collections import Counter
 from collections.abc import Callable, Iterable
 from http import HTTPStatus
 from urllib.parse import parse_qsl, urlencode
 
 from edge.ctl.dashboard import access_control
-from edge.ctl.dashboard.access_control import LOGIN_PATH, BrowserRequest
+from edge.ctl.dashboard.access_control import LOGIN_PATH, BrowserRequest, User
 from edge.ctl.dashboard.local_server import (
     HTML_CONTENT_TYPE,
     LISTEN_HOST,
@@ -19,6 +21,7 @@ from edge.ctl.dashboard.local_server import (
     LocalHandler,
     LocalServer,
 )
+from edge.ctl.dashboard.login_proxy import ProxiedAddress
 from edge.ctl.hub.api import HubClient
 from edge.errors import ConfigError, EdgeError, RequestError
 from edge.web import pages
@@ -27,6 +30,8 @@ DEFAULT_PORT = 8440
 """The dashboard proxy's preferred port. A fixed port keeps existing SSH tunnels working."""
 ERROR_PAGE_RELOAD_SECONDS = 5
 """Seconds until a page reloads itself after the hub did not respond."""
+LIVE_PAGES_PER_USER_MAX = 16
+"""Behind a login proxy, so that one user's tabs cannot take all connections."""
 CONSOLE_HINT_HTML = (
     "Run <code>edgectl dashboard</code>, or <code>edgectl lab status</code> for a lab, "
     "and open its console link. "
@@ -37,19 +42,22 @@ HubFactory = Callable[[], HubClient]
 
 
 class DashboardServer(LocalServer):
-    """The HTTP server on 127.0.0.1 that proxies the hub's dashboard to the browser."""
+    """The HTTP server that proxies the hub's dashboard to the browser."""
 
     console: LocalServer | None = None
     """The server to which the pages' action links lead."""
 
-    def __init__(self, port: int, hub: HubFactory, allowed_uid: int | None) -> None:
-        """Listen on ``port`` of 127.0.0.1.
+    def __init__(
+        self, address: int | ProxiedAddress, hub: HubFactory, allowed_uid: int | None
+    ) -> None:
+        """Listen on ``address``.
 
         ``hub`` opens a connection to the hub.
         ``allowed_uid`` is the only local user who may log in, or None for any user.
         """
-        super().__init__(port, _ProxyHandler, allowed_uid)
+        super().__init__(address, _ProxyHandler, allowed_uid)
         self.hub = hub
+        self.live_pages: Counter[User] = Counter()
 
     @property
     def current_login_link(self) -> str:
@@ -85,14 +93,17 @@ class _ProxyHandler(LocalHandler):
         request = self._admit()
         if request is None:
             return
-        if request.path.startswith(LOGIN_PATH):
+        needs_link = self.server.proxied is None
+        if needs_link and request.path.startswith(LOGIN_PATH):
             self._log_in(request)
-        elif not self.server.auth.has_session(request):
+        elif needs_link and not self.server.auth.has_session(request):
             self._refuse(HTTPStatus.FORBIDDEN, "You are not logged in", LOGIN_HINT_HTML)
         elif request.path == pages.CONSOLE_PATH:
             self._redirect_to_console()
         elif not pages.is_dashboard_path(request.path):
             self._refuse(HTTPStatus.NOT_FOUND, "Page not found", '<a href="/">To the fleet</a>')
+        elif self.server.proxied and request.path.startswith(pages.LIVE_PREFIX):
+            self._proxy_within_limit(request)
         else:
             self._proxy(request)
 
@@ -106,12 +117,25 @@ class _ProxyHandler(LocalHandler):
 
     def _redirect_to_console(self) -> None:
         console = self.server.console
-        if console is None or not console.auth.sessions:
+        if console is None or not (console.proxied or console.auth.sessions):
             self._refuse(HTTPStatus.FORBIDDEN, "Log in to the console first", CONSOLE_HINT_HTML)
             return
         query = urlencode(parse_qsl(self.path.partition("?")[2]))
-        location = ("Location", f"{console.origin}{pages.CONSOLE_PATH}?{query}")
-        self._respond(HTTPStatus.SEE_OTHER, HTML_CONTENT_TYPE, b"", (location,))
+        self._redirect(f"{console.origin}{pages.CONSOLE_PATH}?{query}")
+
+    def _proxy_within_limit(self, request: BrowserRequest) -> None:
+        server = self.server
+        with server.lock:
+            server.live_pages[request.user] += 1
+            is_allowed = server.live_pages[request.user] <= LIVE_PAGES_PER_USER_MAX
+        try:
+            if is_allowed:
+                self._proxy(request)
+            else:
+                self._refuse(HTTPStatus.SERVICE_UNAVAILABLE, "Too many tabs", "Close some.")
+        finally:
+            with server.lock:
+                server.live_pages -= Counter([request.user])
 
     def _proxy(self, request: BrowserRequest) -> None:
         self._hub = self._hub or self.server.hub()
@@ -135,11 +159,14 @@ class _ProxyHandler(LocalHandler):
         self._respond(reply.status, kind, reply.body, headers)
 
     def _stream_events(self, chunks: Iterable[bytes]) -> None:
-        """Forward the hub's event stream until either side closes it."""
+        """Forward the hub's event stream until either side closes it, or its time is up."""
         self.close_connection = True
+        ends_at = self.server.stream_deadline()
         self._send_headers(HTTPStatus.OK, "text/event-stream", (("Connection", "close"),))
         for part in chunks:
             self.wfile.write(part)
+            if time.monotonic() >= ends_at:  # the browser reconnects
+                return
 
     def _report_hub_down(self, error: EdgeError, *, is_live: bool) -> None:
         """Send a self-reloading "hub is down" page; for an event stream, just disconnect."""

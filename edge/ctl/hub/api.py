@@ -457,9 +457,10 @@ class HubClient:
         _require_ok(reply)
         return chunks
 
-    def create_dashboard_link(self, request: LinkWish) -> LinkMade:
-        """Create a dashboard link for a wall display or a phone."""
-        return _decode(self._send("POST", "/v1/links", msgspec.json.encode(request)), LinkMade)
+    def create_dashboard_link(self, request: LinkWish, site: str = "") -> LinkMade:
+        """Create a dashboard link for a wall display, a phone or one site."""
+        path = f"/v1/sites/{site}/links" if site else "/v1/links"
+        return _decode(self._send("POST", path, msgspec.json.encode(request)), LinkMade)
 
     def list_dashboard_links(self) -> tuple[LinkRow, ...]:
         """Return the dashboard share links that are still valid."""

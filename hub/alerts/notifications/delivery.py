@@ -15,14 +15,16 @@ from edge import decoding, files
 from edge.api.alerts import AlertRow
 from edge.errors import ConfigError, EdgeError, StoreError, Unreachable
 from hub.alerts.notifications import messages, outbox, receivers, transports, webhook_formats
-from hub.alerts.notifications.outbox import Notification, Outbox
+from hub.alerts.notifications.outbox import Notification, Outbox, SiteOutbox
 from hub.alerts.notifications.receivers import Email, Receiver, Webhook
 from hub.alerts.notifications.transports import RejectedError, ServerError
 from hub.intake.writer import StateWriter
+from hub.keys import readers
 from hub.store.records import WriteBatch
 
 OUTBOX_DB_KEY = "alerts-outbox"
 """Key of the outbox in the database's metadata."""
+SITE_OUTBOXES_DB_KEY = "site-alerts-outboxes"
 OUTBOX_POLL_INTERVAL = 5.0
 """Seconds between checks of the outbox and of ``alerts.toml``."""
 RESEND_INTERVAL = 60.0
@@ -56,8 +58,11 @@ class AlertNotifier(Struct, kw_only=True):
     log: LogFunction
     firing: Callable[[], Iterable[AlertRow]] = tuple
     """Returns the active alerts that receivers have been notified of."""
+    firing_at_sites: Callable[[Iterable[str]], Iterable[AlertRow]] = lambda _: ()
     resent_at: dict[str, float] = field(default_factory=dict)
     queue: Outbox = field(default_factory=Outbox)
+    site_queues: dict[str, SiteOutbox] = field(default_factory=dict)
+    """By receiver. They keep filling while ``alerts.toml`` is invalid after a restart."""
     receivers: Mapping[str, Receiver] = field(default_factory=dict)
     backoffs: dict[str, ReceiverBackoff] = field(default_factory=dict)
     content: bytes | None = None
@@ -68,8 +73,10 @@ class AlertNotifier(Struct, kw_only=True):
     def load_outbox(self) -> None:
         """Load the stored outbox; start with an empty one if it is corrupt."""
         encoded = self.writer.get_db_metadata(OUTBOX_DB_KEY) or "{}"
+        by_receiver = self.writer.get_db_metadata(SITE_OUTBOXES_DB_KEY) or "{}"
         try:
             self.queue = msgspec.json.decode(encoded, type=Outbox)
+            self.site_queues = msgspec.json.decode(by_receiver, type=dict[str, SiteOutbox])
         except decoding.DECODE_ERRORS:
             self.writer.emit_event("damaged", OUTBOX_DB_KEY, "cannot read pending notifications")
 
@@ -82,12 +89,50 @@ class AlertNotifier(Struct, kw_only=True):
         """Queue notifications for alerts that have gained subjects."""
         self._add(rows, is_update=True)
 
+    def enqueue_for_site(self, site: str, rows: tuple[AlertRow, ...], *, is_update: bool) -> None:
+        """Queue one site's own alerts for the receivers that are limited to it."""
+        now = self.writer.clock()
+        names = [name for name, each in self.site_queues.items() if site in each.sites]
+        for name in names:
+            queue = outbox.add_notifications(self._queue_of(name), rows, now, is_update=is_update)
+            self._set_queue(name, queue)
+            self._retry_soon(name)
+
+    @property
+    def limited_sites(self) -> set[str]:
+        """Return the sites to which a receiver is limited."""
+        return {site for each in self.site_queues.values() for site in each.sites}
+
+    def receiver_problems(self) -> dict[str, str]:
+        """Return why each receiver that misses notifications does so."""
+        problems = dict(self.queue.errors)
+        known = readers.known_sites(self.writer.state.ledger) if self.site_queues else set()
+        for name, each in self.site_queues.items():
+            if unknown := sorted(set(each.sites) - known):
+                problems[name] = f"site {unknown[0]} has no device or join token; correct `sites`"
+            problems |= each.outbox.errors
+        return problems
+
     def _add(self, rows: tuple[AlertRow, ...], *, is_update: bool) -> None:
         now = self.writer.clock()
         self.queue = outbox.add_notifications(self.queue, rows, now, is_update=is_update)
-        for name, backoff in self.backoffs.items():
-            if rows and backoff.can_send_ahead:  # the next retry may be an hour away
-                self.backoffs[name] = structs.replace(backoff, until=now)
+        if rows:
+            for name in self.backoffs.keys() - self.site_queues.keys():
+                self._retry_soon(name)
+
+    def _retry_soon(self, name: str) -> None:
+        backoff = self.backoffs.get(name)
+        if backoff and backoff.can_send_ahead:  # the next retry may be an hour away
+            self.backoffs[name] = structs.replace(backoff, until=self.writer.clock())
+
+    def _queue_of(self, name: str) -> Outbox:
+        return self.site_queues[name].outbox if name in self.site_queues else self.queue
+
+    def _set_queue(self, name: str, queue: Outbox) -> None:
+        if limited := self.site_queues.get(name):
+            self.site_queues[name] = SiteOutbox(limited.sites, outbox.drop_delivered(queue))
+        else:
+            self.queue = queue
 
     async def run(self) -> None:
         """Deliver notifications until cancelled."""
@@ -119,10 +164,15 @@ class AlertNotifier(Struct, kw_only=True):
             return
         self.problem = ""
         self.backoffs = {}
-        self.queue = outbox.set_receivers(self.queue, self.receivers)
+        self.site_queues = {
+            name: outbox.limit_to_sites(self.site_queues.get(name), name, receiver.sites)
+            for name, receiver in self.receivers.items()
+            if receiver.sites
+        }
+        self.queue = outbox.set_receivers(self.queue, self.receivers.keys() - self.site_queues)
         for name, receiver in self.receivers.items():
             if before.get(name, receiver) != receiver:
-                self.queue = outbox.set_error(self.queue, name, "")
+                self._set_queue(name, outbox.set_error(self._queue_of(name), name, ""))
         self.log(f"alerts go to: {', '.join(sorted(self.receivers)) or 'none'}")
 
     async def deliver(self) -> bool:
@@ -131,7 +181,7 @@ class AlertNotifier(Struct, kw_only=True):
         due = {
             name: pending
             for name in self.receivers
-            if (pending := outbox.next_notification(self.queue, name, now))
+            if (pending := outbox.next_notification(self._queue_of(name), name, now))
             and now >= self.backoffs.get(name, ReceiverBackoff()).until
         }
         delivered = await asyncio.gather(*(self._notify(*each) for each in due.items()))
@@ -146,11 +196,12 @@ class AlertNotifier(Struct, kw_only=True):
             is_due = abs(now - self.resent_at.get(name, 0.0)) >= RESEND_INTERVAL
             if not is_due or not _is_alertmanager(receiver):
                 continue
-            is_queued = outbox.next_notification(self.queue, name, now) is not None
+            is_queued = outbox.next_notification(self._queue_of(name), name, now) is not None
             if is_queued and not self.backoffs.get(name, ReceiverBackoff()).can_send_ahead:
                 continue
             self.resent_at[name] = now
-            for row in tuple(self.firing()):
+            firing = self.firing_at_sites(receiver.sites) if receiver.sites else self.firing()
+            for row in tuple(firing):
                 resend = Notification(number=0, at=now, row=row)
                 if is_queued:  # the backoff belongs to the queued notification
                     await self._attempt(name, resend)
@@ -159,7 +210,7 @@ class AlertNotifier(Struct, kw_only=True):
 
     async def _notify(self, name: str, notification: Notification) -> bool:
         if await self._send(name, notification):
-            self.queue = outbox.mark_delivered(self.queue, name, notification)
+            self._set_queue(name, outbox.mark_delivered(self._queue_of(name), name, notification))
             return True
         return self.backoffs[name].can_send_ahead and await self._send_ahead(name)
 
@@ -167,18 +218,22 @@ class AlertNotifier(Struct, kw_only=True):
         """Send the notifications behind one that keeps failing; return whether any is finished."""
         failures = 0
         has_advanced = False
-        for later in outbox.notifications_to_send_ahead(self.queue, name, self.writer.clock()):
+        for later in outbox.notifications_to_send_ahead(
+            self._queue_of(name), name, self.writer.clock()
+        ):
             error = await self._attempt(name, later)
             if not isinstance(error, Unreachable):
-                self.queue = outbox.mark_sent_ahead(self.queue, name, later)
+                self._set_queue(name, outbox.mark_sent_ahead(self._queue_of(name), name, later))
                 has_advanced = True
                 continue
             failures += 1
             if failures >= SEND_AHEAD_FAILURES_MAX or not isinstance(error, ServerError):
                 break
-        if has_advanced and not outbox.next_notification(self.queue, name, self.writer.clock()):
+        if has_advanced and not outbox.next_notification(
+            self._queue_of(name), name, self.writer.clock()
+        ):
             del self.backoffs[name]  # a later notification has replaced the failing one
-            self.queue = outbox.set_error(self.queue, name, "")
+            self._set_queue(name, outbox.set_error(self._queue_of(name), name, ""))
         return has_advanced
 
     async def _send(self, name: str, notification: Notification) -> bool:
@@ -187,7 +242,7 @@ class AlertNotifier(Struct, kw_only=True):
         # Otherwise a receiver that refuses resolved alerts would restart this alert for ever.
         is_recovery = notification.row.kind == "notifications-failing" and notification.row.ended_at
         if not (is_recovery and isinstance(error, RejectedError)):
-            self.queue = outbox.set_error(self.queue, name, str(error or ""))
+            self._set_queue(name, outbox.set_error(self._queue_of(name), name, str(error or "")))
         if not isinstance(error, Unreachable):
             self.backoffs.pop(name, None)
             return True
@@ -215,7 +270,10 @@ class AlertNotifier(Struct, kw_only=True):
         return None
 
     def _serialise(self) -> dict[str, str]:
-        return {OUTBOX_DB_KEY: msgspec.json.encode(self.queue).decode()}
+        return {
+            OUTBOX_DB_KEY: msgspec.json.encode(self.queue).decode(),
+            SITE_OUTBOXES_DB_KEY: msgspec.json.encode(self.site_queues).decode(),
+        }
 
 
 def _is_alertmanager(receiver: Receiver) -> bool:

@@ -62,6 +62,29 @@ class Outbox(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Receiver → the error of its last delivery, if that failed."""
 
 
+class SiteOutbox(msgspec.Struct, frozen=True):
+    """The queue of a receiver that is limited to sites.
+
+    It is separate, so that the alerts of 200 sites cannot push the fleet's out of the shared one.
+    """
+
+    sites: tuple[str, ...]
+    outbox: Outbox
+
+
+def limit_to_sites(old: SiteOutbox | None, receiver: str, sites: tuple[str, ...]) -> SiteOutbox:
+    """Return a limited receiver's queue, without the notifications of sites that it has lost."""
+    outbox = set_receivers(old.outbox if old else Outbox(), [receiver])
+    notices = tuple(each for each in outbox.notices if set(each.row.sites) <= set(sites))
+    return SiteOutbox(sites, structs.replace(outbox, notices=notices))
+
+
+def drop_delivered(outbox: Outbox) -> Outbox:
+    """Return the queue without the notifications that every receiver has got."""
+    oldest = min(outbox.told.values(), default=0)
+    return structs.replace(outbox, notices=tuple(e for e in outbox.notices if e.number > oldest))
+
+
 def add_notifications(
     outbox: Outbox, rows: Iterable[AlertRow], now: float, *, is_update: bool = False
 ) -> Outbox:

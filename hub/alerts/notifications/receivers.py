@@ -12,6 +12,7 @@
     password = "…"
     from = "tutti@example.org"
     to = ["duty@example.org"]
+    sites = ["hotel"]           # only the alerts of these sites
 
 Passwords stay in this file: they never appear in an API response or a log.
 """
@@ -40,6 +41,8 @@ HEADER_NAME = re.compile(r"[A-Za-z0-9_.-]+")
 RESERVED_HEADER = re.compile(r"content-length|transfer-encoding|webhook-.*", re.IGNORECASE)
 
 WebhookFormat = Literal["tutti", "slack", "discord", "ntfy", "alertmanager"]
+Sites = Annotated[tuple[Name, ...], Meta(min_length=1)]
+"""The only sites that a receiver may learn of. An empty list must not mean the whole fleet."""
 
 
 class Webhook(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -55,6 +58,7 @@ class Webhook(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     """Additional HTTP headers, such as ``Authorization``."""
     ca_file: str = ""
     """A PEM file with the CAs to trust instead of the system's."""
+    sites: Sites = ()
 
     @property
     def signing_key(self) -> bytes:
@@ -77,6 +81,7 @@ class Email(
     """A PEM file with the CAs to trust instead of the system's."""
     tls: bool = True
     """False sends the email unencrypted, to a relay that needs no login."""
+    sites: Sites = ()
 
 
 Receiver = Webhook | Email

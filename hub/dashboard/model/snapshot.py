@@ -78,6 +78,8 @@ class DashboardSnapshot(Struct, frozen=True, kw_only=True):
     """Name of each site under maintenance → the time at which its maintenance ends."""
     unapproved_devices: tuple[DeviceSummary, ...] = ()
     """The pending devices, then those that need approval for a secret or a copy of data."""
+    shows_values: bool = False
+    """Whether the viewer is an operator, who may see each site's values."""
 
     @property
     def alerting_sites(self) -> set[str]:

@@ -16,12 +16,13 @@ from hub.dashboard.pages.rendering import render
 from hub.dashboard.parts.chart_axes import RANGES, TimeAxis
 from hub.dashboard.parts.charts import Chart, ChartSeries, draw_chart, format_value
 from hub.dashboard.parts.times import TimeFormatter
+from hub.keys import links
 
 SERIES_PER_PAGE = 8
 """As many as there are line colours."""
 SUGGESTIONS_MAX = 32
 ALERTING_STATES = ("above", "below", "missing")
-ROW_FIELDS = {"deployments": "deployment", "sites": "site", "nodes": "node"}
+ROW_FIELDS = {"deployments": "deployment", "sites": "site", "nodes": "node", "site": "site"}
 """A page's URL section → the field of a series that must equal the page's name."""
 
 
@@ -39,6 +40,12 @@ class MetricsSelection(Struct, frozen=True, kw_only=True):
     node: str
     """The device whose own metrics are shown too."""
     expects_readings: bool
+    site: str
+    """Set for a site's share link, which sees only the points that were recorded there."""
+
+    @property
+    def csv_link(self) -> str:
+        return f"{self.path}{links.CSV_SUFFIX}{self.filters.query_string()}"
 
     @property
     def skipped(self) -> int:
@@ -57,8 +64,7 @@ def select_metrics(
     section, _, name = path.removeprefix("/").partition("/")
     if name:
         rows = [each for each in rows if getattr(each, ROW_FIELDS[section]) == name]
-    terms = filters.series.lower().split()
-    matches = sorted((each for each in rows if _matches(each, terms)), key=_sort_key)
+    matches = search_series(rows, filters)
     page = max(1, min(filters.series_page, math.ceil(len(matches) / SERIES_PER_PAGE)))
     shown = matches[(page - 1) * SERIES_PER_PAGE :]
     if not name:
@@ -77,7 +83,14 @@ def select_metrics(
         metrics=tuple(sorted({each.metric for each in rows})[:SUGGESTIONS_MAX]),
         node=name if section == "nodes" else "",
         expects_readings=any(each.telemetry or each.collect for each in workloads),
+        site=name if section == "site" else "",
     )
+
+
+def search_series(rows: Sequence[SeriesRow], filters: PageFilters) -> list[SeriesRow]:
+    """Return the series that match the search field, alerting ones first."""
+    terms = filters.series.lower().split()
+    return sorted((each for each in rows if _matches(each, terms)), key=_sort_key)
 
 
 def draw_series_charts(

@@ -15,11 +15,12 @@ from hub.dashboard.model.devices import DeviceSummary, is_or_are
 from hub.dashboard.model.failures import DeviceFailure
 from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.pages.filters import PageFilters
-from hub.dashboard.parts import attention, mesh, services, timeline
+from hub.dashboard.parts import attention, mesh, services, timeline, values
 from hub.dashboard.parts.attention import AttentionItem
 from hub.dashboard.parts.mesh import MeshDiagram
 from hub.dashboard.parts.services import SiteService, SiteTunnel
 from hub.dashboard.parts.timeline import FailoverTimeline
+from hub.dashboard.parts.values import SiteValue
 from hub.fleet.devices import DeviceStatus
 from hub.placement import moves
 
@@ -51,6 +52,7 @@ class SitePage(Struct, frozen=True, kw_only=True):
     outlook: FailoverReadiness | None
     services: Sequence[SiteService]
     tunnels: Sequence[SiteTunnel]
+    values: Sequence[SiteValue]
     online_text: str
     rows: Sequence[DeviceSummary]
     size: int
@@ -79,6 +81,7 @@ def build_page(snapshot: DashboardSnapshot, name: str, filters: PageFilters) -> 
         outlook=_outlook(snapshot, name, devices),
         services=services.site_services(snapshot, devices),
         tunnels=services.list_site_tunnels(snapshot, name),
+        values=values.list_site_values(snapshot, devices) if snapshot.shows_values else (),
         online_text=f"{online} of {pluralise(len(devices), 'device')} online",
         rows=filters.page_slice(devices),
         size=len(devices),

@@ -78,10 +78,16 @@ function onChartKey({ target, key }) {
 
 async function refreshCharts() {
   if (document.hidden) return;
-  const html = await fetch(location.href, { signal: AbortSignal.timeout(CHART_REFRESH_INTERVAL) })
-    .then((response) => response.text()).catch(() => "");
-  const next = $("#metrics", new DOMParser().parseFromString(html, "text/html"));
+  const response = await fetch(location.href, { signal: AbortSignal.timeout(CHART_REFRESH_INTERVAL) }).catch(() => undefined);
+  const html = await response?.text().catch(() => "");
+  const page = new DOMParser().parseFromString(html ?? "", "text/html");
+  const next = $("#metrics", page);
   metrics.classList.toggle("outdated", !next);
+  if ($("[data-polled]")) { // a site link's page has no live stream
+    if (response?.status === 401) return location.reload(); // shows the error page
+    setLive(Boolean(next));
+    for (const part of $$("[data-polled]", page)) document.getElementById(part.id)?.replaceWith(part);
+  }
   if (!next) return;
   const focused = document.activeElement.id;
   metrics.hidden = next.hidden;

@@ -5,7 +5,9 @@ const $ = (selector) => document.querySelector(selector);
 // A page of the hub could open this one under the pointer, just before a click.
 const FOCUS_DELAY = 1000; // milliseconds
 const OUTPUT_MAX = 500_000; // characters; older output is dropped
-const NOT_LOGGED_IN = "You are not logged in, and a login link works once. Run edgectl dashboard for another.";
+const IS_PROXIED = location.protocol === "https:"; // behind a login proxy
+const NOT_LOGGED_IN = IS_PROXIED ? "You are no longer logged in. Reload this page."
+  : "You are not logged in, and a login link works once. Run edgectl dashboard for another.";
 const CONNECTION_LOST = "Lost the connection to edgectl. A submitted action may still be running; see the dashboard.";
 const REASONS = {
   changed: "Nothing was signed, because the fleet has changed. Check this new preview.",
@@ -17,7 +19,9 @@ const action = query.get("action") ?? "";
 const isLog = action.endsWith("logs");
 let dashboard = "";
 let ticket = "";
+let chunks = []; // the output; each of a log's chunks is one line
 let outputLength = 0;
+let droppedChunks = 0;
 let focusTimer;
 let request;
 
@@ -27,11 +31,13 @@ async function* call(path, parameters) {
   request = new AbortController();
   const response = await fetch(`${path}?${new URLSearchParams(parameters)}`, {
     method: "POST",
-    headers: { Authorization: localStorage.getItem("token") ?? "" },
-    credentials: "omit",
+    headers: { "Tutti-Token": localStorage.getItem("token") ?? "none" },
+    credentials: IS_PROXIED ? "same-origin" : "omit",
+    redirect: "manual", // a proxy redirects to its login page
     referrerPolicy: "strict-origin", // with no-referrer, some browsers send "Origin: null"
     signal: request.signal,
   });
+  if (response.status >= 500) return; // a proxy cannot reach edgectl
   if (!response.ok) return yield { error: NOT_LOGGED_IN };
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   let rest = "";
@@ -69,6 +75,7 @@ function handle(message) {
   } else if (message.started) {
     clearOutput(); // the preview already has the messages so far
     $("#preview").hidden = isLog;
+    $("#log-tools").hidden = !isLog;
     setState("running", "busy", isLog ? "Following. Times are in UTC." : "In progress…");
   } else if (message.done) {
     setState("done", "ok", isLog ? "The log has ended." : "Done.");
@@ -100,13 +107,13 @@ function showPreview(shown, reason) {
   document.title = `${shown.title} · ${shown.fleet}`;
   $("h1").textContent = shown.title;
   $("#fleet").textContent = shown.fleet;
-  $("#operator").textContent = `Signing as ${shown.operator}`;
-  $("#preview").textContent = $("#output").textContent + shown.lines.join("\n");
+  $("#operator").textContent = shown.user ? `Logged in as ${shown.user}` : `Signing as ${shown.operator}`;
+  $("#preview").textContent = outputText(chunks) + shown.lines.join("\n");
   $("#preview").classList.toggle("code", action === "undo"); // a plan has columns
   $("#preview").hidden = false;
   $("#question b").textContent = shown.question;
-  $("input").required = Boolean(shown.question);
-  $("input").value = "";
+  $("#question input").required = Boolean(shown.question);
+  $("#question input").value = "";
   $("#submit").textContent = shown.button;
   $("#back").dataset.path = shown.back;
   updateLinks();
@@ -118,24 +125,62 @@ function updateLinks() {
   for (const link of document.querySelectorAll("[data-path]")) link.href = dashboard + link.dataset.path;
 }
 
+// ---- output, with a filter and a download for logs ---------------------------
+
+const outputText = (nodes) => nodes.map((each) => each.data).join("");
+const isShown = (chunk) => chunk.data.toLowerCase().includes($("#filter").value.toLowerCase());
+
 function clearOutput() {
+  chunks = [];
+  outputLength = droppedChunks = 0;
   $("#output").replaceChildren();
-  $("#output").hidden = true;
-  outputLength = 0;
+  $("#output").hidden = $("#log-tools").hidden = true;
+  showLineCount();
 }
 
 function appendOutput(text) {
   const output = $("#output");
   const isAtEnd = output.scrollHeight - output.scrollTop - output.clientHeight < 20;
   output.hidden = false;
-  output.append(text);
-  outputLength += text.length;
-  while (outputLength > OUTPUT_MAX && output.firstChild !== output.lastChild) {
-    outputLength -= output.firstChild.length;
-    output.firstChild.remove();
+  for (const part of isLog ? text.split(/(?<=\n)/) : [text]) {
+    const chunk = new Text(part);
+    chunks.push(chunk);
+    if (isShown(chunk)) output.append(chunk);
   }
+  outputLength += text.length;
+  while (outputLength > OUTPUT_MAX && chunks.length > 1) {
+    const oldest = chunks.shift();
+    outputLength -= oldest.length;
+    droppedChunks += 1;
+    oldest.remove();
+  }
+  showLineCount();
   if (isAtEnd) output.scrollTop = output.scrollHeight;
 }
+
+function showLineCount() {
+  const dropped = droppedChunks ? `; ${droppedChunks} older ones were dropped` : "";
+  $("#line-count").textContent = `${$("#output").childNodes.length} of ${chunks.length} lines${dropped}`;
+}
+
+function applyFilter() {
+  const output = $("#output");
+  output.replaceChildren();
+  for (const chunk of chunks.filter(isShown)) output.append(chunk);
+  output.scrollTop = output.scrollHeight;
+  showLineCount();
+}
+
+function download() {
+  const link = document.createElement("a");
+  link.href = URL.createObjectURL(new Blob([outputText(chunks.filter(isShown))], { type: "text/plain" }));
+  link.download = `${query.get("target").replace(/[^a-z0-9]+/g, "-")}.log`;
+  link.click();
+  URL.revokeObjectURL(link.href);
+}
+
+$("#filter").addEventListener("input", applyFilter);
+$("#download").addEventListener("click", download);
 
 // ---- consent ----------------------------------------------------------------
 
@@ -152,7 +197,7 @@ $("#stop").addEventListener("click", () => request.abort());
 $("#again").addEventListener("click", preview);
 $("form").addEventListener("submit", (event) => {
   event.preventDefault();
-  if (!$("#submit").disabled) send("/submit", { ticket, typed: $("input").value });
+  if (!$("#submit").disabled) send("/submit", { ticket, typed: $("#question input").value });
 });
 
 // Dropping the fragment also stops a link from moving the focus to a control.

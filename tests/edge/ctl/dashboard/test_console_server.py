@@ -28,7 +28,7 @@ class Client:
         self.server = server
         self.headers = {"Origin": server.origin}
         self.login_path = f"/enter/{server.auth.link}"
-        self.headers["Authorization"] = self.post(self.login_path)["token"]
+        self.headers["Tutti-Token"] = self.post(self.login_path)["token"]
 
     def post(self, path, headers=None, **query):
         """Return the last message of the reply, or the status of a refusal."""
@@ -58,7 +58,7 @@ def test_a_ticket_signs_once_and_only_for_the_consoles_own_page(site, client, mo
         {"Origin": client.server.proxy.origin},
         {"Origin": "null"},
         {"Host": "example.org"},
-        {"Authorization": "", "Cookie": f"tutti={client.headers['Authorization']}"},
+        {"Tutti-Token": "", "Cookie": f"tutti={client.headers['Tutti-Token']}"},
     ):
         assert client.post("/submit", headers, ticket=ticket) == 403
     with monkeypatch.context() as other_user:
@@ -66,7 +66,7 @@ def test_a_ticket_signs_once_and_only_for_the_consoles_own_page(site, client, mo
         assert client.post("/submit", ticket=ticket) == 403
         assert client.post(f"/enter/{client.server.auth.link}") == 403
     for path in (client.login_path, f"/enter/{client.server.proxy.auth.link}"):
-        assert client.post(path, {"Authorization": ""}) == 403
+        assert client.post(path, {"Tutti-Token": ""}) == 403
     assert not site.calls
     assert client.post("/submit", ticket=ticket) == {"done": True}
     assert "error" in client.post("/submit", ticket=ticket)

@@ -13,7 +13,17 @@ from jinja2 import Environment, nodes
 
 from edge.api.hub import HubRow
 from hub.dashboard.model.deployments import DeploymentSummary
-from hub.dashboard.pages import deployment, enrol, events, fleet, metrics, node, router, site
+from hub.dashboard.pages import (
+    deployment,
+    enrol,
+    events,
+    fleet,
+    metrics,
+    node,
+    router,
+    site,
+    site_link,
+)
 from hub.dashboard.pages.filters import PageFilters
 from hub.dashboard.parts.charts import Chart
 from hub.dashboard.parts.headline import WarningBanner
@@ -30,6 +40,7 @@ PAGE_TYPES = {
     "node": node.NodePage,
     "not_found": None,
     "site": site.SitePage,
+    "site_link": site_link.SiteLinkPage,
     "wall": fleet.FleetPage,
 }
 SHARED_TYPES = {

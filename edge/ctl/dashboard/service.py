@@ -1,0 +1,53 @@
+"""Runs the dashboard and the console as a service behind a login proxy, with a support key."""
+
+import threading
+from contextlib import suppress
+from functools import partial
+
+from edge.ctl.dashboard.console_server import ConsoleServer
+from edge.ctl.dashboard.login_proxy import ProxiedAddress
+from edge.ctl.dashboard.server import DashboardServer
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.output.exits import CommandExit, ExitCode
+from edge.ctl.output.interface import UserInterface
+from edge.errors import ConfigError
+from edge.remote.support import SUPPORT_SCHEMA
+
+
+def serve(fleet: Fleet, dashboard: ProxiedAddress, console: ProxiedAddress) -> None:
+    """Serve both until the process ends; raise unless the fleet has a valid support key."""
+    _require_support_key(fleet)
+    _ = fleet.operator_key  # threads cannot prompt for a passphrase
+    if fleet.hub.info().schema < SUPPORT_SCHEMA:
+        raise ConfigError("cannot serve the console: the hub is too old for it; upgrade it")
+    fleet.hub.page("/")  # fails for a removed or expired key
+    with (
+        # Each connection loads the trusted keys again, because the hub may be rekeyed or moved.
+        DashboardServer(dashboard, lambda: fleet.reopen(fleet.ui).hub, None) as proxy,
+        ConsoleServer(console, partial(_open_fleet, fleet), proxy) as console_server,
+    ):
+        threading.Thread(target=console_server.serve_forever, name="console", daemon=True).start()
+        for address in (dashboard, console):
+            fleet.ui.print_message(f"serving {address.origin} on {address.socket}")
+        with suppress(KeyboardInterrupt):
+            proxy.serve_forever()
+        console_server.shutdown()
+
+
+def _open_fleet(fleet: Fleet, page: UserInterface) -> Fleet:
+    """Check the key for each action, because it may have become a full operator's since."""
+    opened = fleet.reopen(page)
+    try:
+        _require_support_key(opened)
+    except BaseException:
+        with opened:  # closes its connection
+            raise
+    return opened
+
+
+def _require_support_key(fleet: Fleet) -> None:
+    fleet.snapshot.trusted_keys()
+    if fleet.support_key is None:
+        problem = "cannot serve the console: --listen needs a support key, as all users share it"
+        advice = "run `edgectl key make --support` in a new context, and the command that it prints"
+        raise CommandExit(ExitCode.NOT_ALLOWED, f"{problem}; {advice}")

@@ -1,0 +1,43 @@
+"""The exported form of application metrics: one record for each point, and CSV."""
+
+import csv
+import io
+import re
+from collections.abc import Iterable
+from datetime import UTC, datetime
+
+from edge.api.series import PointRow, SeriesRow
+from edge.telemetry.series import SeriesPoint
+from edge.text_utils import replace_unprintable
+from edge.units import format_number
+
+CSV_COLUMNS = ("time", "source", "sensor", "metric", "min", "last", "max", "approximate", "seconds")
+_FORMULA_START = re.compile(r'(^|;)(?=[\s"]*[-+=@])')
+"""Where a spreadsheet would begin a formula. In many locales, a semicolon starts a new cell."""
+
+
+def point_record(row: SeriesRow, point: PointRow | SeriesPoint) -> dict[str, str | float]:
+    """Return the exported fields of a point, with its time in UTC."""
+    at = _format_time(point.at)
+    values = (point.low, point.last, point.high, point.is_approximate, point.seconds)
+    return dict(zip(CSV_COLUMNS, (at, row.source, row.sensor, row.metric, *values), strict=True))
+
+
+def format_csv(lines: Iterable[Iterable[str | float]]) -> str:
+    """Format CSV lines, in which no text can become a spreadsheet formula."""
+    output = io.StringIO()
+    csv.writer(output, lineterminator="\n").writerows(map(_format_cell, each) for each in lines)
+    return output.getvalue()
+
+
+def _format_time(at: float) -> str:
+    try:
+        return f"{datetime.fromtimestamp(at, UTC):%Y-%m-%dT%H:%M:%SZ}"
+    except (OverflowError, ValueError, OSError):  # a hub may send any number
+        return "?"
+
+
+def _format_cell(value: str | float) -> str:
+    if isinstance(value, str):
+        return _FORMULA_START.sub(r"\1'", replace_unprintable(value))
+    return str(value).lower() if isinstance(value, bool) else format_number(value)

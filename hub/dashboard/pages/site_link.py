@@ -1,0 +1,110 @@
+"""The only page that a site's share link opens.
+
+The other pages are rendered from the whole fleet. This template gets nothing but `SiteLinkPage`,
+which holds names and states from one site, and no text that a device has reported.
+"""
+
+from collections.abc import Sequence
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from edge.api.alerts import AlertRow, Alerts
+from edge.text_utils import pluralise
+from hub.alerts.site_problems import replica_site
+from hub.dashboard.model.badges import DEVICE_BADGES, Badge
+from hub.dashboard.model.devices import DeviceSummary
+from hub.dashboard.model.snapshot import DashboardSnapshot
+from hub.dashboard.pages.rendering import render
+from hub.dashboard.parts import headline
+from hub.dashboard.parts.times import TimeFormatter
+
+DEVICE_STATES: dict[Badge, str] = {
+    "ok": "online",
+    "warning": "not working",
+    "offline": "unreachable",
+    "isolated": "poorly connected",
+    "new": "awaiting approval",
+    "inactive": "out of service",
+}
+
+
+class StatusRow(Struct, frozen=True, kw_only=True):
+    """A device or a replica."""
+
+    name: str
+    badge: Badge
+    state: str
+    node: str = ""
+    last_seen: float = 0.0
+    """Set for a device that is down or unreachable."""
+
+
+class SiteLinkPage(Struct, frozen=True, kw_only=True):
+    """All data of the page."""
+
+    name: str
+    title: str
+    devices: Sequence[StatusRow]
+    replicas: Sequence[StatusRow]
+    alerts: Sequence[AlertRow]
+    ended: Sequence[AlertRow]
+    is_complete: bool
+    """False while the hub has yet to learn the devices' states or to check the site's alerts."""
+
+
+def build_page(
+    snapshot: DashboardSnapshot, site: str, alerts: Alerts | None, now: float
+) -> SiteLinkPage:
+    """Select a site's rows. ``alerts`` are its own, or None before their first evaluation."""
+    here = (each for each in snapshot.devices.values() if each.site == site)
+    devices = [_device_row(each) for each in here if each.state != "revoked"]
+    ledger = snapshot.rollouts.fleet.ledger
+    replicas = [
+        StatusRow(name=each.workload, badge=each.badge, state=each.state, node=each.row.node)
+        for _, each in sorted(snapshot.replicas.items())
+        if replica_site(each.row, ledger) == site
+    ]
+    known = alerts or Alerts()
+    is_complete = alerts is not None and not headline.missing_data_banners(snapshot, now)
+    state = _describe_state(devices, replicas, known.alerts)
+    return SiteLinkPage(
+        name=site,
+        title=f"{site} {state or ('is up' if is_complete else 'is being checked')}.",
+        devices=devices,
+        replicas=replicas,
+        alerts=[_without_heading(each, site) for each in known.alerts],
+        ended=[_without_heading(each, site) for each in known.ended],
+        is_complete=is_complete,
+    )
+
+
+def render_page(page: SiteLinkPage, clock: TimeFormatter) -> str:
+    return render("site_link.html", {"page": page, "clock": clock}).page
+
+
+def _device_row(device: DeviceSummary) -> StatusRow:
+    # The state "down" means that a replica is, which has its own row.
+    badge = "ok" if device.state == "down" else DEVICE_BADGES.get(device.state, "offline")
+    last_seen = device.since if device.state in {"dead", "offline"} else 0.0
+    return StatusRow(name=device.name, badge=badge, state=DEVICE_STATES[badge], last_seen=last_seen)
+
+
+def _describe_state(
+    devices: Sequence[StatusRow], replicas: Sequence[StatusRow], alerts: Sequence[AlertRow]
+) -> str:
+    """Return what is wrong with a site, or ""."""
+    if not devices:
+        return "has no devices"
+    if all(each.badge == "offline" for each in devices):
+        return "is unreachable"
+    if down := sum(each.badge == "down" for each in replicas):
+        return f"has {pluralise(down, 'application')} down"
+    if active := sum(not each.is_resolving for each in alerts):
+        return f"has {pluralise(active, 'alert')}"
+    is_well = all(each.badge == "ok" for each in (*devices, *replicas))
+    return "" if is_well else "is not fully up"
+
+
+def _without_heading(alert: AlertRow, site: str) -> AlertRow:
+    return replace(alert, text=alert.text.removeprefix(f"{site}: "))

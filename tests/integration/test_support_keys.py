@@ -1,0 +1,74 @@
+"""A support key through a recovery, an expiry and the edgectl of 0.4.0. The hub is real."""
+
+import json
+import subprocess
+
+import pytest
+
+from edge import audit
+from edge.ctl.fleet.fleet import open_fleet
+from edge.ctl.output.exits import ExitCode
+from edge.ctl.remote.stream import HubFrameTransport
+from edge.remote import frames
+from tests.integration import test_recovery_file
+from tests.integration.test_recovery_file import EDGECTL, RELEASE_0_4
+from tests.support import fake_devices
+from tests.support.packaged_fleet import export_commit
+
+pytestmark = pytest.mark.long
+unprotected = test_recovery_file.unprotected
+
+
+@pytest.fixture
+def office(unprotected):
+    unprotected.add_operator("helpdesk", "--support")
+    return unprotected
+
+
+def support_keys(office, machine):
+    office.run(machine, "operator list -o json")
+    return [each["name"] for each in json.loads(office.out) if each["support"]]
+
+
+def test_a_recovery_keeps_the_key_until_it_expires_or_is_removed(office):
+    office.run("old", f"fleet recovery-file {office.file}")
+    office.recover("new")
+    assert "support key helpdesk" in office.err
+    assert support_keys(office, "new") == ["helpdesk"]
+    office.run("helpdesk", "get nodes")
+    with open_fleet() as fleet:
+        key = fleet.operator_public_key
+    office.run("new", f"operator add helpdesk --key={key} --support --expires 1s")
+    office.site.until("it expires", lambda: office.run("helpdesk", "get nodes", None))
+    office.run("new", "operator renew helpdesk")
+    assert support_keys(office, "helpdesk") == ["helpdesk"]
+    office.run("new", "operator remove helpdesk")
+    office.run("helpdesk", "get nodes", ExitCode.NOT_ALLOWED)
+
+
+def test_edgectl_0_4_0_keeps_the_role_and_reads_the_audit_log(office, tmp_path):
+    def run_old(*words):
+        return subprocess.run((*EDGECTL, *words), cwd=source, check=True, stdout=subprocess.PIPE)
+
+    source = tmp_path / "released"
+    source.mkdir()
+    export_commit(RELEASE_0_4, source)
+    office.run("old", "token create --site a")
+    with fake_devices.device_runner() as devices:
+        devices.join("n1", office.out)
+        office.site.until("n1 is ready", lambda: not office.run("old", "status", None))
+        office.use("helpdesk")
+        with open_fleet() as fleet:
+            call = bytes(frames.CALL_ID_BYTES)
+            fields = {"node": "n1", "call": call.hex(), "user": "ada", "issued_at": fleet.now()}
+            record = audit.AuditRecord(fleet="shop", action="reboot", **fields)
+            transport = HubFrameTransport("n1", call, fleet.hub, fleet.hub)
+            signed = audit.sign_record(record, fleet.operator_key.signer)
+            transport.send(frames.CLIENT_HELLO_FRAME, bytes(32), signed)
+    office.use("old")
+    assert b'"unverified"' in run_old("audit", "-o", "json").stdout.splitlines()[-1]
+    run_old("deploy-key", "add", "ci")
+    run_old("operator", "renew", "helpdesk")
+    assert support_keys(office, "old") == ["helpdesk"]
+    office.run("old", "audit --operator ada -o json")
+    assert json.loads(office.out)["type"] == "verified"
