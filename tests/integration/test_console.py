@@ -238,7 +238,7 @@ def test_aborts_a_rollout(lab, page):
     assert audit.count("control/web") == len(("pause", "resume", "promote", "abort"))
 
 
-def test_reboots_a_device(lab, page):
+def reboot_from_console(lab, page):
     """The test stands in for the updater, which a lab's device lacks."""
     machine = lab.layout.machine("n1")
     exchange = Exchange(Settings(state=machine.state, run=machine.run / "node"))
@@ -250,6 +250,10 @@ def test_reboots_a_device(lab, page):
     lab.lab("kill", "n1")
     lab.lab("boot", "n1")
     expect_state(page, "done")
+
+
+def test_reboots_a_device(lab, page):
+    reboot_from_console(lab, page)
     assert lab.fetch("n1")
     assert last_audit_entry(lab) == ("reboot", "")
 

@@ -25,7 +25,14 @@ from edge.errors import EdgeError
 from edge.remote import support
 from node.remote.handlers import HANDLERS
 from tests.hub.dashboard.test_certificate import self_signed
-from tests.integration.test_console import act, add_operator, expect_state, start, started_at
+from tests.integration.test_console import (
+    act,
+    add_operator,
+    expect_state,
+    reboot_from_console,
+    start,
+    started_at,
+)
 from tests.support import browser, labs, programs
 from tests.support.labs import PATIENCE, wait
 
@@ -157,8 +164,10 @@ def test_two_users_read_logs_and_restart_and_the_audit_log_names_each(lab, pages
 
 def test_the_log_has_a_filter_and_a_download(lab, pages, tmp_path):
     page = pages["ada"]
-    lab.say("n1", "web", "ERROR <i>one</i>\nfine")
-    start(page, "/nodes/n1", f"Logs {REPLICA}")
+    lab.say("n1", "web", "ERROR <i>one</i>" + "\nfine" * 150)
+    page.goto(f"/do?action=logs&target={REPLICA}")
+    page.get_by_role("combobox").select_option("1000")
+    page.locator("#submit").click()
     log = page.get_by_role("log")
     expect(log).to_contain_text("fine")
     page.get_by_role("searchbox").fill("error")
@@ -223,7 +232,7 @@ def test_a_device_refuses_every_other_call_that_the_hub_relays(lab, helpdesk, mo
 
 def test_a_support_key_works_on_the_command_line_within_its_limits(lab, helpdesk):
     helpdesk.edgectl("context", "insecure-registry", lab.registry)
-    for command in ("ps", "logs web/web", "restart web/web", "run web/nightly --all"):
+    for command in ("ps", "status", "logs web/web", "restart web/web", "run web/nightly --all"):
         helpdesk.edgectl(*command.split())
     for command in (
         f"deploy {lab.manifest('web', WEB.replace('hello', 'bye'))} --yes",
@@ -231,11 +240,16 @@ def test_a_support_key_works_on_the_command_line_within_its_limits(lab, helpdesk
         f"cp web/web:/etc/passwd {lab.folder}/copy",
         "secret generate web/pw",
         "stop web",
-        "node reboot n1 --now --yes",
+        "node reboot n1 --now",
         "dashboard --phone",
     ):
         helpdesk.edgectl(*command.split(), code=ExitCode.NOT_ALLOWED)
     lab.edgectl(*unit_command(lab.folder), code=ExitCode.NOT_ALLOWED)
+
+
+def test_a_user_reboots_a_device(lab, pages):
+    reboot_from_console(lab, pages["ada"])
+    assert audit(lab, "--operator", "ada")[-1]["action"] == "reboot"
 
 
 def test_the_console_survives_a_root_rotation_and_ends_with_its_key(lab, pages):
@@ -244,7 +258,8 @@ def test_the_console_survives_a_root_rotation_and_ends_with_its_key(lab, pages):
     wait(lambda: lab.edgectl("doctor", code=None).returncode == 0, "the device's new keys")
     act(page, "/deployments/web", f"Restart {REPLICA}")
     start(page, "/nodes/n1", f"Logs {REPLICA}")
-    expect(page.get_by_role("log")).to_contain_text("hello")
+    lab.say("n1", "web", "still here")
+    expect(page.get_by_role("log")).to_contain_text("still here")
     lab.edgectl("operator", "remove", "helpdesk")
     expect_state(page, "failed")
     assert page.goto("/").status != 200

@@ -34,11 +34,15 @@ from edge.remote.bodies import DeviceLogsRequest
 
 SUPPORT_ACTIONS = frozenset({"logs", "device-logs", "restart", "run", "reboot"})
 PAST_LOG_LINES = 100  # as in `edgectl logs`, to spare metered links
+PAST_LOG_LINES_CHOICES = {str(each): each for each in (PAST_LOG_LINES, 1000, 5000)}
 SYNC_PREVIEW = "Approved devices get the secrets and registry logins that they lack, in your scope."
 
 
 class Output(Protocol):
     """The page that shows a running action."""
+
+    past_lines: int
+    """How many earlier lines of each log the operator has asked for."""
 
     def write(self, text: str) -> None:
         """Append a program's output."""
@@ -124,7 +128,7 @@ def _follow_logs(
     formatter = LogFormatter(has_names=len(sources) > 1 or not sources[0].slot, has_times=True)
     printer = LogPrinter(
         fleet=fleet,
-        request=DeviceLogsRequest(lines=PAST_LOG_LINES, since=None, follow=True),
+        request=DeviceLogsRequest(lines=output.past_lines, since=None, follow=True),
         format_line=lambda line: formatter.format_line(line).encode(),
         find_targets=find,
         write=lambda content: output.write(content.decode()),

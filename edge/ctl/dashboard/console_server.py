@@ -19,7 +19,7 @@ import msgspec
 
 from edge.ctl.dashboard import console_actions
 from edge.ctl.dashboard.access_control import LOGIN_PATH, TOKEN_HEADER, BrowserRequest, User
-from edge.ctl.dashboard.console_actions import Proposal
+from edge.ctl.dashboard.console_actions import PAST_LOG_LINES, PAST_LOG_LINES_CHOICES, Proposal
 from edge.ctl.dashboard.local_server import (
     HTML_CONTENT_TYPE,
     LISTEN_HOST,
@@ -66,6 +66,7 @@ class PageStream:
 
     def __init__(self, connection: socket.socket, user: User, ends_at: float) -> None:
         self.user = user
+        self.past_lines = PAST_LOG_LINES
         self._connection = connection
         self._ends_at = ends_at
         self._lock = Lock()
@@ -243,6 +244,7 @@ class _ConsoleHandler(LocalHandler):
             if path == "/preview":
                 self.server.preview(page, query.get("action", ""), query.get("target", ""))
             elif path == "/submit":
+                page.past_lines = PAST_LOG_LINES_CHOICES.get(query.get("lines", ""), PAST_LOG_LINES)
                 self.server.submit(page, query.get("ticket", ""), query.get("typed", ""))
             else:
                 page.send(error="unknown request; reload the page")

@@ -4,7 +4,7 @@ const $ = (selector) => document.querySelector(selector);
 
 // A page of the hub could open this one under the pointer, just before a click.
 const FOCUS_DELAY = 1000; // milliseconds
-const OUTPUT_MAX = 500_000; // characters; older output is dropped
+const OUTPUT_MAX = 2_000_000; // characters; older output is dropped
 const IS_PROXIED = location.protocol === "https:"; // behind a login proxy
 const NOT_LOGGED_IN = IS_PROXIED ? "You are no longer logged in. Reload this page."
   : "You are not logged in, and a login link works once. Run edgectl dashboard for another.";
@@ -97,6 +97,7 @@ function setState(state, badge, text) {
   $("#status span").textContent = text;
   $("#submit").hidden = state !== "preview";
   $("#question").hidden = state !== "preview" || !$("#question b").textContent;
+  $("#past-lines").hidden = state !== "preview" || !isLog;
   $("#stop").hidden = state !== "running" || !isLog;
   $("#again").hidden = !action || !["failed", "stopped", "lost"].includes(state);
   restartFocusDelay();
@@ -197,7 +198,8 @@ $("#stop").addEventListener("click", () => request.abort());
 $("#again").addEventListener("click", preview);
 $("form").addEventListener("submit", (event) => {
   event.preventDefault();
-  if (!$("#submit").disabled) send("/submit", { ticket, typed: $("#question input").value });
+  if ($("#submit").disabled) return;
+  send("/submit", { ticket, typed: $("#question input").value, lines: $("#past-lines select").value });
 });
 
 // Dropping the fragment also stops a link from moving the focus to a control.
