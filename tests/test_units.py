@@ -95,6 +95,11 @@ def test_every_unit_stays_within_its_exposure_limit(tmp_path: Path) -> None:
     assert over_exposed(units, HIGHEST_EXPOSURE, tmp_path) == set()
 
 
+def test_the_consoles_example_unit_stays_within_its_exposure_limit(tmp_path: Path) -> None:
+    unit = ROOT / "docs/examples/console/tutti-console.service"
+    assert over_exposed({unit.name: unit}, {unit.name: 2.0}, tmp_path) == set()
+
+
 @pytest.mark.parametrize("name", UNITS)
 def test_documented_exposure_scores_match_systemd(name: str, tmp_path: Path) -> None:
     text, documented = UNITS[name].read_text(), dict(rows(name))
