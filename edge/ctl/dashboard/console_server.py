@@ -217,7 +217,7 @@ class _ConsoleHandler(LocalHandler):
             self._respond(HTTPStatus.OK, kind, resources.files(package).joinpath(name).read_bytes())
 
     def do_POST(self) -> None:  # noqa: N802 - named by http.server
-        self.close_connection = True  # or an unread body would count as the next request
+        self.close_connection = True  # the end of a reply's stream
         request = self._admit()
         if request is None:
             return

@@ -153,6 +153,9 @@ class LocalHandler(BaseHTTPRequestHandler):
     def _admit(self) -> BrowserRequest | None:
         """Check the request's host, site and user; return None if that has answered it."""
         headers = {name.lower(): value for name, value in self.headers.items()}
+        if "content-length" in headers or "transfer-encoding" in headers:
+            # No body is read. It would count as the next request, with a user of its own choice.
+            self.close_connection = True
         proxied = self.server.proxied
         if proxied:  # one connection carries the requests of many users
             self._user = login_proxy.parse_user(self.headers.get_all(USER_HEADER, ()))

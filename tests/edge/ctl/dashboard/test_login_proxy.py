@@ -78,6 +78,18 @@ def test_a_request_needs_the_host_name_and_exactly_one_user(stack, addresses):
         assert send(stack, address, "GET /", *users).status == 403, users
 
 
+def test_a_body_is_never_taken_for_another_users_request(stack, addresses):
+    def head(user):
+        return f"GET / HTTP/1.1\r\nHost: fleet.example\r\n{login_proxy.USER_HEADER}: {user}\r\n"
+
+    run(stack, DashboardServer(addresses[0], fake_hub(), None))
+    body = f"{head('bob')}Connection: close\r\n\r\n"
+    with socket.socket(socket.AF_UNIX) as proxy:
+        proxy.connect(str(addresses[0].socket))
+        proxy.sendall(f"{head('ada')}Content-Length: {len(body)}\r\n\r\n{body}".encode())
+        assert b"".join(iter(lambda: proxy.recv(4096), b"")).count(b"HTTP/1.1 200") == 1
+
+
 def test_only_the_group_can_connect_and_only_a_dead_socket_is_replaced(addresses):
     address = addresses[0]
     for _ in range(2):
