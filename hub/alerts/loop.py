@@ -153,8 +153,9 @@ class AlertEvaluator(Struct, kw_only=True):
         writer.site_alerts = {site: self.sites.rows(site) for site in sites}
 
     def _notify_site(self, site: str, before: AlertList, after: AlertList) -> None:
-        changes = {False: alerts_to_notify(before, after), True: alerts_to_update(before, after)}
-        for is_update, alerts in changes.items():
+        changed = alerts_to_notify(before, after)
+        updated = alerts_to_update(before, after)
+        for alerts, is_update in ((changed, False), (updated, True)):
             rows = tuple(site_alerts.notification_row(each, site) for each in alerts)
             if rows and self.notifier:
                 self.notifier.enqueue_for_site(site, rows, is_update=is_update)

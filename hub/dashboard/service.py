@@ -45,15 +45,13 @@ class DashboardService:
         if not settings.dashboard:
             return
         await self._save_series_filters()
-        guests = self.create_guest_app(asyncio.get_running_loop().time)
+        rate_limits = RateLimiter(rate=RATE_LIMIT)
+        clock = asyncio.get_running_loop().time
+        guests = SharedDashboardApp(self._writer, self._dashboard, rate_limits, clock, self._sites)
         counters = self._writer.backlog.counters
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._watch_expiry(settings))
             await certificate.serve_with_tls(guests.app, settings, counters, log, self._set_problem)
-
-    def create_guest_app(self, monotonic: Callable[[], float]) -> SharedDashboardApp:
-        limits = RateLimiter(rate=RATE_LIMIT)
-        return SharedDashboardApp(self._writer, self._dashboard, limits, monotonic, self._sites)
 
     async def _save_series_filters(self) -> None:
         """Store the filters of older links, which a new metrics database would otherwise change."""

@@ -19,6 +19,7 @@ from edge.telemetry.series import (
     SeriesPoint,
     is_sensor_name,
 )
+from edge.trust import Ledger
 from edge.units import DAY
 from hub.series.problems import DropReason, HoldReason
 from hub.series.records import ReceivedPoints
@@ -81,6 +82,7 @@ class BatchValidator(Struct, frozen=True, kw_only=True):
             return BatchVerdict(hold="hub-behind")
         verdict = BatchVerdict()
         node_sites = self.sites.record(self.state, node, self.now)
+        has_never_moved = _has_never_moved(ledger, device, node_sites)
         origin = max(0, min(batch.at, self.now + READING_AGE_MAX))  # it must fit into a float
         for series in batch.series:
             if not (0 < batch.for_s <= READING_AGE_MAX and _has_valid_names(series)):
@@ -97,6 +99,7 @@ class BatchValidator(Struct, frozen=True, kw_only=True):
                     points=points,
                     retained=frozenset(batch.at + offset for offset in series.retained),
                     crossings=crossings.shift(series.crossings, origin),
+                    has_never_moved=has_never_moved and "@" in series.of,
                 )
                 verdict.accepted.append(received)
         if verdict.dropped.keys() - {"malformed"} and self._may_be_behind(device):
@@ -130,6 +133,12 @@ class BatchValidator(Struct, frozen=True, kw_only=True):
         if self.is_unsettled or latest is None:
             return True
         return bool(recovery.lost_document_names(self.state.cache, latest.report))
+
+
+def _has_never_moved(ledger: Ledger, device: str, recent_sites: set[str]) -> bool:
+    """A name passes to another device, and so to another site, only with a replacement's token."""
+    token = ledger.vouchers.get(ledger.members[device].member.voucher)
+    return token is not None and not token.replaces and recent_sites == {token.site}
 
 
 def _has_valid_names(series: BatchSeries) -> bool:

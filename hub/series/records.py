@@ -25,6 +25,8 @@ class ReceivedPoints(Struct, frozen=True, kw_only=True, gc=False):
     retained: frozenset[int] = frozenset()
     """The times of the points that come only from retained MQTT messages."""
     crossings: Crossings = {}
+    has_never_moved: bool = False
+    """Whether the source is bound to a device whose name has only ever been at this site."""
 
 
 class StoredSeries(Struct, frozen=True, gc=False):

@@ -5,20 +5,25 @@ when its device or replica moves, and a device may send a former site's backlog 
 """
 
 import math
-from collections.abc import Iterable
+from collections.abc import Sequence
 
 from edge import names
 from edge.telemetry.series import SeriesPoint
 from hub.series.records import ReceivedPoints, StoredSeries
 
+WHOLE_HISTORY = 1
+"""The earliest `StoredSeries.site_since`, because 0 means unknown."""
+
 
 def next_site_since(
-    before: StoredSeries, after: StoredSeries, received: Iterable[ReceivedPoints], now: float
+    before: StoredSeries, after: StoredSeries, received: Sequence[ReceivedPoints], now: float
 ) -> int:
     """Return `StoredSeries.site_since` for a series that has just stored these points."""
     if _is_per_site(after):
         return 0
     since = before.site_since
+    if not since and all(part.has_never_moved for part in received):
+        since = WHOLE_HISTORY
     if not since or before.site != after.site:
         since = max(math.ceil(now), _end(before.newest), _end(after.newest))
     foreign = (point for part in received if part.site != after.site for point in part.points)

@@ -116,12 +116,6 @@ class Customers:
         self.devices.complete(device.send_series(msgspec.json.encode(batch)))
         self.hub.until("the batch is stored", lambda: device.received["stored"] > before)
 
-    def record(self, node, source, sensor, site, metric="power_w"):
-        """Send a reading after the one with which the hub sees a series arrive."""
-        for lead in (0, 3):
-            at = time.time() + lead
-            self.send(node, source, sensor, READINGS[site], at=at, metric=metric)
-
     def wait_for_readings(self, site, source):
         self.hub.until("the readings show", lambda: source in self.page(site, "/readings.csv"))
 
@@ -206,14 +200,17 @@ def populate(fleet, registry):
     for text in (SHARED.format(registry=registry), *own):
         (hub.folder / "app.toml").write_text(text)
         hub.edgectl("deploy", str(hub.folder / "app.toml"), "--yes")
+    history = {"at": time.time() // 60 * 60 - 3600, "count": 60, "seconds": 60}
     for site, value in READINGS.items():
         fleet.links[site] = hub.rows("dashboard", "--phone", "--site", site)["url"]
-        history = {"at": time.time() // 60 * 60 - 3600, "count": 60, "seconds": 60}
         fleet.send(f"{site}-gw", f"energy/meter~{site}", f"{site}-oven", value, **history)
     fleet.links["all"] = hub.rows("dashboard", "--phone")["url"]
-    for sensor in ("main", "quince-mixer"):
-        fleet.record(ROVER, f"energy/probe@{ROVER}", sensor, "quince")
-    fleet.record(ROVER, f"quince-app/quince-worker@{ROVER}", "", "quince", metric="quince_total")
+    for source, sensor, metric in (
+        ("energy/probe", "main", "power_w"),
+        ("energy/probe", "quince-mixer", "power_w"),
+        ("quince-app/quince-worker", "", "quince_total"),
+    ):
+        fleet.send(ROVER, f"{source}@{ROVER}", sensor, READINGS["quince"], metric=metric, **history)
     fleet.wait_for_readings("quince", "quince-worker")
     for name in fleet.receivers:
         hub.until("the alerts are sent", lambda name=name: notifications(fleet, name))
@@ -277,7 +274,7 @@ def test_a_moved_device_brings_nothing_along(fleet):
     fleet.hub.until("it runs", lambda: len(fleet.devices.puppets[ROVER].workloads) >= 2)
     for sensor in ("main", "quince-mixer", "quince-spooled"):  # the backlog from before the move
         fleet.send(ROVER, source, sensor, READINGS["quince"], at=moved_at - 1)
-    fleet.record(ROVER, source, "main", "walnut")
+    fleet.send(ROVER, source, "main", READINGS["walnut"], at=time.time() + 2)
     fleet.wait_for_readings("walnut", source)
     fleet.hub.until("it notifies", lambda: source in json.dumps(notifications(fleet, "walnut")))
     for site, other in itertools.permutations(READINGS):

@@ -218,9 +218,8 @@ class AlertNotifier(Struct, kw_only=True):
         """Send the notifications behind one that keeps failing; return whether any is finished."""
         failures = 0
         has_advanced = False
-        for later in outbox.notifications_to_send_ahead(
-            self._queue_of(name), name, self.writer.clock()
-        ):
+        clock = self.writer.clock
+        for later in outbox.notifications_to_send_ahead(self._queue_of(name), name, clock()):
             error = await self._attempt(name, later)
             if not isinstance(error, Unreachable):
                 self._set_queue(name, outbox.mark_sent_ahead(self._queue_of(name), name, later))
@@ -229,9 +228,7 @@ class AlertNotifier(Struct, kw_only=True):
             failures += 1
             if failures >= SEND_AHEAD_FAILURES_MAX or not isinstance(error, ServerError):
                 break
-        if has_advanced and not outbox.next_notification(
-            self._queue_of(name), name, self.writer.clock()
-        ):
+        if has_advanced and not outbox.next_notification(self._queue_of(name), name, clock()):
             del self.backoffs[name]  # a later notification has replaced the failing one
             self._set_queue(name, outbox.set_error(self._queue_of(name), name, ""))
         return has_advanced

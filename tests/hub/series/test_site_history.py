@@ -65,6 +65,16 @@ def test_a_move_that_an_older_release_stored_hides_the_history(database):
     assert starts(database) == [None, None]
 
 
+def test_a_device_that_has_never_moved_shows_its_whole_history_until_it_does(database):
+    key = KEY._replace(sensor="other")
+    store(database, "north", 60, now=720, key=key, has_never_moved=True)
+    assert starts(database, key) == [1, None]
+    store(database, "south", 120, now=780, key=key)
+    store(database, "north", 180, now=840, key=key, has_never_moved=True)
+    store(database, "north", 840, now=900, key=key, has_never_moved=True)
+    assert starts(database, key) == [840, None]
+
+
 def test_a_per_site_source_shows_its_whole_history(database):
     key = KEY._replace(source="app/meter~north")
     store(database, "north", 60, now=720, key=key)
