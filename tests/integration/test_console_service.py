@@ -254,13 +254,13 @@ def test_a_user_reboots_a_device(lab, pages):
 
 def test_the_console_survives_a_root_rotation_and_ends_with_its_key(lab, pages):
     page = pages["ada"]
-    lab.edgectl("root", "rotate", "--yes", "--no-passphrase")
+    lab.edgectl("root", "rotate", "--no-passphrase")
     wait(lambda: lab.edgectl("doctor", code=None).returncode == 0, "the device's new keys")
     act(page, "/deployments/web", f"Restart {REPLICA}")
     start(page, "/nodes/n1", f"Logs {REPLICA}")
     lab.say("n1", "web", "still here")
     expect(page.get_by_role("log")).to_contain_text("still here")
     lab.edgectl("operator", "remove", "helpdesk")
-    expect_state(page, "failed")
+    expect(page.get_by_role("log")).to_contain_text("support key helpdesk")  # the refusal
     assert page.goto("/").status != 200
     assert {each["user"] for each in audit(lab, "--operator", "helpdesk")} == {"", *USERS}

@@ -54,18 +54,16 @@ def test_edgectl_0_4_0_keeps_the_role_and_reads_the_audit_log(office, tmp_path):
     source.mkdir()
     export_commit(RELEASE_0_4, source)
     office.run("old", "token create --site a")
-    with fake_devices.device_runner() as devices:
-        devices.join("n1", office.out)
-        office.site.until("n1 is ready", lambda: not office.run("old", "status", None))
-        office.use("helpdesk")
-        with open_fleet() as fleet:
-            call = bytes(frames.CALL_ID_BYTES)
-            fields = {"node": "n1", "call": call.hex(), "user": "ada", "issued_at": fleet.now()}
-            record = audit.AuditRecord(fleet="shop", action="reboot", **fields)
-            transport = HubFrameTransport("n1", call, fleet.hub, fleet.hub)
-            signed = audit.sign_record(record, fleet.operator_key.signer)
-            transport.send(frames.CLIENT_HELLO_FRAME, bytes(32), signed)
-    office.use("old")
+    fake_devices.FakeDevice("n1", office.out).enrol()
+    office.use("helpdesk")
+    with open_fleet() as fleet:
+        call = bytes(frames.CALL_ID_BYTES)
+        fields = {"node": "n1", "call": call.hex(), "user": "ada", "issued_at": fleet.now()}
+        record = audit.AuditRecord(fleet="shop", action="reboot", **fields)
+        transport = HubFrameTransport("n1", call, fleet.hub, fleet.hub)
+        signed = audit.sign_record(record, fleet.operator_key.signer)
+        transport.send(frames.CLIENT_HELLO_FRAME, bytes(32), signed)
+    office.run("old", "root rotate --no-passphrase")  # a subprocess lacks the cheaper hash
     assert b'"unverified"' in run_old("audit", "-o", "json").stdout.splitlines()[-1]
     run_old("deploy-key", "add", "ci")
     run_old("operator", "renew", "helpdesk")
