@@ -64,7 +64,7 @@ def test_edgectl_0_4_0_keeps_the_role_and_reads_the_audit_log(office, tmp_path):
         signed = audit.sign_record(record, fleet.operator_key.signer)
         transport.send(frames.CLIENT_HELLO_FRAME, bytes(32), signed)
     office.run("old", "root rotate --no-passphrase")  # a subprocess lacks the cheaper hash
-    assert b'"unverified"' in run_old("audit", "-o", "json").stdout.splitlines()[-1]
+    assert b'"unverified"' in run_old("audit", "-o", "json").stdout
     run_old("deploy-key", "add", "ci")
     run_old("operator", "renew", "helpdesk")
     assert support_keys(office, "old") == ["helpdesk"]

@@ -228,7 +228,7 @@ def _serve_behind_proxy(
 
     if not (folder and url and console_url):
         raise click.UsageError("--listen, --url and --console-url are needed together")
-    addresses = login_proxy.parse_addresses(folder, url, console_url)
+    addresses = login_proxy.parse_addresses(str(folder), url, console_url)
     with open_fleet(opts.context) as fleet:
         service.serve(fleet, *addresses)
 

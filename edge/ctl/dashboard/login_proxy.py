@@ -10,7 +10,6 @@ The proxy authenticates each request, and names its user in a header. Therefore:
 
 import re
 from collections.abc import Sequence
-from pathlib import PurePath
 
 from msgspec import Struct
 
@@ -27,7 +26,7 @@ _URL = re.compile(r"https://(?P<host>[a-z0-9][a-z0-9.-]*)(?::443|(?P<port>:[1-9]
 class ProxiedAddress(Struct, frozen=True):
     """A server's Unix socket, and the origin under which the proxy offers it to browsers."""
 
-    socket: PurePath
+    socket: str
     host_name: str
     port_suffix: str
 
@@ -42,18 +41,18 @@ class ProxiedAddress(Struct, frozen=True):
 
 
 def parse_addresses(
-    folder: PurePath, url: str, console_url: str
+    folder: str, url: str, console_url: str
 ) -> tuple[ProxiedAddress, ProxiedAddress]:
     """Return the addresses of the dashboard and of the console; raise `ConfigError`."""
-    dashboard = _parse_address(folder / "dashboard.sock", url, "--url")
-    console = _parse_address(folder / "console.sock", console_url, "--console-url")
+    dashboard = _parse_address(f"{folder}/dashboard.sock", url, "--url")
+    console = _parse_address(f"{folder}/console.sock", console_url, "--console-url")
     if dashboard.host_name == console.host_name:
         problem = f"cannot use {console.host_name} for both --url and --console-url"
         raise ConfigError(f"{problem}: the hub's pages could act for users; use two host names")
     return dashboard, console
 
 
-def _parse_address(socket: PurePath, url: str, option: str) -> ProxiedAddress:
+def _parse_address(socket: str, url: str, option: str) -> ProxiedAddress:
     match = _URL.fullmatch(url.lower())
     if match is None:
         advice = "write https://HOST or https://HOST:PORT, without a path"

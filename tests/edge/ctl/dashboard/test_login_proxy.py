@@ -27,7 +27,7 @@ URLS = ("https://Fleet.example:443/", "https://console.example:9443")
 @pytest.fixture
 def addresses():
     with TemporaryDirectory() as folder:  # the path of a socket must be short
-        yield login_proxy.parse_addresses(Path(folder), *URLS)
+        yield login_proxy.parse_addresses(folder, *URLS)
 
 
 @pytest.fixture
@@ -47,7 +47,7 @@ def send(stack, address, line, *users, **headers):
     connection = stack.enter_context(closing(http.client.HTTPConnection(address.host)))
     connection.sock = socket.socket(socket.AF_UNIX)
     connection.sock.settimeout(60)
-    connection.sock.connect(str(address.socket))
+    connection.sock.connect(address.socket)
     connection.putrequest(*line.split(), skip_host="Host" in headers)
     for name, value in (*headers.items(), *((login_proxy.USER_HEADER, each) for each in users)):
         connection.putheader(name.replace("_", "-"), value)
@@ -66,7 +66,7 @@ def fake_hub(events=()):
 )
 def test_the_console_needs_a_host_name_of_its_own_with_tls(url):
     with pytest.raises(ConfigError, match="--console-url"):
-        login_proxy.parse_addresses(Path("/run/a"), URLS[0], url)
+        login_proxy.parse_addresses("/run/a", URLS[0], url)
 
 
 def test_a_request_needs_the_host_name_and_exactly_one_user(stack, addresses):
@@ -85,7 +85,7 @@ def test_a_body_is_never_taken_for_another_users_request(stack, addresses):
     run(stack, DashboardServer(addresses[0], fake_hub(), None))
     body = f"{head('bob')}Connection: close\r\n\r\n"
     with socket.socket(socket.AF_UNIX) as proxy:
-        proxy.connect(str(addresses[0].socket))
+        proxy.connect(addresses[0].socket)
         proxy.sendall(f"{head('ada')}Content-Length: {len(body)}\r\n\r\n{body}".encode())
         assert b"".join(iter(lambda: proxy.recv(4096), b"")).count(b"HTTP/1.1 200") == 1
 
@@ -94,10 +94,10 @@ def test_only_the_group_can_connect_and_only_a_dead_socket_is_replaced(addresses
     address = addresses[0]
     for _ in range(2):
         with DashboardServer(address, fake_hub(), None):
-            assert stat.S_IMODE(address.socket.stat().st_mode) == 0o660
+            assert stat.S_IMODE(Path(address.socket).stat().st_mode) == 0o660
             with pytest.raises(ConfigError):
                 DashboardServer(address, fake_hub(), None)
-    address.socket.parent.chmod(0o777)
+    Path(address.socket).parent.chmod(0o777)
     with pytest.raises(ConfigError):
         DashboardServer(address, fake_hub(), None)
 
