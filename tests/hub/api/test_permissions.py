@@ -38,6 +38,7 @@ EXPECTED = {
         "POST /v1/links",
         "POST /v1/nodes/{name}/calls",
         "POST /v1/reports",
+        "POST /v1/sites/{name}/links",
         "POST /v1/sites/{name}/bundle",
     ],
     "operator ci-upload": [
