@@ -130,7 +130,7 @@ def test_hub_gets_no_signature_and_no_log_line(chromium, signatures, monkeypatch
         typed = f"typed={DEVICES['n3'].id}"
         for query in (f"restart&target={DB}", f"approve&target=n3&{typed}", f"logs&target={DB}"):
             popup = open_popup(page, f"/do?action={query}#submit")
-            assert popup.locator("input").input_value() == ""
+            assert popup.locator("#question input").input_value() == ""
             assert popup.evaluate("document.activeElement.tagName") == "BODY"
             page.evaluate("read()")
         tickets = set(server._tickets)  # noqa: SLF001 - even a leaked ticket must be useless
