@@ -25,6 +25,8 @@ class ReceivedPoints(Struct, frozen=True, kw_only=True, gc=False):
     retained: frozenset[int] = frozenset()
     """The times of the points that come only from retained MQTT messages."""
     crossings: Crossings = {}
+    has_never_moved: bool = False
+    """Whether the source is bound to a device whose name has only ever been at this site."""
 
 
 class StoredSeries(Struct, frozen=True, gc=False):
@@ -40,6 +42,8 @@ class StoredSeries(Struct, frozen=True, gc=False):
     newest: SeriesPoint
     live_until: int = 0
     """If the newest point is from a retained message, the end of the newest one that is not."""
+    site_since: int = 0
+    """From when all its points are from ``site``; 0 if unknown, and for a per-site source."""
 
     @property
     def last_seen_at(self) -> int:

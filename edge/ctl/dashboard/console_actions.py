@@ -32,18 +32,26 @@ from edge.errors import ConfigError, EdgeError
 from edge.remote import exec_stream
 from edge.remote.bodies import DeviceLogsRequest
 
+SUPPORT_ACTIONS = frozenset({"logs", "device-logs", "restart", "run", "reboot"})
 PAST_LOG_LINES = 100  # as in `edgectl logs`, to spare metered links
+PAST_LOG_LINES_CHOICES = {str(each): each for each in (PAST_LOG_LINES, 1000, 5000)}
 SYNC_PREVIEW = "Approved devices get the secrets and registry logins that they lack, in your scope."
 
 
 class Output(Protocol):
     """The page that shows a running action."""
 
+    past_lines: int
+    """How many earlier lines of each log the operator has asked for."""
+
     def write(self, text: str) -> None:
         """Append a program's output."""
 
     def is_closed(self) -> bool:
         """Return whether the operator has left the page."""
+
+    def is_expired(self) -> bool:
+        """Return whether a login proxy must check the user again."""
 
 
 class Proposal(Struct, frozen=True, kw_only=True):
@@ -73,7 +81,10 @@ def prepare(fleet: Fleet, action: str, target: str) -> Proposal:
     if action not in ACTIONS or not (is_replica or names.is_name(target)):
         raise ConfigError("this link has an unknown action or target; upgrade edgectl")
     fleet.snapshot.trusted_keys()
-    fleet.require_full_operator()
+    if action in SUPPORT_ACTIONS:
+        fleet.require_remote_calls()
+    else:
+        fleet.require_full_operator()
     return ACTIONS[action](fleet, target)
 
 
@@ -117,13 +128,16 @@ def _follow_logs(
     formatter = LogFormatter(has_names=len(sources) > 1 or not sources[0].slot, has_times=True)
     printer = LogPrinter(
         fleet=fleet,
-        request=DeviceLogsRequest(lines=PAST_LOG_LINES, since=None, follow=True),
+        request=DeviceLogsRequest(lines=output.past_lines, since=None, follow=True),
         format_line=lambda line: formatter.format_line(line).encode(),
         find_targets=find,
         write=lambda content: output.write(content.decode()),
-        is_cancelled=output.is_closed,
+        is_cancelled=lambda: output.is_closed() or output.is_expired(),
     )
-    if code := printer.run(sources):
+    code = printer.run(sources)
+    if output.is_expired():
+        raise CommandExit(ExitCode.TIMED_OUT, "a log is followed for one hour; start again")
+    if code:
         raise CommandExit(code, "cannot read every log; the output has the reason")
 
 
