@@ -91,7 +91,8 @@ def _expiring_credential(credential: Credential, left: float) -> Problem:
     else:
         subject = LINK_PREFIX + name
         title = f"dashboard link {name}"
-        create = f"edgectl dashboard --{credential.kind} --name {name}"
+        site = f" --site {credential.site}" if credential.site else ""
+        create = f"edgectl dashboard --{credential.kind}{site} --name {name}"
         advice = f"edgectl dashboard revoke {name}, then if still needed: {create}"
     summary = f"{title} {_format_expiry(left)}"
     return Problem(Kind.CREDENTIAL_EXPIRING, Subject(subject), "warning", summary, advice)

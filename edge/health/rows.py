@@ -28,6 +28,8 @@ class Credential(Struct, frozen=True, gc=False):
     name: str
     issued_at: float
     expires_at: float
+    site: str = ""
+    """The only site that a link shows."""
 
 
 class SeriesExcursion(Struct, frozen=True, kw_only=True):

@@ -27,8 +27,9 @@ def issued_credentials(
         yield Credential("mqtt", client, newest.issued_at, newest.not_after)
     for link in links.retained_share_links(share_links, view.ledger, now):
         if link.is_long_lived:
+            lifetime = (link.made_at, link.ends_at)
             is_wall = link.shows == "wall"
-            yield Credential("wall" if is_wall else "phone", link.name, link.made_at, link.ends_at)
+            yield Credential("wall" if is_wall else "phone", link.name, *lifetime, link.site)
 
 
 class HourlyCounters(Struct, frozen=True, kw_only=True):

@@ -394,6 +394,12 @@ EXHAUSTIVE_PARTS = {
         integration("console console_isolation dashboard"),
         ("edge/ctl/dashboard", "edge/ctl/actions", "edge/web", "hub/dashboard"),
     ),
+    "customers": Part(
+        10,
+        "links and alert receivers for one site, support keys and the console service",
+        integration("site_links support_keys console_service"),
+        ("hub/dashboard", "hub/alerts", "hub/series", "edge/ctl/dashboard", "edge/remote"),
+    ),
     "operator": Part(
         10,
         "the dashboard, remote access, permissions and edgectl",

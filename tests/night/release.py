@@ -53,6 +53,8 @@ RELEASE_PARTS = {
             "audit",
             "console::restarts_a_replica",
             "console_isolation",
+            "console_service::two_users_read_logs_and_restart_and_the_audit_log_names_each",
+            "site_links::a_moved_device_brings_nothing_along",
         ),
     ),
     "release-workloads": Part(

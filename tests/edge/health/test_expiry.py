@@ -10,6 +10,8 @@ import pytest
 
 from edge import tls
 from edge.documents import CertificateRequest
+from edge.health import FleetRows, expiry
+from edge.health.rows import Credential
 from edge.units import DAY
 from hub.alerts import inputs
 from hub.alerts.lifecycle import RESOLVE_DELAY
@@ -101,6 +103,15 @@ async def test_long_lived_link_alerts_until_it_is_replaced_or_revoked(writer, re
     else:
         await ask(writer, "DELETE", "/v1/links/wall")
     assert not await alerting(writer, 204)
+
+
+def test_the_advice_for_a_sites_link_keeps_its_site():
+    link = Credential("phone", "chef", NOW - 200 * DAY, NOW, "hotel")
+    rows = FleetRows(
+        now=NOW, ledger=builders.empty_ledger(), nodes=(), replicas=(), credentials=[link]
+    )
+    (problem,) = expiry.check_credentials(rows)
+    assert "--phone --site hotel --name chef" in problem.advice
 
 
 async def test_long_lived_join_token_alerts_until_its_site_has_a_new_one(writer):
