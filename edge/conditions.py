@@ -20,7 +20,15 @@ FEATURE = "conditions"
 HOLD = "hold"
 """The replica may not update, start or run. The code names the cause."""
 HOURS_HOLD = "hours"
-"""The code of the only hold that stops a replica without counting as an outage."""
+STOP_HOLD = "site-stop"
+PAUSE_HOLDS = frozenset({HOURS_HOLD, STOP_HOLD})
+"""The codes of the holds that stop a replica without counting as an outage."""
+HELD_PROGRAM = "held-program"
+"""The replica's site keeps the program of an earlier ``revision``.
+
+The code is ``passed`` after the bake time, and ``running`` before. The status never has ``proved``,
+which would vouch for a program that the replica has not run.
+"""
 EXIT = "exit"
 """The last failure since the replica ran stably was an exit. The code is the exit code."""
 ROTATION = "rotation"
@@ -47,6 +55,8 @@ UNVERIFIED = "unverified"
 
 The code is ``hours``, ``clock`` (it cannot tell when its hours begin), ``reload`` or ``failed``.
 """
+UNVERIFIED_STOPPED = "stopped"
+"""What a rollout shows in the place of that code for a replica that is stopped at its site."""
 NOT_EXCLUSIVE = "not-exclusive"
 """``unconfirmed``: a change to ``strict`` is incomplete, because of ``problem``. Set by the hub."""
 ADVICE = "advice"
@@ -128,6 +138,21 @@ def unverified_code(replica: HasConditions) -> str:
     """Return the code of a replica's condition `UNVERIFIED`, or ""."""
     condition = find(replica, UNVERIFIED)
     return condition.code if condition else ""
+
+
+def is_paused(replica: HasConditions) -> bool:
+    """Return whether a replica is meant not to run: outside its hours, or at a stopped site."""
+    return any(each.kind == HOLD and each.code in PAUSE_HOLDS for each in replica.conditions)
+
+
+def is_stopped(replica: HasConditions) -> bool:
+    """Return whether a replica's device knows that it is stopped at its site."""
+    return find(replica, HOLD, STOP_HOLD) is not None
+
+
+def has_passed(status: ReplicaStatus) -> bool:
+    """Return whether a replica has passed its bake time, even if only with a held program."""
+    return status.proved or find(status, HELD_PROGRAM, "passed") is not None
 
 
 def is_restoring(replica: HasConditions) -> bool:

@@ -164,6 +164,7 @@ def alert_rule_table(rule: AlertRule) -> dict[str, object]:
     for key, limit in (("above", rule.above), ("below", rule.below)):
         if limit is not None:
             table[key] = int(limit) if limit % 1 == 0 else limit
+    table.update(rule.templates.items())
     for key, seconds in (("for", rule.duration), ("missing_for", rule.missing_for)):
         if seconds:
             table[key] = units.format_exact_duration(seconds)
@@ -237,12 +238,21 @@ def _flatten(value: object, prefix: str = "") -> dict[str, object]:
     if isinstance(value, Workload) and value.disk:
         leaves["qemu"] = leaves.pop("image")
     if isinstance(value, Workload):
-        del leaves["collect"]
+        del leaves["collect"], leaves["held"]
+        leaves |= _flatten_holds(value)
         leaves.pop("backup.fleet_id", None)  # no manifest has it
         leaves |= _flatten({f"collect[{at}]": each for at, each in enumerate(value.collect)})
     if isinstance(value, Rollout):
         leaves["waves"] = leaves.pop("written_waves") or value.waves
     return leaves
+
+
+def _flatten_holds(workload: Workload) -> dict[str, object]:
+    return {
+        f"held.{site}": f"revision {revision}, {format_image(program.disk or program.image)}"
+        for program in workload.held
+        for site, revision in program.sites.items()
+    }
 
 
 def _flatten_values(key: str, table: ValueTable) -> dict[str, object]:

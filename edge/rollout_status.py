@@ -50,11 +50,11 @@ def has_empty_wave(newest: Deployment, status: RolloutRow | None) -> bool:
     """Return whether the current wave has too few devices or workloads left to pass."""
     if not (newest.rollout and status) or status.phase not in {"rolling", "paused"}:
         return False
-    hosts = [evidence.Seen(node=each.node, proved=True) for each in status.units]
+    started = [each for each in status.units if each.wave <= status.wave]
+    hosts = [evidence.Seen(node=each.node, proved=True) for each in started]
     is_last = status.wave >= status.waves
     is_stalled = status.phase == "paused" and not (is_last or is_paused_by_operator(status))
     if is_stalled and newest.rollout.waves_by == "site":
-        started = [each for each in status.units if each.wave <= status.wave]
         untested = {workload_of(e.slot) for e in status.units} - {
             workload_of(e.slot) for e in started
         }

@@ -1,22 +1,31 @@
-"""Substitutes values and device labels for ``@{key}`` in a workload's env and files.
+"""Resolves a signed workload for one site or device: its held program, and its placeholders.
 
-The first of these applies: the device's value, its site's value, its label, the default.
-Operators sign all of them, so a hub cannot change the result. ``@{site}`` and
-``@{node}`` are always defined. ``@@{`` is the escape for a literal ``@{``.
+For ``@{key}`` in env and files, the first of these applies: the device's value, its site's value,
+its label, the default. Operators sign all of them, so a hub cannot change the result. ``@{site}``
+and ``@{node}`` are always defined. ``@@{`` is the escape for a literal ``@{``.
+
+Alert limits and hours use only the site's value and the default, so that a failover keeps them.
 """
 
 import re
-from collections.abc import Iterable, Mapping
-from typing import Protocol
+from collections.abc import Callable, Iterable, Mapping
+from typing import Protocol, TypeVar
 
 from msgspec.structs import replace
 
-from edge.model import ValueTable, Workload
+from edge import units
+from edge.model import AlertRule, Hours, ValueTable, Workload
 
 SITE_LABEL = "site"
 NODE_LABEL = "node"
 HOST_NAME_MAX = 64  # gethostname(2)
 LABEL_PLACEHOLDER_PATTERN = re.compile(r"@(@?)\{([^{}\n]*)\}")
+SettingsT = TypeVar("SettingsT", AlertRule, Hours)
+SETTING_PARSERS: Mapping[str, Callable[[str], object]] = {
+    "above": float,
+    "below": float,
+    "lasts": units.parse_seconds,
+}
 
 
 class LabelledDevice(Protocol):
@@ -67,7 +76,7 @@ def missing_label(workload: Workload, labels: Mapping[str, str]) -> str:
 
 def missing_value(workload: Workload, device: LabelledDevice) -> str:
     """Return the first key of ``[values]`` that has no text for a device, or ""."""
-    for key, table in workload.value_tables.items():
+    for key, table in with_site_program(workload, device.site).value_tables.items():
         if table.default is None and _select_text(key, table, device) is None:
             return key
     return ""
@@ -86,14 +95,46 @@ def _select_text(key: str, table: ValueTable, device: LabelledDevice) -> str | N
 
 def device_values(workload: Workload, device: LabelledDevice) -> dict[str, str]:
     """Return the text of each of a workload's placeholders that has one on a device."""
+    workload = with_site_program(workload, device.site)
     own = {SITE_LABEL: device.site, NODE_LABEL: device.name}
     tables = ((key, workload.value_tables.get(key, ValueTable())) for key in workload.values)
     texts = ((key, _select_text(key, table, device)) for key, table in tables)
     return {key: text for key, text in texts if text is not None} | own
 
 
+def with_site_program(workload: Workload, site: str) -> Workload:
+    """Return a workload with the program that a site runs, and without the holds."""
+    return workload.with_program(workload.held_program(site)) if workload.held else workload
+
+
+def workload_at_site(workload: Workload, site: str) -> Workload:
+    """Return a workload with a site's program, alert limits and hours."""
+    workload = with_site_program(workload, site)
+    if not workload.site_values:
+        return workload
+    texts = {key: e.site.get(site, e.default or "") for key, e in workload.site_values.items()}
+    return replace(
+        workload,
+        alerts={name: _fill_in_settings(rule, texts) for name, rule in workload.alerts.items()},
+        hours=workload.hours and _fill_in_settings(workload.hours, texts),
+        site_values={},
+    )
+
+
+def _fill_in_settings(settings: SettingsT, texts: Mapping[str, str]) -> SettingsT:
+    try:
+        fields = {
+            name: SETTING_PARSERS.get(name, str)(substitute_labels(template, texts))
+            for name, template in settings.templates.items()
+        }
+    except ValueError:  # `edgectl` signs no such value, and a daemon must not fail on one
+        fields = {}
+    return replace(settings, templates={}, **fields)
+
+
 def workload_on_device(workload: Workload, device: LabelledDevice) -> Workload:
     """Return a workload as a device runs it, without the values of other devices."""
+    workload = workload_at_site(workload, device.site)
     return substitute_workload_labels(workload, device_values(workload, device))
 
 

@@ -5,6 +5,7 @@ manifest. `format_mib`, `format_size` and `format_duration` round, for display o
 """
 
 import math
+import re
 from collections.abc import Callable, Iterable, Iterator
 from typing import TypeVar
 
@@ -21,6 +22,16 @@ DAY = 86_400.0
 SIZE_UNITS = ((GIB, "GiB"), (MIB, "MiB"), (KIB, "KiB"))
 TIME_UNITS = ((3600, "h"), (60, "m"), (1, "s"))
 DECIMAL_DISPLAY_THRESHOLD = 10  # larger numbers are shown without a decimal
+DURATION_PATTERN = r"([0-9]{1,15}(?:\.[0-9]{1,9})?) ?(ms|s|m|h|d)"
+MILLISECONDS_BY_UNIT = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
+
+
+def parse_seconds(text: str) -> float:
+    """Return a duration such as ``90m`` in seconds; raise `ValueError` for any other text."""
+    match = re.fullmatch(DURATION_PATTERN, text)
+    if match is None:
+        raise ValueError(f"cannot read {text!r} as a duration")
+    return float(match[1]) * MILLISECONDS_BY_UNIT[match[2]] / 1000
 
 
 def format_exact_size(count: int) -> str:

@@ -169,6 +169,20 @@ def make_shell_completer(kind: str) -> Callable[..., list[str]]:
     return ask
 
 
+def _single_site(_context: Context, _parameter: Parameter, sites: tuple[str, ...]) -> str:
+    if len(set(sites)) > 1:  # click would silently use the last one
+        raise click.BadParameter("name one site, and repeat the command for the others")
+    return sites[0] if sites else ""
+
+
+site_option = click.option(
+    "--site",
+    type=NAME_PARAM,
+    multiple=True,
+    callback=_single_site,
+    metavar="SITE",
+    help="Only this site.",
+)
 COMPLETE_NODES = make_shell_completer("nodes")
 COMPLETE_DEPLOYMENTS = make_shell_completer("deployments")
 output_option = click.option(

@@ -6,7 +6,7 @@ A new kind needs a row here and a rule for its signers (`edge.trust.operator_rul
 `edge.trust.device_rules`).
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from functools import cache
 from types import MappingProxyType
 from typing import Literal
@@ -87,6 +87,10 @@ STORED_KINDS: Mapping[str, StoredDocumentKind] = MappingProxyType(
         "control": StoredDocumentKind(
             types=(operator_signed.Control,), recipients="custom", versions=10
         ),
+        # A device that lost it would start the workloads.
+        "stop": StoredDocumentKind(
+            types=(operator_signed.SiteStop,), recipients="custom", is_vital=True
+        ),
         "secret": StoredDocumentKind(types=(operator_signed.Secret,), recipients="custom"),
         "upgrade": StoredDocumentKind(types=(upgrades.Upgrade,), recipients="custom", versions=10),
         "assignment": StoredDocumentKind(types=(voices.Assignment,), recipients="custom"),
@@ -117,7 +121,7 @@ SETTINGS_PREFIXES = tuple(
     if issubclass(kind.types[0], SettingsDocument)
 )
 """How the names of all `SettingsDocument` kinds begin."""
-_DEPLOYMENT_KINDS = frozenset({"deployment", "control", "secret"})
+_DEPLOYMENT_KINDS = frozenset({"deployment", "control", "stop", "secret"})
 """The kinds whose names begin with ``KIND/DEPLOYMENT``, except for registry logins."""
 _RANKS = {prefix: rank for rank, prefix in enumerate(STORED_KINDS)}
 
@@ -148,6 +152,18 @@ def streams_for(recipients: Recipients, subject: str = "") -> list[str]:
     return [
         name if recipients == "fleet" else f"{name}/{subject}" for name in kinds_for(recipients)
     ]
+
+
+def with_site_stops(streams: Iterable[str], site: str) -> Iterator[str]:
+    """Yield these names, with each deployment preceded by its stop at a site.
+
+    In this order, a device never has a revision that it could start without knowing of the stop.
+    """
+    for stream in streams:
+        kind, _, name = stream.partition("/")
+        if kind == "deployment":
+            yield operator_signed.stop_stream(name, site)
+        yield stream
 
 
 def stream_deployment(stream: str) -> str:

@@ -17,7 +17,18 @@ from edge.documents.base import (
     SettingsDocument,
 )
 from edge.model import Since
-from edge.names import APPROVAL_LABEL, Counter, Digest, KeyText, Labels, Name, Seconds, Short, Text
+from edge.names import (
+    APPROVAL_LABEL,
+    Counter,
+    Digest,
+    KeyText,
+    Labels,
+    Name,
+    Seconds,
+    Short,
+    Text,
+    parts_of,
+)
 from edge.rollout.shapes import Rollout
 
 COMMAND_BODY_MAX = 16 * 1024
@@ -26,6 +37,8 @@ FAILURE_TIMEOUT_MAX = 60.0
 """Seconds; the default of ``failover_after``, and the wait for a missing dependency."""
 APPROVAL_PENDING = "pending"
 """The `Node.approval_mark` of a device that may run nothing until it is approved."""
+ALL_WORKLOADS = "*"
+"""In `SiteStop.workloads`, it also covers the workloads that later revisions add."""
 
 
 class ImageOrigin(model.Value, frozen=True):
@@ -89,6 +102,12 @@ class Deployment(Document, frozen=True, tag="deployment"):
     def workloads_by_name(self) -> dict[str, model.Workload]:
         """Return the revision's workloads by name."""
         return {each.name: each for each in self.workloads}
+
+    @property
+    def held_sites(self) -> dict[str, int]:
+        """Return each held site, in order, with the revision whose program it keeps."""
+        programs = (program for each in self.workloads for program in each.held)
+        return dict(sorted(item for each in programs for item in each.sites.items()))
 
 
 class Tombstone(Document, frozen=True, tag="tombstone"):
@@ -279,6 +298,40 @@ class SiteNetwork(SettingsDocument, frozen=True, tag="network"):
     def stream(self) -> str:
         """Return the name of the revision history of this site's network settings."""
         return f"network/{self.site}"
+
+
+class SiteStop(SettingsDocument, frozen=True, tag="stop"):
+    """The workloads of one deployment that are stopped at one site.
+
+    It is no part of a revision, because a revision reaches every site and repeats run-once jobs.
+    """
+
+    name: Name
+    site: Annotated[Name, Since(13, called="stop --site")]
+    version: Counter
+    issued_at: Seconds
+    workloads: Annotated[tuple[Short, ...], Meta(max_length=256)] = ()
+    """Names, or `ALL_WORKLOADS`; empty after a start."""
+    scope: Short = ""
+
+    @property
+    def stream(self) -> str:
+        """Return the name of the history of this deployment's stops at this site."""
+        return stop_stream(self.name, self.site)
+
+    def includes(self, workload: str) -> bool:
+        """Return whether the stop names a workload."""
+        return ALL_WORKLOADS in self.workloads or workload in self.workloads
+
+    def stops(self, slot: str) -> bool:
+        """Return whether a replica at this site must not run. A numbered one belongs to no site."""
+        workload, separator, _ = parts_of(slot)
+        return separator != "." and self.includes(workload)
+
+
+def stop_stream(deployment: str, site: str) -> str:
+    """Return the document name of a `SiteStop`."""
+    return f"stop/{deployment}/{site}"
 
 
 class Secret(Document, frozen=True, tag="secret"):

@@ -62,6 +62,7 @@ _CHECKS = (
     upgrades.check_progress,
     signers.check_revisions,
     deployments.check_states,
+    deployments.check_site_stops,
     deployments.check_outages,
     jobs.check_runs,
     replicas.check_states,

@@ -49,6 +49,19 @@ def check_states(rows: FleetRows) -> Iterator[Problem]:
             yield Problem(Kind.NO_REPLICAS, subject, "warning", summary, advice)
 
 
+def check_site_stops(rows: FleetRows) -> Iterator[Problem]:
+    """Yield the stops that an online device does not know of, such as after a downgrade."""
+    for name, stops in rows.ledger.stops.items():
+        online = (e for e in rows.replicas if e.deployment == name and e.state != "unknown")
+        covered = (e for e in online if e.node and e.site in stops and stops[e.site].stops(e.slot))
+        if unaware := [each for each in covered if not conditions.is_stopped(each)]:
+            replicas = join_truncated(f"{each.replica} on {each.node}" for each in unaware)
+            summary = f"{name} is stopped at some sites, but the stop has not reached {replicas}"
+            advice = "edgectl events; upgrade a device that is too old for `stop --site`"
+            subject = deployment_subject(name)
+            yield Problem(Kind.DEPLOYMENT_STOPPING, subject, "warning", summary, advice)
+
+
 def check_outages(rows: FleetRows) -> Iterator[Problem]:
     """Yield an outage for each site without a healthy replica, as callers stay in their site."""
     yield from _unmatched_workloads(rows)

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from functools import lru_cache
 
 from edge.api.nodes import JobRow, ReplicaRow
+from edge.conditions import is_stopped
 from edge.documents import Deployment
 from edge.health.problems import Kind, Problem, replica_subject
 from edge.health.rows import FleetRows
@@ -35,7 +36,7 @@ def check_runs(rows: FleetRows) -> Iterator[Problem]:
                 yield Problem(
                     Kind.FUNCTION_RUN_FAILED, replica_subject(row), "notice", summary, advice
                 )
-            if spec and spec.run and spec.run.at and not spec.hours:
+            if spec and spec.run and spec.run.at and not (spec.hours or is_stopped(row)):
                 yield from _missed_run(rows, row, spec.run, workload.deployment)
 
 

@@ -3,7 +3,15 @@
 from collections.abc import Iterable, Iterator
 
 from edge.manifest import converters, fields, scalars, sections, subtables
-from edge.manifest.declarations import DURATION, TEXT, Field, Schema, list_of, map_of
+from edge.manifest.declarations import (
+    DURATION,
+    PLACEHOLDER_PATTERN,
+    TEXT,
+    Field,
+    Schema,
+    list_of,
+    map_of,
+)
 from edge.manifest.fields import TomlTable
 from edge.model import Workload
 from edge.model.metrics import DEFAULT_STALE_AFTER, AlertRule, Collect
@@ -14,7 +22,7 @@ MAX_VALUES = 32  # `Collect.values`
 MAX_RULES = 64  # `Workload.alerts`
 MAX_DURATION = 7 * DAY
 MAX_LIMIT = 2.0**53  # the largest value of a metric
-NUMBER: Schema = {"type": "number"}
+LIMIT: Schema = {"type": ["number", "string"], "pattern": PLACEHOLDER_PATTERN}
 
 COLLECT = {
     "topic": Field(
@@ -34,8 +42,12 @@ ALERT = {
     "sensors": Field(
         list_of(TEXT), 'The sensors, such as "freezer-*". Default: all.', bundle="value"
     ),
-    "above": Field(NUMBER, "Alert if the value is above this limit.", bundle="value"),
-    "below": Field(NUMBER, "Alert if the value is below this limit.", bundle="value"),
+    "above": Field(
+        LIMIT, 'Alert if the value is above this limit: 8, or "@{KEY}".', bundle="value"
+    ),
+    "below": Field(
+        LIMIT, 'Alert if the value is below this limit: 2, or "@{KEY}".', bundle="value"
+    ),
     "for": Field(DURATION, "How long the value must stay beyond a limit. Default: 0."),
     "missing_for": Field(DURATION, "Alert if a sensor is silent for this long.", bundle="value"),
     "duration": Field(bundle="value"),

@@ -22,18 +22,19 @@ from edge.manifest import (
     scalars,
     secret_table,
     sections,
+    site_settings,
     values,
     workloads,
 )
 from edge.manifest.drafts import Draft, Manifest
 from edge.manifest.fields import Place, Source, TomlTable
-from edge.model import Workload
+from edge.model import ValueTable, Workload
 from edge.names import DeploymentName, site_patterns_overlap
 from edge.placement import ports, slot_kinds
 from edge.substitution import NODE_LABEL
 from edge.units import KIB
 
-MAX_MANIFEST_BYTES = 64 * KIB  # a quarter of the largest document it may become
+MAX_MANIFEST_BYTES = 512 * KIB  # twice the largest revision, for comments and layout
 WORKLOADS_MAX = 64  # `edge.documents.Deployment.workloads`
 TOP_LEVEL_KEYS = {
     "name": "",
@@ -92,15 +93,16 @@ def _read_manifest(root: TomlTable) -> Manifest:
     if not tables:
         raise place.error("cannot deploy a manifest with no workload at all: add [workload.NAME]")
     defaults = {"sites": list(root.read_list("sites", converters.parse_site_pattern))}
+    texts = values.read_values(root)
     drafts = [
-        workloads.read_workload(
+        _read_workload(
             fields.convert_or_raise_at(key, converters.parse_name, at),
             TomlTable(content={**defaults, **fields.expect_table(value, at)}, place=at),
             name,
+            texts,
         )
         for key, value, at in tables
     ]
-    texts = values.read_values(root)
     drafts = [values.with_values(e, texts, place.at("workload", e.name, "env")) for e in drafts]
     for draft in drafts:
         _check_brokers(draft.template, drafts, place.at("workload", draft.name))
@@ -129,6 +131,13 @@ def _read_manifest(root: TomlTable) -> Manifest:
         literal_placeholders=tuple(values.find_literal_placeholders(root.content, place)),
         notices=tuple(metrics.rule_warnings(templates)),
     )
+
+
+def _read_workload(
+    name: str, table: TomlTable, deployment: str, texts: Mapping[str, ValueTable]
+) -> Draft:
+    draft = workloads.read_workload(name, site_settings.with_defaults(table, texts), deployment)
+    return site_settings.with_templates(draft, table, texts)
 
 
 def bound(written: Manifest, node: str, text: str) -> Manifest:

@@ -12,7 +12,7 @@ from decimal import Decimal
 from typing import TypeGuard, TypeVar
 
 from edge.text_utils import closest_match
-from edge.units import GIB, KIB, MIB
+from edge.units import DURATION_PATTERN, GIB, KIB, MIB, MILLISECONDS_BY_UNIT
 
 L = TypeVar("L", bound=str)
 
@@ -23,9 +23,8 @@ MAX_SAFE_INT = 2**53 - 1  # the largest integer that every JSON parser can hold
 
 # Digits are bounded: int() of a very long number is slow, and Python rejects it.
 _SIZE = re.compile(r"(\d{1,15}(?:\.\d{1,9})?) ?([KMG]i?B)", re.ASCII)
-_DURATION = re.compile(r"(\d{1,15}(?:\.\d{1,9})?) ?(ms|s|m|h|d)", re.ASCII)
+_DURATION = re.compile(DURATION_PATTERN)
 _BYTES = {"KiB": KIB, "MiB": MIB, "GiB": GIB, "KB": 10**3, "MB": 10**6, "GB": 10**9}
-_MILLISECONDS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
 
 
 def is_integer(value: object) -> TypeGuard[int]:
@@ -150,7 +149,7 @@ def _duration(value: object) -> float:
     match = _DURATION.fullmatch(value)
     if match is None:
         raise invalid_value_error(value, advice)
-    return float(Decimal(match[1]) * _MILLISECONDS[match[2]] / 1000)
+    return float(Decimal(match[1]) * MILLISECONDS_BY_UNIT[match[2]] / 1000)
 
 
 def _number(value: object, advice: str) -> float:

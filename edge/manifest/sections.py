@@ -30,6 +30,7 @@ from edge.rollout import crontab
 from edge.units import DAY, GIB, HOUR, KIB, MIB
 
 MIN_MEMORY_LIMIT_BYTES = MIB  # less means a missing unit, as no program fits
+HOURS_KEYS = {"opens": "", "lasts": "", "zone": "", "closes": "write `lasts`"}
 CPUS_MIN = 0.01  # the kernel's smallest quota: 1 ms in a period of 100 ms
 CPUS_MAX = 4096.0
 PIDS_MAX = 2**22  # Linux's own limit, PID_MAX_LIMIT
@@ -284,7 +285,7 @@ def read_operating_hours(table: TomlTable) -> Hours | None:
     """Return the hours during which a workload runs, None for always."""
     if "hours" not in table:
         return None
-    inner = table.subtable("hours", toml_keys_of_struct(Hours) | {"closes": "write `lasts`"})
+    inner = table.subtable("hours", HOURS_KEYS)
     for key, example in (("opens", '"0 8 * * 1-6"'), ("lasts", '"12h"')):
         if key not in inner:
             raise inner.place.error(f"cannot use `hours` without `{key}`: write {key} = {example}")

@@ -5,6 +5,7 @@ from edge.manifest.declarations import (
     BOOLEAN,
     DURATION,
     NAME,
+    PLACEHOLDER_PATTERN,
     SIZE,
     TEXT,
     Disclosure,
@@ -221,6 +222,10 @@ HOURS = {
     "opens": Field(
         TEXT, 'When the period starts, as a cron expression: "0 8 * * mon-fri".', bundle="value"
     ),
-    "lasts": Field(DURATION, 'The length of the period, such as "2h".', bundle="value"),
+    "lasts": Field(
+        DURATION | {"pattern": f"{DURATION['pattern']}|{PLACEHOLDER_PATTERN}"},
+        'The length of the period, such as "2h".',
+        bundle="value",
+    ),
     "zone": Field(TEXT, 'The time zone, such as "Europe/Berlin". Default: "UTC".', bundle="value"),
 }

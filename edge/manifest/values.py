@@ -24,7 +24,7 @@ from edge.text_utils import closest_match, join_truncated
 PLACEHOLDERS_MAX = 64  # `edge.model.Workload.values`
 SIZE_ADVICE = "move common text into defaults or `env`, or split the sites between deployments"
 COMMAND_ADVICE = "placeholders work only in `env` and `files`, so pass the value in a variable"
-TEMPLATE_PATHS = {("env",), ("hostname",), ("backup", "env"), ("backup", "repository")}
+TEMPLATE_PATHS = {("env",), ("hostname",), ("hours",), ("backup", "env"), ("backup", "repository")}
 TemplateT = TypeVar("TemplateT", Workload, Backup)
 Overrides = dict[str, dict[str, str]]
 """Key → name of a site or device → text."""
@@ -127,7 +127,9 @@ def _check_substituted_sizes(workload: Workload | Backup, place: Place) -> None:
 def unused_value_warnings(keys: Iterable[str], drafts: Iterable[Draft]) -> Iterator[str]:
     """Warn of unused keys, because a mistyped override silently leaves the default in effect."""
     templates = backups.with_helpers(draft.template for draft in drafts)
-    used = sorted({key for template in templates for key in template.values})
+    used = sorted(
+        {key for template in templates for key in (*template.values, *template.site_values)}
+    )
     if unused := [key for key in keys if key not in used]:
         near = closest_match(unused[0], used)
         advice = f"write @{{{unused[0]}}} in `env` or `files`"
@@ -139,6 +141,8 @@ def unused_value_warnings(keys: Iterable[str], drafts: Iterable[Draft]) -> Itera
 def find_literal_placeholders(value: object, place: Place) -> Iterator[tuple[str, ManifestError]]:
     """Yield the key of each placeholder that no device replaces, with a warning at its place."""
     if place.path[:1] == ("workload",) and place.path[2:] in TEMPLATE_PATHS:
+        return
+    if place.path[2:3] == ("alerts",) and place.path[4:] in {("above",), ("below",)}:
         return
     if isinstance(value, dict):
         for name, item in value.items():
@@ -173,8 +177,8 @@ def with_placeholder_warnings(parsed: Manifest) -> Manifest:
 
 def size_advice(workloads: Sequence[Workload]) -> str:
     """Return how to shrink a deployment that consists mainly of values; "" for any other."""
-    size = len(msgspec.json.encode([each.value_tables for each in workloads]))
+    size = len(msgspec.json.encode([(each.value_tables, each.site_values) for each in workloads]))
     if 2 * size < len(msgspec.json.encode(workloads)):
         return ""
-    users = join_truncated(each.name for each in workloads if each.value_tables)
+    users = join_truncated(each.name for each in workloads if each.value_tables or each.site_values)
     return f"values take {size} bytes, with a copy in each of {users}; {SIZE_ADVICE}"

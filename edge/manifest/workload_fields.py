@@ -418,7 +418,9 @@ WORKLOAD_FIELDS = {
     # `edge.manifest.parser` derives these from the whole manifest.
     "site_needs": Field(bundle="value"),
     "value_tables": Field(bundle="keys"),
+    "site_values": Field(bundle="keys"),
     "secrets_per": Field(bundle={"*": "value"}),
+    "held": Field(),  # from `edgectl rollout hold`
     # `edge.manifest.workloads` reads these into the `Draft`, as they need a registry or files.
     "image": Field(
         TEXT,

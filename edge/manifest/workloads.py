@@ -38,6 +38,8 @@ WORKLOAD_KEYS = {
     "name": "the workload's name is in its header, [workload.NAME]",
     "values": "write [values] at the top level, and @{KEY} in `env` or a file",
     "value_tables": "write [values] at the top level",
+    "site_values": "write [values] at the top level",
+    "held": "run `edgectl rollout hold` to keep a site on a revision",
     "site_needs": "write `needs`",
     "secrets_per": 'write NAME = { per = "site" } under [secret]',
     "args": "write `command`",

@@ -1,10 +1,10 @@
 """The signed settings of a workload's application metrics: MQTT sources and alert rules."""
 
-from typing import Annotated
+from typing import Annotated, Literal
 
 from msgspec import Meta
 
-from edge.model.value import Value
+from edge.model.value import Since, Value
 from edge.names import Seconds, Short, Text
 
 DEFAULT_STALE_AFTER = 900.0
@@ -40,3 +40,7 @@ class AlertRule(Value, frozen=True):
     """How long a value must stay beyond a limit: the manifest's ``for``."""
     missing_for: Seconds = 0.0
     """How long a sensor may be silent; 0 means for ever."""
+    templates: Annotated[
+        dict[Literal["above", "below"], Short], Since(13, called="values in alerts")
+    ] = {}
+    """Limit → its text with placeholders. The limit itself is filled in with the defaults."""

@@ -5,13 +5,14 @@ from functools import cached_property
 from types import MappingProxyType
 from typing import Annotated, Literal
 
-from msgspec import Meta, json
+from msgspec import Meta, json, structs
 
 from edge.model.folders import MAX_MOUNTS, Folder, Mount, Permissions, archive_reference
 from edge.model.metrics import DEFAULT_STALE_AFTER, AlertRule, Collect
 from edge.model.replication import WITHOUT_STANDBYS, Replicate
 from edge.model.value import KEEPS_CONTAINER, Since, Value
 from edge.names import (
+    Counter,
     Digest,
     Labels,
     Name,
@@ -257,6 +258,10 @@ class Hours(Value, frozen=True):
     lasts: Seconds
     zone: Short = "UTC"
     """The schedule's IANA time zone, such as ``Europe/Berlin``."""
+    templates: Annotated[
+        dict[Literal["opens", "lasts", "zone"], Short], Since(13, called="values in hours")
+    ] = {}
+    """Field → its text with placeholders. The field itself is filled in with the defaults."""
 
 
 class Scale(Value, frozen=True):
@@ -381,6 +386,38 @@ class Backup(Value, frozen=True):
     calls: Annotated[tuple[ServiceName, ...], Meta(max_length=256)] = ()
     values: Annotated[tuple[Short, ...], Meta(max_length=64)] = ()
     value_tables: Annotated[dict[Short, ValueTable], Meta(max_length=64)] = {}
+
+
+HELD_PROGRAMS_MAX = 8
+
+
+class HeldProgram(Value, frozen=True):
+    """What a workload keeps running at the sites of `edgectl rollout hold`.
+
+    Every field after `sites` replaces the `Workload` field of that name. Devices accept only the
+    newest revision and its rollback target, so each new revision carries this copy.
+    """
+
+    sites: Annotated[dict[Name, Counter], Meta(min_length=1, max_length=VALUE_OVERRIDES_MAX)]
+    """Site → the revision from which its program was copied."""
+    image: Image
+    disk: Image | None = None
+    command: Words = ()
+    entrypoint: Words = ()
+    working_folder: Text = ""
+    hostname: Short = ""
+    env: Environment = {}
+    files: Annotated[dict[Text, FileText], Meta(max_length=64)] = {}
+    mounts: Annotated[dict[Text, Mount], Meta(max_length=MAX_MOUNTS)] = {}
+    permissions: Annotated[dict[Text, Permissions], Meta(max_length=128)] = {}
+    reload: Short = ""
+    stop_signal: Short = ""
+    health: Health | None = None
+    values: Annotated[tuple[Short, ...], Meta(max_length=64)] = ()
+    value_tables: Annotated[dict[Short, ValueTable], Meta(max_length=64)] = {}
+
+
+PROGRAM_FIELDS = HeldProgram.__struct_fields__[1:]
 
 
 class Workload(Value, frozen=True):
@@ -546,6 +583,28 @@ class Workload(Value, frozen=True):
     stale_after: Annotated[Seconds, Since(12), KEEPS_CONTAINER] = DEFAULT_STALE_AFTER
     """Seconds for which a reading counts as the current value of its series."""
     backup: Annotated[Backup | None, Since(13), KEEPS_CONTAINER] = None
+    site_values: Annotated[
+        dict[Short, ValueTable],
+        Meta(max_length=64),
+        Since(13, called="values in alerts or hours"),
+        KEEPS_CONTAINER,
+    ] = {}
+    """The entries of ``[values]`` that `alerts` and `hours` use. Each has a default."""
+    held: Annotated[
+        tuple[HeldProgram, ...],
+        Meta(max_length=HELD_PROGRAMS_MAX),
+        Since(13, called="rollout hold"),
+    ] = ()
+    """The programs of the held sites; `edge.substitution.workload_at_site` applies them."""
+
+    def held_program(self, site: str) -> HeldProgram | None:
+        """Return the program on which a site is held, or None if it follows the revisions."""
+        return next((each for each in self.held if site in each.sites), None)
+
+    def with_program(self, program: HeldProgram | None) -> "Workload":
+        """Return the workload without holds, and with a held program instead of its own."""
+        fields = {name: getattr(program, name) for name in PROGRAM_FIELDS} if program else {}
+        return structs.replace(self, held=(), **fields)
 
     @property
     def replication(self) -> Replicate | None:
@@ -594,13 +653,15 @@ class Workload(Value, frozen=True):
 
     @property
     def all_images(self) -> tuple[Image, ...]:
-        """Return all images that a device pulls for this workload."""
-        return (*self.images, *self.backup_images)
+        """Return all images that any device pulls for this workload, also at held sites."""
+        held = (image for each in self.held for image in self.with_program(each).images)
+        return (*self.images, *self.backup_images, *held)
 
     @property
     def named_images(self) -> tuple[Image, ...]:
-        """Return the images that have a name in the manifest, unlike those of folders."""
-        return (*self.program_images, *self.backup_images)
+        """Return the images that have or had a name in the manifest, unlike those of folders."""
+        held = (image for each in self.held for image in self.with_program(each).program_images)
+        return (*self.program_images, *self.backup_images, *held)
 
     @property
     def backup_images(self) -> tuple[Image, ...]:

@@ -75,6 +75,8 @@ def eligible(workload: Workload, *, site: str, labels: Mapping[str, str]) -> str
             if labels.get(key) != value:
                 has = f", has {key}={labels[key]}" if key in labels else ""
                 return f"needs label {key}={value}{has}"
+    if workload.held:
+        workload = substitution.with_site_program(workload, site)
     if workload.values and (missing := substitution.missing_label(workload, labels)):
         return f"has no label {missing}, which workload {workload.name} uses"
     return None
@@ -98,6 +100,8 @@ def reason(ask: Ask, node: NodeView, load: Load) -> str | None:
         return "not approved yet"
     if ask.was and (ask.was == ask.workload or _changes_only_other_values(ask, node)):
         return _scheduled(ask, node) or _has_values(ask, node) or _has_ports(ask, load)
+    if ask.workload.held:
+        ask = replace(ask, workload=substitution.with_site_program(ask.workload, node.site))
     workload = ask.workload
     # A filter is skipped if the workload or the device has nothing that it looks at.
     return (
@@ -117,8 +121,11 @@ def reason(ask: Ask, node: NodeView, load: Load) -> str | None:
 
 
 def _changes_only_other_values(ask: Ask, node: NodeView) -> bool:
-    """Return whether a replica's workload differs only in the values of other devices."""
-    if not (ask.was and ask.was.value_tables) or ask.was.image != ask.workload.image:
+    """Return whether a replica's workload differs only in what other devices run."""
+    if ask.was is None:
+        return False
+    has_values = ask.was.value_tables or ask.was.site_values
+    if not (ask.was.held or (has_values and ask.was.image == ask.workload.image)):
         return False
     old = substitution.workload_on_device(ask.was, node)
     return old == substitution.workload_on_device(ask.workload, node)

@@ -28,14 +28,14 @@ msgspec omits only that object when encoding, and containers are identified by t
 def can_keep_container(old: Workload, new: Workload, device: LabelledDevice | None = None) -> bool:
     """Return whether an update from ``old`` to ``new`` can keep the running containers.
 
-    The new image may support additional architectures. Placeholders are compared as ``device``
-    fills them in; without one, a change of any device's value counts.
+    The new image may support additional architectures. Holds and placeholders are compared as
+    ``device`` resolves them; without one, a change for any device counts.
     """
-    if not all(map(_is_covered_by, old.program_images, new.program_images)):
-        return False
     if device is not None:
         old = workload_on_device(old, device)
         new = workload_on_device(new, device)
+    if not all(map(_is_covered_by, old.program_images, new.program_images)):
+        return False
     return container_spec(old) == container_spec(new)
 
 

@@ -14,6 +14,7 @@ from typing import Literal, NamedTuple, cast
 
 from msgspec import structs
 
+from edge import conditions
 from edge.model import WELL, Port, ReplicaStatus, Workload
 from edge.names import matches_site
 from edge.text_utils import closest_match
@@ -55,6 +56,8 @@ def is_condition_met(
 
     ``is_running`` is whether the replica has a running container.
     """
+    if conditions.is_stopped(status) and status.state != "done":
+        return False  # after a start, its dependants would not wait for it
     if status.healthy and status.state in ({"done"} if needed.run else WELL):
         return True
     if condition == "started":

@@ -33,6 +33,7 @@ from edge.documents import (
     RestrictedKeys,
     Revocation,
     Secret,
+    SiteStop,
     Tombstone,
     Trust,
     Upgrade,
@@ -183,6 +184,15 @@ class Ledger:
     def controls(self) -> Mapping[str, Control]:
         """Return the newest rollout command for each deployment."""
         return self.newest(Control)
+
+    @property
+    def stops(self) -> dict[str, dict[str, SiteStop]]:
+        """Return deployment → site → its stop, for the sites at which something is stopped."""
+        stops: dict[str, dict[str, SiteStop]] = {}
+        for _, stop in sorted(self.newest(SiteStop).items()):
+            if stop.workloads and stop.name in self.deployments:
+                stops.setdefault(stop.name, {})[stop.site] = stop
+        return stops
 
     @property
     def upgrade(self) -> Upgrade | None:

@@ -18,6 +18,7 @@ from edge.documents import (
     Secret,
     SiteNetwork,
     SiteSettings,
+    SiteStop,
     Tombstone,
     Upgrade,
     Voters,
@@ -144,8 +145,8 @@ def verify_deployment_deletion(context: VerificationInput) -> Refused | None:
 
 
 def verify_rollout_command(context: VerificationInput) -> Refused | None:
-    """Verify a rollout command: it needs the same permissions as the deployment."""
-    document = cast("Control", context.document)
+    """Verify a rollout command or a site's stop: it needs the permissions of the deployment."""
+    document = cast("Control | SiteStop", context.document)
     owns = _owns(context, f"deployment/{document.name}", document.scope)
     return authority.authorise_document(context, owns, _ownership_problem(document.stream))
 
@@ -322,6 +323,7 @@ RULES: Mapping[type[Document], VerificationRule] = MappingProxyType(
         Deployment: verify_deployment,
         Tombstone: verify_deployment_deletion,
         Control: verify_rollout_command,
+        SiteStop: verify_rollout_command,
         Secret: verify_secret,
         Upgrade: verify_upgrade,
         Integration: verify_monitoring_integration,

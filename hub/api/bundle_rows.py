@@ -115,10 +115,11 @@ def _batches(state: HubState, status: DeviceStatus) -> Iterator[Batch]:
     plan = state.ledger.plans.get(status.site)
     streams = kinds.streams_for("fleet")
     streams += site_messages.plan_document_names(state.ledger, plan) if plan else ()
-    streams += (f"deployment/{name}" for name in sorted(names))
+    streams += kinds.with_site_stops((f"deployment/{e}" for e in sorted(names)), status.site)
     needed = messages.prepend_rollback_revisions(cache, _cached(state, dict.fromkeys(streams)))
     secrets = messages.current_secrets(cache, status.device)
-    yield from _split(messages.missing_documents(status.filter_readable((*needed, *secrets)), held))
+    usable = messages.usable_documents(status, (*needed, *secrets))
+    yield from _split(messages.missing_documents(usable, held))
     yield from _split(_cached(state, [f"plan/{status.site}"]))
     sources = state.rollout_health_sources
     proofs = health_reports.health_reports_for_device(sources, status, assignment).documents

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from msgspec import Struct, structs
 
 from edge.api.deployments import ControlRow, Revision, RolloutRow, UnitRow, sealed_log_row
+from edge.conditions import UNVERIFIED_STOPPED
 from edge.documents import Deployment
 from edge.names import NodeName, Slot
 from edge.rollout.shapes import Rollout, Wave
@@ -141,7 +142,8 @@ def _replica_progress(
     snapshot: RolloutSnapshot, newest: Deployment, progress: RolloutState | None
 ) -> tuple[RolloutReplica, ...]:
     """Return the rollout progress of each of a deployment's replicas, as last reported."""
-    spec = RolloutSpec(newest=newest, rollout=newest.rollout or ALL_AT_ONCE_ROLLOUT)
+    stops = snapshot.fleet.ledger.stops.get(newest.name, {})
+    spec = RolloutSpec(newest=newest, rollout=newest.rollout or ALL_AT_ONCE_ROLLOUT, stops=stops)
     if progress is not None:
         spec = progress.spec
         places = {Slot(u.slot): NodeName(u.node) for u in progress.scope.units}
@@ -170,7 +172,7 @@ def _all_at_once_step(newest: Deployment, replicas: Iterable[RolloutReplica]) ->
     bad = next((unit for unit in online if unit.bad), None)
     phase: Phase = "rolling"
     if online and not newest.fallback:
-        is_done = all(unit.proved for unit in online)
+        is_done = all(unit.proved or unit.unverified == UNVERIFIED_STOPPED for unit in online)
         phase = "failed" if bad else "done" if is_done else "rolling"
     memory = RolloutProgress(
         since=newest.issued_at,

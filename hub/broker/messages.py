@@ -5,6 +5,7 @@
   replicas) last. It has the assigned deployments, each preceded by its rollback revision, and those
   that the device still holds or runs, whose newest revision justifies stopping them. It also has
   the deletion record of a deployment whose secrets the device holds, so that it deletes them.
+  A deployment's stop at the device's site goes before it.
   A device that can read upgrades also gets the newest one.
 - ``secrets``: the secrets encrypted for the device, assigned deployments first, and none of deleted
   deployments.
@@ -123,8 +124,9 @@ def messages_for_device(  # noqa: PLR0913 - the last two are optional
     owners = (_owner(stream) for stream in sorted(held) if stream.startswith("secret/"))
     deleted = (owner for owner in owners if _is_deleted(cache, owner))
     streams = dict.fromkeys((*_needed_streams(status, assigned, held), *deleted))
-    documents = prepend_rollback_revisions(cache, _cached_documents(cache, streams))
-    supported = status.filter_readable(documents)
+    needed = _cached_documents(cache, kinds.with_site_stops(streams, status.site))
+    documents = prepend_rollback_revisions(cache, needed)
+    supported = usable_documents(status, documents)
     missing = missing_documents([*supported, *evidence.documents], held)
     last = _cached_documents(cache, [f"assignment/{status.device}"])
     reserved = sum(len(each.envelope) + JSON_COMMA_BYTES for each in last)
@@ -169,6 +171,25 @@ def missing_documents(
         is_copy = listed and document.copy_digest and listed.digest == document.copy_digest
         if listed is None or listed.version < document.counter[0] or is_copy:
             yield document
+
+
+def usable_documents(
+    status: DeviceStatus, documents: Iterable[CachedDocument]
+) -> Iterator[CachedDocument]:
+    """Yield the documents that a device can read.
+
+    A deployment that is new to it is left out after a stop that it cannot read, or a replacement
+    with an older release would run it.
+    """
+    withheld: set[str] = set()
+    for document in documents:
+        if any(status.filter_readable([document])):
+            if document.stream not in withheld:
+                yield document
+        elif document.stream.startswith("stop/") and not document.is_end:
+            stream = f"{DEPLOYMENT_PREFIX}{kinds.stream_deployment(document.stream)}"
+            if all(each.stream != stream for each in status.held):
+                withheld.add(stream)
 
 
 def prepend_rollback_revisions(

@@ -72,7 +72,7 @@ def failover_plan_message(
     needed = _possibly_missing(source, plan, streams, has_digests)
     is_urgent = _is_strict(source.ledger, plan)
     revisions = {e.digest for e in desired if e.stream.startswith(messages.DEPLOYMENT_PREFIX)}
-    readable = status.filter_readable(needed)
+    readable = messages.usable_documents(status, needed)
     candidates = (each for each in readable if is_urgent or each.digest not in revisions)
     missing = tuple(messages.missing_documents(candidates, held))
     last = (signed_plan, *(() if is_current else _superseded_revisions(source, plan, signed_plan)))
@@ -112,7 +112,7 @@ def _site_document_names(plan: Plan) -> tuple[str, ...]:
     return (
         *kinds.streams_for("site", plan.site),
         *kinds.streams_for("fleet"),
-        *dict.fromkeys(deployments),
+        *kinds.with_site_stops(dict.fromkeys(deployments), plan.site),
     )
 
 

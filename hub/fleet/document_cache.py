@@ -19,6 +19,7 @@ from edge.documents import (
     Plan,
     Report,
     Secret,
+    SiteStop,
     Tombstone,
     Trust,
     codec,
@@ -44,7 +45,7 @@ class CachedDocument(Struct, frozen=True, kw_only=True, gc=False):
     digest: str
     envelope: bytes
     is_end: bool = False
-    """Whether the document records the deletion of a deployment."""
+    """Whether the document records the deletion of a deployment, or the end of a site's stop."""
     fallback: int = 0
     """For a deployment, the revision to roll back to; 0 for none."""
     schema: int = schemas.FIRST_SCHEMA
@@ -82,7 +83,8 @@ class DocumentCache(Struct):
             counter=document.counter,
             digest=digest,
             envelope=data,
-            is_end=isinstance(document, Tombstone),
+            is_end=isinstance(document, Tombstone)
+            or (isinstance(document, SiteStop) and not document.workloads),
             fallback=revision_kept_for_rollback(document),
             schema=_signed_schema(document, data),
             copy_digest=compatible.copy_digest(document),

@@ -25,6 +25,7 @@ from edge.documents import (
     Revocation,
     Secret,
     Session,
+    SiteStop,
     Tombstone,
     Trust,
     Upgrade,
@@ -48,6 +49,7 @@ KINDS_TRIGGERING_SCHEDULING = (
     Deployment,
     Tombstone,
     Control,
+    SiteStop,
     Node,
     Secret,
     Revocation,
@@ -274,6 +276,9 @@ def _recipients(state: HubState, stream: str) -> Iterable[str]:
     ledger = state.ledger
     kind = kinds.find_kind(stream)
     subject = stream.partition("/")[2]
+    if kind and SiteStop in kind.types:
+        site = subject.partition("/")[2]
+        return (name for name, device in ledger.names.items() if ledger.site_of(device) == site)
     match kind.recipients if kind else None:
         case "fleet":
             return ledger.names

@@ -140,6 +140,7 @@ CHANNELS: Mapping[str, MqttChannel] = {
             documents.Deployment,
             documents.Tombstone,
             documents.Control,
+            documents.SiteStop,
             documents.Voucher,
             documents.Member,
             documents.Report,

@@ -27,6 +27,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from msgspec import Struct, field
 from msgspec.structs import replace
 
+from edge.conditions import UNVERIFIED_STOPPED
 from edge.names import workload_of
 from edge.placement import colocation
 from edge.rollout import strategies, waves, windows
@@ -300,7 +301,8 @@ def _admission(inputs: RolloutInput, usage: _BudgetUsage, down: set[str]) -> Adm
 
 
 def _is_exempt(memory: RolloutProgress, unit: RolloutReplica) -> bool:
-    return unit.is_first_start_on_device or unit.slot in memory.ignored_replica_ids
+    stops_nothing = unit.is_first_start_on_device or unit.unverified == UNVERIFIED_STOPPED
+    return stops_nothing or unit.slot in memory.ignored_replica_ids
 
 
 def _order(scope: RolloutScope, unit: RolloutReplica) -> tuple[int, bool, int, str, int, str]:

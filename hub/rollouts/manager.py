@@ -13,7 +13,7 @@ from msgspec import Struct, field
 from edge.documents import Assignment, Control, Deployment, Report
 from edge.names import NodeName, Slot, deployment_of
 from edge.placement.replica_revisions import RevisionsByKey, is_superseded
-from edge.trust import evidence
+from edge.trust import Ledger, evidence
 from edge.trust.evidence import Seen
 from hub.fleet.revisions import RevisionHistory
 from hub.placement.moves import DeploymentsToSchedule
@@ -101,12 +101,11 @@ RolloutStates = Mapping[str, RolloutState]
 
 
 def rollout_specs(
-    deployments: Mapping[str, Deployment],
-    history: RevisionHistory,
-    controls: Mapping[str, Control],
-    aborted: Mapping[str, int],
+    ledger: Ledger, history: RevisionHistory, aborted: Mapping[str, int]
 ) -> dict[str, RolloutSpec]:
     """Return the rollout settings and latest operator command of each deployment with a rollout."""
+    controls = ledger.controls
+    stops = ledger.stops
     return {
         name: RolloutSpec(
             newest=newest,
@@ -116,8 +115,9 @@ def rollout_specs(
             control=controls.get(name),
             aborted=aborted.get(name, 0),
             abandoned=_abandoned_revisions(newest, history, controls.get(name)),
+            stops=stops.get(name, {}),
         )
-        for name, newest in sorted(deployments.items())
+        for name, newest in sorted(ledger.deployments.items())
         if newest.rollout is not None and newest.fallback
     }
 

@@ -11,6 +11,7 @@ from typing import Literal
 import msgspec
 from msgspec import Struct
 
+from edge.conditions import UNVERIFIED_STOPPED
 from edge.documents import Control
 from edge.model import SealedText
 from edge.rollout.shapes import Rollout
@@ -66,8 +67,10 @@ class RolloutReplica(Struct, frozen=True, kw_only=True):
     is_restoring: bool = False
     is_outside_hours: bool = False
     """Whether its operating hours keep it stopped, so that it cannot be tested."""
+    is_canary_exempt: bool = False
+    """Whether it is held or stopped. It is in the last wave, and its pass proves nothing."""
     unverified: str = ""
-    """The code of its condition ``unverified`` on the new revision, or ""."""
+    """The code of its condition ``unverified`` on the new revision, or ``stopped``, or ""."""
     proved: bool = False
     """Whether this replica passed its health checks on the new revision."""
     bad: bool = False
@@ -88,8 +91,8 @@ class RolloutReplica(Struct, frozen=True, kw_only=True):
 
     @property
     def is_untestable(self) -> bool:
-        """Return whether its device cannot tell when its operating hours begin."""
-        return self.unverified == "clock"
+        """Return whether it is stopped, or its device cannot tell when its hours begin."""
+        return self.unverified in {"clock", UNVERIFIED_STOPPED}
 
     @property
     def is_first_start_on_device(self) -> bool:
@@ -144,6 +147,11 @@ class RolloutScope(Struct, frozen=True, kw_only=True):
         """Return these replicas and those that depend on one of them."""
         known = frozenset(slots)
         return known.union(unit.slot for unit in self.units if not known.isdisjoint(unit.needs))
+
+    @property
+    def has_canaries(self) -> bool:
+        """Return False if all replicas are held or stopped, so that none can test."""
+        return not (self.units and all(unit.is_canary_exempt for unit in self.units))
 
     @property
     def blocked_replica_ids(self) -> frozenset[str]:

@@ -35,7 +35,7 @@ def with_moved_canaries(
     is_single = moved_canaries.is_single_unit(newest)
 
     def place_in_wave(unit: RolloutReplica) -> RolloutReplica:
-        is_testing = unit.has_moved and unit.running == scope.version
+        is_testing = unit.has_moved and not unit.is_canary_exempt and unit.running == scope.version
         canary = canaries.get(unit.site, "") if is_testing else ""
         is_canary = canary or (is_single and unit.node in hosts)
         return replace(unit, wave=0, reports_for=canary) if is_canary else unit

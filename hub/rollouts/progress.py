@@ -68,14 +68,16 @@ def reconnect_deadline(inputs: RolloutInput) -> float:
 
 def _is_tested(inputs: RolloutInput) -> bool:
     """Return whether a replica passed, on a device that did not go offline before it finished."""
+    if not inputs.scope.has_canaries:
+        return True  # a site is tested when its hold or stop ends
     unfinished = {unit.node for unit in offline_pending_replicas(inputs)}
     return any(unit.proved and unit.node not in unfinished for unit in _conclusive_units(inputs))
 
 
 def _conclusive_units(inputs: RolloutInput) -> list[RolloutReplica]:
-    """Return the replicas, except at sites where a missing dependency has halted the update."""
+    """Return the replicas, except held and stopped ones, and at sites that lack a dependency."""
     halted = {unit.site for unit in inputs.scope.units if unit.missing_need}
-    return [unit for unit in inputs.scope.units if unit.site not in halted]
+    return [e for e in inputs.scope.units if not (e.site in halted or e.is_canary_exempt)]
 
 
 def update_progress_deadline(
@@ -135,7 +137,7 @@ def stall_reason(inputs: RolloutInput, windows: WindowStartTimes) -> str:
     if not active and (canaries := join_truncated(_unschedulable_canaries(inputs))):
         problem = f"cannot schedule {canaries}, so later sites would get an untested workload"
         return f"{problem}; see `edgectl why`, deploy with another first site, or promote"
-    if not active and (untestable := [each for each in scope.units if each.is_untestable]):
+    if not active and (untestable := [e for e in scope.units if e.unverified == "clock"]):
         causes = join_truncated(f"{e.slot} on {e.node}: {e.reason}" for e in untestable)
         return f"cannot test {causes}; repair that device, or deploy again to choose another"
     if not active:
@@ -190,7 +192,8 @@ def is_promotable(inputs: RolloutInput) -> bool:
     """Return whether a blue-green rollout's new replicas are healthy on all online devices."""
     memory = inputs.memory
     is_pending = memory.verdict or memory.paused or memory.doubted or awaits_health_checks(inputs)
-    return awaits_manual_promotion(inputs) and memory.proved > 0 and not is_pending
+    has_passed = memory.proved > 0 or not inputs.scope.has_canaries
+    return awaits_manual_promotion(inputs) and has_passed and not is_pending
 
 
 def _current_wave(inputs: RolloutInput) -> int:

@@ -11,8 +11,15 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from edge import substitution
-from edge.conditions import FAILING_STATES, is_broken_service, is_restoring, unverified_code
-from edge.documents import Control, Deployment, schemas
+from edge.conditions import (
+    FAILING_STATES,
+    UNVERIFIED_STOPPED,
+    has_passed,
+    is_broken_service,
+    is_restoring,
+    unverified_code,
+)
+from edge.documents import Control, Deployment, SiteStop, schemas
 from edge.model import Failure, ReplicaPlace, ReplicaStatus
 from edge.names import NodeName, Slot, deployment_of, parts_of, site_and_number, workload_of
 from edge.placement import Unplaced
@@ -49,6 +56,8 @@ class RolloutSpec(Struct, frozen=True, kw_only=True):
     """The newest revision whose rollout an operator aborted, or 0 for none."""
     abandoned: frozenset[int] = frozenset()
     """The blue-green revisions that were replaced before their promotion."""
+    stops: Mapping[str, SiteStop] = field(default_factory=dict)
+    """The deployment's stops, by site."""
 
 
 class FleetSnapshot(Struct, frozen=True, kw_only=True):
@@ -124,7 +133,8 @@ def collect_rollout_replicas(
             continue
         is_allowed = workload is not None and moves.workload_matches_device(workload, status)
         if is_allowed and slot not in awaiting_data:
-            units.append(_unit(spec, snapshot, slot, status, wave_of(node, status.site)))
+            unit = _unit(spec, snapshot, slot, status, wave_of(node, status.site))
+            units.append(_with_canary_exemption(spec, unit))
         else:
             place = _source(snapshot, slot, node)[1]
             # The newest revision cannot run here; a rolled-back slot moves elsewhere.
@@ -181,7 +191,7 @@ def status_fields_used_by_rollouts(statuses: Iterable[ReplicaStatus]) -> set[tup
             s.slot,
             s.version,
             s.healthy,
-            s.proved,
+            has_passed(s),
             is_replica_failing(s),
             is_broken_service(s),
             _is_paused(s),
@@ -210,7 +220,7 @@ def _unit(
     reported = snapshot.reported_replica_statuses(source)
     status = reported.statuses.get(slot)
     failure = reported.failures.get((slot, newest.version))
-    is_proved = status is not None and status.proved and status.version == newest.version
+    is_proved = status is not None and has_passed(status) and status.version == newest.version
     running = status.version if status else 0
     assigned = place.version if place else 0
     holder = snapshot.statuses.get(source)
@@ -248,6 +258,21 @@ def _unit(
     )
 
 
+def _with_canary_exemption(spec: RolloutSpec, unit: RolloutReplica) -> RolloutReplica:
+    """Put a held or stopped replica into the last wave. A pass from before a stop still counts."""
+    workload = spec.newest.workloads_by_name[workload_of(unit.slot)]
+    stop = spec.stops.get(unit.site)
+    is_stopped = stop is not None and stop.stops(unit.slot) and not unit.proved
+    if not (is_stopped or (workload.held and workload.held_program(unit.site))):
+        return unit
+    return replace(
+        unit,
+        wave=len(spec.rollout.waves) - 1,
+        is_canary_exempt=True,
+        unverified=UNVERIFIED_STOPPED if is_stopped else unit.unverified,
+    )
+
+
 def _has_removed_replica(newest: Deployment, snapshot: FleetSnapshot, node: str) -> bool:
     reported = snapshot.reported_replica_statuses(node).statuses
     own = (slot for slot, each in reported.items() if each.deployment == newest.name)
@@ -257,7 +282,11 @@ def _has_removed_replica(newest: Deployment, snapshot: FleetSnapshot, node: str)
 def _has_new_values(spec: RolloutSpec, workload: str, device: DeviceStatus) -> bool:
     new = spec.newest.workloads_by_name[workload]
     old = spec.previous.workloads_by_name.get(workload) if spec.previous else None
-    if old is None or not new.value_tables:
+    if old is None:
+        return False
+    if old.held and old.held_program(device.site) and not new.held_program(device.site):
+        return True  # no other site can test the step from its held program
+    if not new.value_tables:
         return False
     return substitution.device_values(old, device) != substitution.device_values(new, device)
 

@@ -16,7 +16,7 @@ class WorkloadCanaries:
     def __init__(self, inputs: RolloutInput) -> None:
         scope = inputs.scope
         self._canaries: dict[tuple[str, bool], str] = {}
-        self._passed = {_variant(unit) for unit in scope.units if unit.proved}
+        self._passed = {_variant(e) for e in scope.units if e.proved and not e.is_canary_exempt}
         self._ignored = inputs.memory.ignored_replica_ids | scope.blocked_replica_ids
         self._is_over = bool(inputs.memory.verdict)
         promoted = scope.control.wave if scope.control else 0
@@ -32,6 +32,7 @@ class WorkloadCanaries:
         """Record that these replicas have or get the new revision."""
         for unit in updated:
             is_excused = unit.bad or unit.is_untestable or unit.slot in self._ignored
+            is_excused |= unit.is_canary_exempt
             if unit.online and not is_excused and _variant(unit) not in self._passed:
                 self._canaries.setdefault(_variant(unit), unit.node)
 

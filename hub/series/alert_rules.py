@@ -7,6 +7,8 @@ from msgspec.structs import replace
 
 from edge.api.series import SeriesLimit, SeriesRow
 from edge.model import Workload
+from edge.names import site_and_number
+from edge.substitution import workload_at_site
 from edge.telemetry import sources
 from edge.telemetry.excursions import Excursion, MetricLimit, matching_limits, matching_rules
 from edge.telemetry.series import READING_AGE_MAX, SeriesKey
@@ -36,13 +38,14 @@ class RuleLookup:
         self._state = state
         self._targets = state.targets.deployments
 
-    def workload(self, deployment: str, name: str, version: int) -> Workload | None:
-        """Return a workload, by default in its target revision; None if deleted."""
+    def workload(self, deployment: str, name: str, version: int, site: str = "") -> Workload | None:
+        """Return a workload at a site, by default in its target revision; None if deleted."""
         target = self._targets.get(deployment)
         if target is None:
             return None
         revision = self._state.cache.history.deployment(deployment, version) or target
-        return revision.workloads_by_name.get(name)
+        workload = revision.workloads_by_name.get(name)
+        return workload and workload_at_site(workload, site)
 
     def is_stopped(self, deployment: str, name: str) -> bool:
         wanted = self._targets[deployment].workloads_by_name.get(name)
@@ -51,20 +54,22 @@ class RuleLookup:
     def observe(self, nodes: Mapping[str, str], now: float) -> dict[str, RulePeriods]:
         """Update the history from each source's device; return the sources that ever had rules."""
         rules: dict[str, RulePeriods] = {}
+        ledger = self._state.ledger
         for source, node in nodes.items():
             owner = sources.split_source(source)
+            site = site_and_number(source)[0] or ledger.site_of(ledger.names.get(node, ""))
             if owner[0] not in self._targets:
                 continue
             history = self.history.setdefault(source, [(0.0, 0)])
             since, known = history[-1]
             version = self._current_revision(owner, node, known)
-            if known and self._rules(owner, known) != self._rules(owner, version):
+            if known and self._rules(owner, known, site) != self._rules(owner, version, site):
                 history.append((now, version))
             else:
                 history[-1] = (min(since, now), version)  # the clock may be set back
             while history[1:] and history[1][0] < now - READING_AGE_MAX:
                 del history[0]
-            periods = [(at, self.workload(*owner, number)) for at, number in history]
+            periods = [(at, self.workload(*owner, number, site)) for at, number in history]
             if any(workload and workload.alerts for _, workload in periods):
                 rules[source] = periods
         return rules
@@ -77,8 +82,8 @@ class RuleLookup:
             own = [each for each in own if each.healthy or each.job or each.version <= known]
         return max((each.version for each in own), default=known)
 
-    def _rules(self, owner: tuple[str, str], version: int) -> object:
-        workload = self.workload(*owner, version)
+    def _rules(self, owner: tuple[str, str], version: int, site: str = "") -> object:
+        workload = self.workload(*owner, version, site)
         return (workload.alerts, workload.stale_after) if workload and workload.alerts else None
 
 

@@ -210,9 +210,7 @@ class HubState(Struct, kw_only=True):
     @property
     def rollout_specs(self) -> dict[str, RolloutSpec]:
         """Return the settings and latest operator command of each deployment that has a rollout."""
-        ledger = self.ledger
-        history = self.cache.history
-        return manager.rollout_specs(ledger.deployments, history, ledger.controls, self.aborted)
+        return manager.rollout_specs(self.ledger, self.cache.history, self.aborted)
 
     @property
     def targets(self) -> DeploymentsToSchedule:

@@ -5,6 +5,7 @@ from collections.abc import Iterable
 import msgspec
 from msgspec.structs import replace
 
+from edge.conditions import has_passed
 from edge.documents import Report
 from edge.model import ReplicaPlace, ReplicaStatus
 from node.bundles import messages
@@ -77,13 +78,13 @@ def lacks_standby_images(agent: Agent) -> bool:
 
 def without_crash_loops(report: Report) -> Report:
     """Drop the failures of revisions that passed their bake time, so they start no rollback."""
-    passed = {(each.slot, each.version) for each in report.replicas if each.proved}
+    passed = {(each.slot, each.version) for each in report.replicas if has_passed(each)}
     failures = tuple(e for e in report.failures if (e.slot, e.version) not in passed)
     return replace(report, failures=failures)
 
 
 def results_digest(report: Report) -> bytes:
     """Return a digest of the passed and failed revisions in a report; b"" if there are none."""
-    passed = sorted({(e.deployment, e.version) for e in report.replicas if e.proved})
+    passed = sorted({(e.deployment, e.version) for e in report.replicas if has_passed(e)})
     failed = sorted({(e.deployment, e.version) for e in without_crash_loops(report).failures})
     return messages.digest(msgspec.msgpack.encode((passed, failed))) if passed or failed else b""

@@ -9,6 +9,7 @@ from typing import Literal
 
 from msgspec import Struct, structs
 
+from edge.conditions import STOP_HOLD
 from edge.model import Port, Workload
 from edge.model.folders import Folder
 from edge.model.handovers import RunAttempts
@@ -88,7 +89,9 @@ class Replica(Struct, frozen=True, kw_only=True):
     secret_versions: Mapping[str, int] = {}
     """The version to use of each secret, by full name; empty for the newest versions."""
     holds: tuple[Hold, ...] = ()
-    """Missing labels and secrets; `node.reconcile.holds` adds the others in each pass."""
+    """Missing labels and secrets, and a site's stop; `node.reconcile.holds` adds the others."""
+    held_at: int = 0
+    """The revision whose program `workload` has, if this device's site is held; else 0."""
     starts_first: bool = False
     """Whether the old container keeps running until the new container is healthy."""
     stops_for_image_volumes: bool = False
@@ -125,6 +128,11 @@ class Replica(Struct, frozen=True, kw_only=True):
     def hold(self, effect: HoldEffect) -> Hold | None:
         """Return the first hold with this effect."""
         return next((each for each in self.holds if each.effect == effect), None)
+
+    @property
+    def is_stopped(self) -> bool:
+        """Return whether an operator has stopped the replica at this site."""
+        return any(each.code == STOP_HOLD for each in self.holds)
 
     @property
     def waits_for(self) -> str:

@@ -129,7 +129,8 @@ class Agent:
         result = self.receiver.receive(payload, self.revisions)
         if result is None:
             self._clear_cache()
-            return any(map(self.receiver.pending_stops.is_stopped, self.assigned.values()))
+            pending = self.receiver.pending_stops
+            return bool(pending.site_stops) or any(map(pending.is_stopped, self.assigned.values()))
         received, has_new = result
         has_reports = self.rollouts.proofs.add_reports(
             received.evidence, self.ledger.deployments, sites=received.sites
@@ -374,6 +375,12 @@ class Agent:
         status = self.device_status()
         replicas = desired_replicas.build_replicas(wanted, self.revisions, secrets, proved, status)
         replicas = desired_replicas.substitute_labels(replicas, status)
+        stops = (
+            *self.ledger.newest(documents.SiteStop).values(),
+            *self.receiver.pending_stops.site_stops,
+        )
+        if own := [each for each in stops if each.site == status.site]:
+            replicas = tuple(desired_replicas.with_site_stops(replicas, own))
         return self.image_ids.fill_in_image_ids(replicas)
 
     def record_image_id(self, manifest: str, image_id: str) -> None:

@@ -13,6 +13,7 @@ from collections.abc import Collection, Iterable, Iterator
 
 from msgspec import Struct
 
+from edge.documents import kinds
 from edge.names import deployment_of
 from edge.trust import Ledger
 
@@ -48,13 +49,14 @@ class RecoveryPage(Struct):
 def unlisted_documents(
     ledger: Ledger, running: Iterable[str] = (), page: slice = NEWEST
 ) -> frozenset[str]:
-    """Return the names of the deletions to leave out, and of their rollout commands.
+    """Return the names of the deletions to leave out, and of their rollout commands and stops.
 
     ``running`` names the deployments of the replicas in the same report.
     """
     listed = {*_newest_first(ledger)[page], *running, *_referenced_deployments(ledger)}
     names = ledger.deleted_at.keys() - listed
-    return frozenset(f"{kind}/{name}" for name in names for kind in ("deployment", "control"))
+    streams = (f"{kind}/{name}" for name in names for kind in ("deployment", "control"))
+    return frozenset(kinds.with_site_stops(streams, ledger.site_of(ledger.me)))
 
 
 def _newest_first(ledger: Ledger) -> list[str]:

@@ -6,13 +6,13 @@ worse than none. A running replica keeps running while a newer version of a secr
 
 import hashlib
 import re
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from types import MappingProxyType
 
 from msgspec.structs import replace
 
-from edge import secret_files, secret_values, substitution
-from edge.documents import Deployment
+from edge import conditions, secret_files, secret_values, substitution
+from edge.documents import Deployment, SiteStop
 from edge.model import ReplicaPlace, Workload
 from edge.names import DeploymentName, Slot, deployment_of, workload_of
 from edge.placement import volumes
@@ -34,8 +34,8 @@ def build_replicas(
 
     ``revisions`` are the stored deployments, and ``secret_versions`` the secrets that this device
     can decrypt. ``baked`` is each replica's revision that stayed healthy for the required period. A
-    replica whose revision is not stored is omitted. ``device`` selects the values of secrets that
-    differ by site or device.
+    replica whose revision is not stored is omitted. ``device`` selects its site's program and
+    settings, and the values of secrets that differ by site or device.
     """
     result = []
     for place in sorted(places, key=lambda each: each.slot):
@@ -43,7 +43,10 @@ def build_replicas(
         workload = workload_of_replica(place, deployment)
         if deployment is None or workload is None:
             continue
+        held_at = 0
         if device is not None:
+            held_at = deployment.held_sites.get(device.site, 0) if workload.held else 0
+            workload = substitution.workload_at_site(workload, device.site)
             workload = secret_values.resolve_secrets(workload, device.site, device.name)
         holds = _secret_holds(secret_names(place.deployment, workload), secret_versions)
         workload = secret_files.without_seeds(workload)
@@ -57,6 +60,7 @@ def build_replicas(
             term=place.term,
             secrets=_digest({name: secret_versions.get(name, 0) for name in names}),
             holds=holds,
+            held_at=held_at,
             fills_volume=workload.name in seeding,
             ended=0 if workload.name in seeding else place.ended,
             starts_first=starts_new_before_stopping_old(place, revisions),
@@ -118,6 +122,18 @@ def _with_values(replica: Replica, status: DeviceStatus) -> Replica:
         reason = substitution.describe_missing_value(missing, status.site)
         return replace(replica, holds=(Hold("label", "blocks start", reason), *replica.holds))
     return replace(replica, workload=substitution.workload_on_device(replica.workload, status))
+
+
+def with_site_stops(replicas: Iterable[Replica], stops: Collection[SiteStop]) -> Iterator[Replica]:
+    """Add a hold to each replica that one of these stops of the device's site covers."""
+    for replica in replicas:
+        own = (each for each in stops if each.name == replica.deployment)
+        if stop := next((each for each in own if each.stops(replica.slot)), None):
+            reason = f"stopped until `edgectl start {stop.name} --site {stop.site}`"
+            hold = Hold(conditions.STOP_HOLD, "stops", reason)
+            yield replace(replica, holds=(hold, *replica.holds))
+        else:
+            yield replica
 
 
 def mark_as_old_in_blue_green(replicas: Iterable[Replica]) -> tuple[Replica, ...]:

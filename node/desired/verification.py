@@ -19,11 +19,21 @@ from dataclasses import replace
 from msgspec import Struct, field
 
 from edge import documents, envelope
-from edge.documents import Deployment, Document, Member, Report, Voucher, kinds, schemas
+from edge.documents import (
+    Deployment,
+    Document,
+    Member,
+    Report,
+    SiteStop,
+    Voucher,
+    codec,
+    kinds,
+    schemas,
+)
 from edge.errors import WireError
 from edge.model import ReplicaStatus
 from edge.placement.replica_revisions import superseded_in_plan
-from edge.trust import Accepted, Head, Known, Ledger, Refused, Verdict, judge
+from edge.trust import Accepted, Head, Known, Ledger, Refused, Verdict, authority, judge
 
 REPORT_PAYLOAD_TYPE_PREFIX = f"{envelope.TYPE_PREFIX}{documents.kind_of(Report)}.v".encode()
 UNSTORED_DOCUMENT_TYPES: tuple[type[Document], ...] = (Report, Member, Voucher)
@@ -57,6 +67,8 @@ class DocumentVerifier(Struct, kw_only=True):
     """Whether the broker may still deliver what an offline bundle has since replaced."""
     schema_limit: int = 0
     """On trial, the newest schema that the rollback target can read; 0 for no limit."""
+    _unverified_stops: set[str] = field(default_factory=set)
+    """The deployments whose stop at this site was rejected, because its signer's key has lapsed."""
 
     def receive(self, payload: bytes, now: float) -> VerifiedDocuments:
         """Verify every signed document in a message; ``now`` is seconds since the epoch."""
@@ -132,7 +144,7 @@ class DocumentVerifier(Struct, kw_only=True):
                 scratch = scratch or _scratch_ledger(self.ledger)
                 verdict = judge(data, scratch, now)
             verdict = self._allow_old_revision(self._check_kind(verdict), data, now)
-            verdict = self._check_locally(verdict)
+            verdict = self._check_locally(self._check_stop(verdict, data))
             if isinstance(verdict, Accepted) and not self._is_old_revision_needed(verdict.document):
                 is_transient = isinstance(verdict.document, transient)
                 (scratch if scratch and is_transient else self.ledger).record(verdict)
@@ -144,6 +156,35 @@ class DocumentVerifier(Struct, kw_only=True):
         kind = documents.kind_of(type(verdict.document))
         problem = f"devices do not accept incoming documents of kind {kind}"
         return Refused(reason="wrong-kind", problem=problem, kind=kind)
+
+    def _check_stop(self, verdict: Verdict, data: bytes) -> Verdict:
+        """Refuse a deployment that is new here while its stop awaits a countersignature.
+
+        Every sender puts a stop before its deployment. Forging one achieves no more than
+        withholding the deployment would.
+        """
+        if isinstance(verdict, Refused):
+            if verdict.kind == "stop" and verdict.reason in authority.LAPSED_KEY_REASONS:
+                self._record_stop(codec.parse_unverified(data), is_verified=False)
+            return verdict
+        document = verdict.document
+        self._record_stop(document, is_verified=True)
+        if not isinstance(document, Deployment) or document.name in self.ledger.deployments:
+            return verdict
+        if document.name not in self._unverified_stops:
+            return verdict
+        cause = f"{document.name} is stopped at this site by a key that was removed or has expired"
+        problem = f"{cause}; run `edgectl operator countersign`"
+        self.rejected_revisions[document.name, document.version] = problem
+        return Refused(reason="not-authorised", problem=problem, kind="deployment")
+
+    def _record_stop(self, stop: Document, *, is_verified: bool) -> None:
+        if not isinstance(stop, SiteStop) or stop.site != self.ledger.site_of(self.ledger.me):
+            return
+        if is_verified:
+            self._unverified_stops.discard(stop.name)
+        elif stop.workloads:
+            self._unverified_stops.add(stop.name)
 
     def _check_locally(self, verdict: Verdict) -> Verdict:
         """Run this device's own checks on a new document; known ones are not checked again."""

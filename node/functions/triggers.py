@@ -55,7 +55,7 @@ class FunctionTriggers(Struct, kw_only=True):
         async with asyncio.TaskGroup() as group:
             while True:
                 self.changed.clear()
-                replicas = self.agent.replicas()
+                replicas = (each for each in self.agent.replicas() if not each.is_stopped)
                 wanted = {
                     e.slot: e for e in replicas if e.workload.run and e.workload.run.is_function
                 }

@@ -159,6 +159,7 @@ class ImageCollector(Struct, kw_only=True):
             proved=agent.rollouts.bake.state.proved,
             resolve_id=agent.image_ids.resolve,
             names=self.pulled.images,
+            site=agent.device_status().site,
         )
         pulls = [pull for e in replicas for pull in required_pulls(e, self.architecture).values()]
         largest_pull = max((self.sizes.get(each.key, 0) for each in pulls), default=0)

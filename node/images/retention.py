@@ -20,7 +20,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import disk_space
+from edge import disk_space, substitution
 from edge.disk_space import FreeSpace
 from edge.documents import Deployment
 from edge.model import Image, PlatformImage, ReplicaPlace
@@ -77,6 +77,8 @@ class RetentionInput(Struct, frozen=True, kw_only=True):
     """Maps a signed image ID or manifest digest to the image ID."""
     names: Mapping[str, Collection[str]] = {}
     """Image ID → the repositories that it was pulled from."""
+    site: str = ""
+    """The device's site, which may be held on other images than the rest of the fleet."""
 
 
 class ImageRemoval(Struct, frozen=True, kw_only=True):
@@ -100,7 +102,7 @@ def retained_images(
     deployed = {each.deployment for each in inputs.places}
     newest = [inputs.deployments[name] for name in deployed if name in inputs.deployments]
     revisions = [inputs.revisions.get((each.deployment, each.version)) for each in inputs.places]
-    signed = _images((*newest, *filter(None, revisions)), architecture)
+    signed = _images((*newest, *filter(None, revisions)), inputs.site, architecture)
     needed = {*used, *map(inputs.resolve_id, signed)}
     for replica in (*inputs.replicas, *backup_helpers(inputs.replicas)):
         needed.update(container_spec.image_ids(replica, architecture))
@@ -109,7 +111,7 @@ def retained_images(
         rollback = inputs.revisions.get((each.name, each.fallback))
         if rollback is not None:
             target = spare if _has_baked(each, inputs) else needed
-            target |= set(map(inputs.resolve_id, _images((rollback,), architecture)))
+            target |= set(map(inputs.resolve_id, _images((rollback,), inputs.site, architecture)))
     watched = watched_references(newest)
     return RetainedImages(
         needed=frozenset(needed),
@@ -204,9 +206,10 @@ def _has_baked(newest: Deployment, inputs: RetentionInput) -> bool:
     return all(inputs.proved.get(slot) == newest.version for slot in slots)
 
 
-def _images(deployments: Iterable[Deployment], architecture: str) -> Iterator[str]:
+def _images(deployments: Iterable[Deployment], site: str, architecture: str) -> Iterator[str]:
     for deployment in deployments:
-        for workload in deployment.workloads:
+        for signed in deployment.workloads:
+            workload = substitution.with_site_program(signed, site)
             yield from platforms.images_to_pull(workload, architecture)
             if helper := workload.backup_helper:
                 yield from platforms.images_to_pull(helper, architecture)

@@ -345,6 +345,8 @@ class ReconcilerCore(Struct, kw_only=True):
         """Let a paused replica pass if the revision has not changed it since it last worked."""
         sample = self._health_sample(status, plan)
         record = (self._verifications or {}).get(status.slot)
+        if conditions.is_stopped(status):  # it is tested when it starts, and is no canary
+            return replace(sample, is_healthy=False, is_paused=True)
         if sample.is_paused and record and record.settings == record.verified:
             return replace(sample, is_healthy=True, is_paused=False)
         return sample

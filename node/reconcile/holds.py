@@ -41,7 +41,7 @@ class HoldInput(Struct, frozen=True, kw_only=True):
 
 
 def holds(replica: Replica, inputs: HoldInput) -> tuple[Hold, ...]:
-    """Return all holds on a replica; it already has those for missing labels and secrets."""
+    """Return all holds on a replica; it already has those for labels, secrets and a stop."""
     common = (*_outage_holds(replica, inputs), *replica.holds, *_start_holds(replica, inputs))
     if reason := active_hours.pause_reason(replica, inputs.wall, inputs.containers):
         common += (Hold(conditions.HOURS_HOLD, "stops", reason),)

@@ -7,6 +7,7 @@ without its secrets, until the next run.
 
 from msgspec.structs import replace
 
+from edge import conditions
 from edge.model import ReplicaStatus
 from node.containers.actions import Action, Stop, WipeSecrets
 from node.reconcile import backoff, next_step
@@ -28,10 +29,17 @@ def plan_job(inputs: ReplicaStepInput, job: JobState) -> ReplicaStep:
     )
     if job.has_started:
         return replace(step, actions=_stop_actions(inputs, job))
+    if job.state != "done" and (stop := _site_stop(inputs)):
+        return ReplicaStep(state="ready", is_healthy=True, reason=stop, actions=idle)
     waiting = None if job.state == "done" else next_step.wait_for_image_or_secrets(inputs)
     if waiting is not None:
         return waiting
     return step if job.attempt is None else _start(inputs, step)
+
+
+def _site_stop(inputs: ReplicaStepInput) -> str:
+    """Return the reason of the hold that stops the job at its site, or ""."""
+    return next((e.reason for e in inputs.replica.holds if e.code == conditions.STOP_HOLD), "")
 
 
 def _start(inputs: ReplicaStepInput, step: ReplicaStep) -> ReplicaStep:
@@ -67,9 +75,14 @@ def job_health_sample(status: ReplicaStatus) -> HealthSample:
 
 
 def _stop_actions(inputs: ReplicaStepInput, job: JobState) -> tuple[Action, ...]:
-    """Return the action that stops a job that has exceeded its timeout or storage limit."""
+    """Return the action that stops a job that has exceeded its timeout or storage limit.
+
+    At a stopped site, a run may finish, unless it has no timeout and so may never do that.
+    """
     current = inputs.current
     reason = job.stop_reason or inputs.storage_violation
+    if (run := inputs.replica.workload.run) and not run.has_timeout:
+        reason = reason or _site_stop(inputs)
     if current is None or not current.is_running or not reason:
         return ()
     is_immediate = job.is_immediate or bool(inputs.storage_violation)

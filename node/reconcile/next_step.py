@@ -205,7 +205,7 @@ def _paused(inputs: ReplicaStepInput, hold: Hold) -> ReplicaStep:
     reason = hold.reason
     if stops := _stops(containers, reason):
         return ReplicaStep(state="stopping", reason=reason, actions=stops)
-    if hold.code != conditions.HOURS_HOLD:
+    if hold.code not in conditions.PAUSE_HOLDS:
         return ReplicaStep(state="waiting", reason=reason)
     if inputs.needs_image:
         return ReplicaStep(state="pulling", reason=reason, needs_image=True)

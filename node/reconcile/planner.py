@@ -323,7 +323,7 @@ class _Planner:
             healthy=step.is_healthy,
             since=record.reported_at,
             restarts=record.restarts,
-            proved=replica.has_baked,
+            proved=replica.has_baked and not replica.held_at,
             reason=step.reason or _update_note(replica) or self.blue_notes.get(replica.slot, ""),
             ended=job.ended if job else 0,
             job=job.status if job else None,
@@ -334,6 +334,10 @@ class _Planner:
             exited = conditions.create(conditions.EXIT, str(record.exit_code))
             status = conditions.add(status, exited)
         status = conditions.add(status, *holds.hold_conditions(replica, step.state))
+        if replica.held_at:
+            code = "passed" if replica.has_baked else "running"
+            held = conditions.create(conditions.HELD_PROGRAM, code, revision=str(replica.held_at))
+            status = conditions.add(status, held)
         entry = _Entry(key=replica.key, record=record, actions=step.actions, wake_at=step.wake_at)
         return entry if replica.is_blue else replace(entry, status=status)
 

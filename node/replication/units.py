@@ -7,7 +7,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import backups, control_labels
+from edge import backups, control_labels, substitution
 from edge.documents import Deployment, Node
 from edge.model import ReplicaPlace, ValueTable, Workload
 from edge.model.replication import Replicate
@@ -134,6 +134,7 @@ def groups_alike(one: Deployment, other: Deployment) -> bool:
 def describe_revision(deployment: Deployment, site: str) -> RevisionInfo:
     workloads = [replace(each, replicas=1, prefer={}, backup=None) for each in deployment.workloads]
     if all(each.reach == "site" for each in workloads):  # else other sites may write to the data
+        workloads = [substitution.workload_at_site(each, site) for each in workloads]
         workloads = [replace(e, value_tables=_values_for_site(e, site)) for e in workloads]
     digest = hashlib.sha256(msgspec.json.encode(workloads, order="deterministic")).digest()
     return RevisionInfo(

@@ -280,6 +280,8 @@ class JobScheduler(Struct, kw_only=True):
         job = self._jobs.get(slot)
         if job is None:
             raise ConfigError(f"cannot run {slot}: it is a service, not a job")
+        if job.is_stopped:
+            raise ConfigError(f"cannot run {slot}: it is stopped at this site; see `edgectl start`")
         history = self.history(slot)
         if history.unfinished_run is not None or job.has_pending_steps:
             problem = f"cannot run {slot}: {history.runs[-1].name} has not finished"
@@ -410,6 +412,7 @@ class JobScheduler(Struct, kw_only=True):
                     issued_at=each.issued_at,
                     ended=each.ended,
                     must_repeat=each.must_repeat,
+                    is_stopped=each.is_stopped,
                     other_runs=each.other_runs,
                     # In a strict group, a job has a lease and a note whatever its revision.
                     is_strict=each.is_at_most_once or each.note is not None,

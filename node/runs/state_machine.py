@@ -99,6 +99,8 @@ class JobConfig(Struct, frozen=True, kw_only=True):
     """The revision in which the current workflow run began; 0 if unknown."""
     has_pending_steps: bool = False
     """Whether workflow steps that follow this job are still pending or running."""
+    is_stopped: bool = False
+    """Whether the job is stopped at this site. Its schedule rests, as if the device were off."""
 
     @property
     def runs_once_per_revision(self) -> bool:
@@ -452,7 +454,7 @@ class _StateMachine(Struct, kw_only=True):
         """Create a scheduled run that is due; skip it if another run is still in progress."""
         job = self.job
         now = self.now
-        if not now.has_clock:
+        if job.is_stopped or not now.has_clock:
             return
         if self.record.handled > now.wall + MAX_CLOCK_BACKWARD_JUMP:
             self.record = replace(self.record, handled=now.wall, ended=0)

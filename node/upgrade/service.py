@@ -321,6 +321,7 @@ class UpgradeService(OptionalService):
         route: Literal["proxy", "direct"] = "proxy" if context.hub.proxy_url else "direct"
         healthy = {(each.slot, each.version) for each in context.statuses() if each.healthy}
         services = (e for e in agent.replicas() if e.workload.run is None and not e.workload.hours)
+        services = (each for each in services if not each.is_stopped)
         replicas = {(e.slot, e.version): (e.slot, e.version) in healthy for e in services}
         # An assigned replica that this release refuses or cannot read has not moved: it is down.
         places = agent.ledger.assigned_replicas

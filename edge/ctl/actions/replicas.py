@@ -4,7 +4,9 @@ from collections.abc import Callable
 
 from msgspec import Struct
 
+from edge import conditions, names
 from edge.api.nodes import ReplicaRow
+from edge.ctl.fleet import sites
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.remote import call_client, targets
@@ -25,9 +27,17 @@ class JobRun(Struct, frozen=True, kw_only=True):
     """The failed run whose input is used again."""
 
 
-def prepare_restart(fleet: Fleet, name: str) -> tuple[ReplicaRow, ...]:
-    """Return the replicas to restart, in order."""
-    return targets.matching_replicas(call_client.candidate_replicas(fleet, name), name)
+def prepare_restart(fleet: Fleet, name: str, site: str = "") -> tuple[ReplicaRow, ...]:
+    """Return the replicas to restart, in order. Without a name, these are a site's services."""
+    rows = call_client.candidate_replicas(fleet, name)
+    if site:
+        sites.require_site(fleet.snapshot.nodes(), site)
+        rows = sites.replicas_at(rows, site)
+    if name:
+        return targets.matching_replicas(rows, name)
+    if services := [e for e in rows if e.node and e.job is None and not conditions.is_paused(e)]:
+        return tuple(sorted(services, key=lambda each: names.slot_order(each.slot)))
+    raise not_found(f"cannot find a running service at site {site}; see `edgectl ps --site {site}`")
 
 
 def submit_restart(fleet: Fleet, row: ReplicaRow, *, recreate: bool) -> None:

@@ -27,7 +27,9 @@ from edge.units import MIB
 
 KEYS_WRITTEN_FIRST = ("image", "disk", "qemu", "replicas", "every", "failover")
 """The workload keys that come first in an exported manifest."""
-KEYS_NOT_WRITTEN = frozenset({"name", "values", "value_tables", "secrets_per", "fleet_id"})
+KEYS_NOT_WRITTEN = frozenset(
+    {"name", "values", "value_tables", "site_values", "secrets_per", "fleet_id", "held"}
+)
 """The fields of a workload that come from elsewhere than a key of its table."""
 
 
@@ -74,7 +76,8 @@ def export_manifest(deployment: Deployment) -> ExportedManifest:
 
 def _values(workloads: Iterable[Workload]) -> dict[str, Any]:
     """Return the ``[values]`` table from which the workloads got their entries."""
-    tables = {key: table for each in workloads for key, table in each.value_tables.items()}
+    used = (each.value_tables | each.site_values for each in workloads)
+    tables = {key: table for each in used for key, table in each.items()}
     values: dict[str, Any] = {}
     for key, table in sorted(tables.items()):
         if table.default is not None:
@@ -134,6 +137,7 @@ def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
         "serves": [revision_diff.format_served_port(each) for each in workload.serves],
         "files": dict(names),
         "alerts": {k: revision_diff.alert_rule_table(v) for k, v in workload.alerts.items()},
+        "hours": _with_templates(table.get("hours", {})),
         "needs": [*workload.needs, *table.pop("site_needs", ())],
         "replicate": _replicate(workload.replicate) if workload.replicate else None,
         "env": workload.env if workload.values else _escaped(workload.env),
@@ -141,6 +145,11 @@ def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
     formatted |= mounted_files.manifest_keys(workload)
     table |= {key: value for key, value in formatted.items() if value}
     return {key: table[key] for key in (*KEYS_WRITTEN_FIRST, *table) if key in table}
+
+
+def _with_templates(table: dict[str, Any]) -> dict[str, Any]:
+    """Return a table with its placeholders in the place of the defaults that were filled in."""
+    return {k: v for k, v in (table | table.get("templates", {})).items() if k != "templates"}
 
 
 def _run(job: Run) -> dict[str, Any]:

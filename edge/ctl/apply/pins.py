@@ -39,7 +39,7 @@ def format_lock_file(pins: ImagePins) -> str:
 def staging_digests(wanted: Iterable[Manifest], staged: Iterable[Deployment]) -> ImagePins:
     """Return the digest that the staging deployments run for each image tag in the manifests."""
     known: dict[str, set[str]] = {}
-    workloads = (each for deployment in staged for each in deployment.workloads)
+    workloads = (each.with_program(None) for deployment in staged for each in deployment.workloads)
     for image in (image for each in workloads for image in each.named_images):
         known.setdefault(f"{image.reference}:{image.tag}", set()).add(image.digest)
     digests_by_tag = {}

@@ -45,6 +45,8 @@ def _summarise(document: Document) -> Iterator[str]:  # noqa: C901 - one case fo
             yield f"floating address {document.address or 'off'}"
             seconds = document.failure_timeout
             yield f"failure timeout {seconds:g}s" if seconds else "automatic failure timeout"
+        case documents.SiteStop():
+            yield f"stopped: {join_truncated(document.workloads) or 'nothing'}"
         case documents.Integration():
             yield "enabled" if document.is_on else "disabled"
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from edge import envelope, image_keys
+from edge import envelope, image_keys, substitution
 from edge.api.bundles import ExportedDevice, SiteExport
 from edge.bundles import reader, writer
 from edge.bundles.writer import BundleWriter
@@ -107,6 +107,7 @@ def _images(
     workloads: tuple[Workload, ...], name: str, site: str, architectures: list[str]
 ) -> Iterator[tuple[Image, PlatformImage, str]]:
     """Yield a workload's images for each architecture, because any device may take it over."""
+    workloads = tuple(substitution.with_site_program(each, site) for each in workloads)
     # A volume's seed is signed in one workload, but needed by all that mount the volume.
     folders = [image for each in workloads for image in each.folder_images]
     for workload in workloads:

@@ -5,11 +5,12 @@ from collections.abc import Iterable, Sequence
 
 import click
 
-from edge.api.alerts import AlertRow
+from edge.api.alerts import ALERT_SUBJECTS_MAX, AlertRow
 from edge.ctl.commands.shared import listing
 from edge.ctl.commands.shared.listing import ListCommand
+from edge.ctl.fleet import sites
 from edge.ctl.fleet.fleet import open_fleet
-from edge.ctl.options import GlobalOptions, global_options
+from edge.ctl.options import GlobalOptions, global_options, site_option
 from edge.ctl.output import tables, terminal
 
 ALERT_JSON_FIELDS = (
@@ -28,17 +29,22 @@ ALERT_JSON_FIELDS = (
 
 @click.command()
 @click.option("--all", "-a", "is_all", is_flag=True, help="Include resolved alerts.")
+@site_option
 @listing.WATCH_OPTION
 @global_options
-def alerts(opts: GlobalOptions, *, is_all: bool, is_watched: bool) -> None:
+def alerts(opts: GlobalOptions, site: str, *, is_all: bool, is_watched: bool) -> None:
     """List active alerts, with their age and a suggested action."""
     with open_fleet(opts.context) as fleet:
+        if site:
+            sites.require_site(fleet.snapshot.nodes(), site)
 
         def fetch(last_etag: str, wait: float) -> tuple[Sequence[AlertRow] | None, str]:
             reply, etag = fleet.hub.list_alerts_if_changed(last_etag, wait)
             if reply is None:
                 return None, etag
             rows = (*reversed(reply.ended), *reply.active) if is_all else reply.active
+            if site:
+                rows = tuple(each for each in rows if _may_concern(each, site))
             if not rows and not last_etag:
                 terminal.print_message("No active alerts.")
             return rows, etag
@@ -50,6 +56,11 @@ def alerts(opts: GlobalOptions, *, is_all: bool, is_watched: bool) -> None:
             key=("id",),
         )
         listing.show(opts, view, is_watched=is_watched)
+
+
+def _may_concern(alert: AlertRow, site: str) -> bool:
+    """Return whether an alert names a site, or has more sites than it can name."""
+    return site in alert.sites or len(alert.sites) >= ALERT_SUBJECTS_MAX
 
 
 def format_alerts(rows: Iterable[AlertRow], now: float) -> str:

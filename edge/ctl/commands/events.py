@@ -7,9 +7,9 @@ import click
 
 from edge.api.hub import Event
 from edge.ctl.commands.show import LABEL_OPTION, LabelSelectors
-from edge.ctl.fleet import device_rows
+from edge.ctl.fleet import device_rows, sites
 from edge.ctl.fleet.fleet import Fleet, open_fleet
-from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options
+from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options, site_option
 from edge.ctl.output import tables, terminal
 from edge.ctl.waiting import loop
 from edge.events.query import EventFilter, sort_chronologically
@@ -19,17 +19,26 @@ from edge.events.query import EventFilter, sort_chronologically
 @click.option("--follow", "-f", is_flag=True, help="Stream new events until Ctrl-C.")
 @click.option("--after", default="", metavar="ID", help="Only events after this event id.")
 @click.option("--since", type=DURATION_PARAM, help="Only events newer than this, such as 2h.")
+@site_option
 @LABEL_OPTION
 @global_options
-def events(
-    opts: GlobalOptions, after: str, since: float | None, labels: LabelSelectors, *, follow: bool
+def events(  # noqa: PLR0913 - one parameter for each option
+    opts: GlobalOptions,
+    after: str,
+    since: float | None,
+    site: str,
+    labels: LabelSelectors,
+    *,
+    follow: bool,
 ) -> None:
     """List the events of the hub and the devices, oldest first.
 
     With -o json, each event is printed on its own line.
     """
-    site = next((each["site"] for each in labels if "site" in each), "")
     with open_fleet(opts.context) as fleet:
+        if site and (problem := sites.unknown_site_problem(fleet.snapshot.nodes(), site)):
+            terminal.print_message(f"warning: {problem}")  # a former site still has its history
+        site = site or next((each["site"] for each in labels if "site" in each), "")
         query = EventFilter(site=site, since=time.time() - since if since else 0.0)
         nodes = _nodes(fleet, labels)
         if since and not after:

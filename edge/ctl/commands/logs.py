@@ -9,6 +9,7 @@ import click
 
 from edge.api.nodes import ReplicaRow
 from edge.ctl import options
+from edge.ctl.fleet import sites
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.hub import paths
 from edge.ctl.options import COMPLETE_DEPLOYMENTS, GlobalOptions, global_options
@@ -65,6 +66,7 @@ def _check_system_options(
     multiple=True,
     help="Select devices by label, such as role=sensor, site=lab or name=n1; repeatable.",
 )
+@options.site_option
 @click.option("--system", is_flag=True, help="Show the journal of device NAME; needs host access.")
 @click.option("--unit", "-u", help="With --system: only this systemd unit, such as edge-node.")
 @click.option("--kernel", "-k", is_flag=True, help="With --system: only kernel messages.")
@@ -79,16 +81,18 @@ def logs(
     labels: tuple[Mapping[str, str], ...],
     since: float | None,
     tail: int | None,
-    **flags: Any,  # noqa: ANN401 - flags, and the unit
+    **flags: Any,  # noqa: ANN401 - flags, the site and the unit
 ) -> int:
     """Print the container logs of NAME, merged in time order.
 
     NAME is a deployment (web), a workload (web/nginx) or a replica (web/nginx.2). If NAME is a
     device, the logs of all its containers and the device's events are shown.
     """
+    if site := flags["site"]:
+        labels = (*labels, {"site": site})
     _check_system_options(name, labels, flags, has_range=(since, tail) != (None, None))
     if not name and not labels:
-        raise click.UsageError("name a workload or a device, or select devices with -l")
+        raise click.UsageError("name a workload or a device, or select devices with --site or -l")
     if tail is None and since is None:
         tail = DEFAULT_TAIL
     lines = None if tail is None or tail < 0 else tail
@@ -104,6 +108,8 @@ def logs(
     pairs = [pair for each in labels for pair in each.items()]
     with open_fleet(opts.context) as fleet:
         fleet.prefetch_hub_responses(*paths.remote_command_prefetch_paths(name), calls=1)
+        if site:
+            sites.require_site(fleet.snapshot.nodes(), site)
         from edge.ctl.logs import formatting, selection
         from edge.ctl.logs.formatting import LogFormatter
         from edge.ctl.logs.lines import LogLine, LogTarget

@@ -41,6 +41,7 @@ class SeriesSelection(NamedTuple):
     target: str | None
     sensor: str | None
     metric: str | None
+    site: str | None
 
     @property
     def filters(self) -> dict[str, str]:
@@ -55,6 +56,7 @@ class SeriesSelection(NamedTuple):
             for row in hub.list_series(self.filters)
             if self.target in {None, row.deployment, row.source, re.split("[.~@]", row.source)[0]}
             and matches_sensor(self.sensor or "*", row.sensor)
+            and row.site == (self.site or row.site)
         ]
         if any(self) and not rows:
             advice = "`edgectl metrics` lists those that have reached the hub"
@@ -75,6 +77,7 @@ def metrics() -> None:
 @target_argument
 @sensor_option
 @metric_option
+@options.site_option
 @click.option("--skipped", is_flag=True, help="List the MQTT topics that gave no reading instead.")
 @global_options
 def list_series(opts: GlobalOptions, /, skipped: bool, **selection: str | None) -> int:
@@ -101,7 +104,9 @@ def _list_skipped_topics(opts: GlobalOptions, selection: SeriesSelection) -> int
     if not selection.target or selection.sensor or selection.metric:
         raise click.UsageError("--skipped needs a TARGET, and no --sensor or --metric")
     with open_fleet(opts.context) as fleet:
-        topics, errors = skipped_topics.fetch_skipped_topics(fleet, selection.target)
+        topics, errors = skipped_topics.fetch_skipped_topics(
+            fleet, selection.target, selection.site or ""
+        )
     if topics or opts.is_json:
         lines = ((each.source, each.topic, each.reason) for each in topics)
         opts.print_result(topics, tables.format_table(("SOURCE", "TOPIC", "REASON"), lines))
@@ -116,6 +121,7 @@ def _list_skipped_topics(opts: GlobalOptions, selection: SeriesSelection) -> int
 @target_argument
 @sensor_option
 @metric_option
+@options.site_option
 @click.option("--since", type=TIME_PARAM, help="Start at this age or UTC time: 7d, 2027-01-31.")
 @click.option("--until", type=TIME_PARAM, help="End before this age or UTC time.")
 @global_options
@@ -149,6 +155,7 @@ def export(
 @click.argument("target", type=FILTER_PARAM, shell_complete=options.COMPLETE_DEPLOYMENTS)
 @sensor_option
 @metric_option
+@options.site_option
 @options.yes_option
 @global_options
 def forget(opts: GlobalOptions, /, yes: bool, **selection: str | None) -> None:

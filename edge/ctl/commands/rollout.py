@@ -8,9 +8,10 @@ import click
 from msgspec.structs import asdict, replace
 
 from edge import rollout_status, rotation_status, secret_rotation
-from edge.ctl.actions import rollouts
+from edge.ctl.actions import holds, rollouts
 from edge.ctl.build import origins
 from edge.ctl.commands.shared import confirmation
+from edge.ctl.deploy import submission
 from edge.ctl.deploy.revisions import undo
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.hub.rollout_views import RolloutView
@@ -19,10 +20,11 @@ from edge.ctl.options import (
     GlobalOptions,
     deployment_argument,
     global_options,
+    site_option,
     yes_option,
 )
 from edge.ctl.output import tables, terminal
-from edge.ctl.rollout import old_revisions, outcome, rollout_text
+from edge.ctl.rollout import current_revision, old_revisions, outcome, rollout_text
 from edge.ctl.rollout.control import RolloutAction
 from edge.ctl.waiting import watch
 from edge.ctl.waiting.deploy import RevisionStep, Rotation, Update
@@ -33,7 +35,7 @@ from edge.text_utils import replace_unprintable
 
 @click.group()
 def rollout() -> None:
-    """Watch, pause or roll back a rollout."""
+    """Watch, pause or roll back a rollout, or hold a site."""
 
 
 @rollout.command()
@@ -139,13 +141,57 @@ def roll_back(
 
     The default is the previous revision, not counting those of `edgectl scale`, `stop`, `start`
     and `move`; scaled and stopped workloads stay so. With --to, the revision is restored exactly.
-    Exit codes are those of `edgectl deploy`.
+    Held sites keep their programs either way. Exit codes are those of `edgectl deploy`.
     """
     with open_fleet(opts.context) as fleet:
         draft = rollouts.prepare_undo(fleet, name, to, is_yes=yes)
         confirmation.confirm_deploy(draft, is_yes=yes, is_shown=True)
         rollouts.submit_undo(fleet, draft, timeout)
     opts.print_json({"name": name, "version": draft.deployment.version})
+
+
+@rollout.command()
+@deployment_argument
+@site_option
+@click.option("--to", type=click.IntRange(1), metavar="N", help="Revision to hold the site on.")
+@click.option("--off", "is_off", is_flag=True, help="End the hold, and update the site.")
+@click.option("--timeout", type=DURATION_PARAM, help="How long to wait.")
+@yes_option
+@global_options
+def hold(  # noqa: PLR0913 - one parameter for each option
+    opts: GlobalOptions,
+    name: str,
+    site: str,
+    *,
+    to: int | None,
+    is_off: bool,
+    timeout: float | None,
+    yes: bool,
+) -> None:
+    """Keep one site on the images and configuration that it runs, through later deploys of NAME.
+
+    This signs a new revision. Exit codes are those of `edgectl deploy`.
+    """
+    if not site:
+        raise click.UsageError("name the site with --site; `edgectl status` lists the held ones")
+    if to and is_off:
+        raise click.UsageError("use either --to or --off")
+    with open_fleet(opts.context) as fleet:
+        if is_off:
+            draft = holds.prepare_release(fleet, name, site)
+        else:
+            draft = holds.prepare_hold(fleet, name, site, to)
+        if draft:
+            confirmation.confirm_deploy(draft, is_yes=yes)
+            submission.sign_and_submit_deploy(fleet, draft)
+            submission.wait_for_deploy(fleet, draft, timeout, allow_unplaced=True)
+            signed = draft.deployment
+        else:
+            signed = current_revision.fetch_current(fleet, fleet.ledger.deployments[name]).effective
+    held_at = signed.held_sites.get(site)
+    state = f"held on revision {held_at}" if held_at else "not held"
+    terminal.print_message(f"{name}: site {site} is {state}")
+    opts.print_json({"name": name, "version": signed.version, "site": site, "held_at": held_at})
 
 
 @rollout.command()

@@ -1,6 +1,7 @@
 """`edgectl scale`, `stop` and `start`: sign the current revision again with other replica counts.
 
 The new revision has no rollback target, so it applies at once, without waves or update windows.
+With ``--site``, `edge.ctl.actions.stops` signs a document for that site instead.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -13,12 +14,15 @@ from msgspec.structs import replace
 
 from edge import control_labels, manifest, rollout_status
 from edge.api.deployments import Status
+from edge.ctl.actions import stops
 from edge.ctl.apply import export
 from edge.ctl.deploy import pipeline, submission
 from edge.ctl.deploy.loading.request import DeployRequest
+from edge.ctl.deploy.planning import site_exceptions
 from edge.ctl.deploy.previews import data_warnings
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.deploy.revisions import overrides
+from edge.ctl.fleet import sites
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import (
     DURATION_PARAM,
@@ -26,6 +30,7 @@ from edge.ctl.options import (
     allow_unplaced_option,
     deployment_argument,
     global_options,
+    site_option,
     yes_option,
 )
 from edge.ctl.output import tables, terminal
@@ -62,6 +67,13 @@ class ScaleRequest(Struct, frozen=True, kw_only=True):
     timeout: float
     is_yes: bool
     allow_unplaced: bool = True
+    site: str = ""
+
+    @property
+    def explicit_timeout(self) -> float | None:
+        """Return ``--timeout``, or None to allow for the workloads' start periods."""
+        source = click.get_current_context().get_parameter_source("timeout")
+        return None if source is ParameterSource.DEFAULT else self.timeout
 
     def refuse(self, problem: str) -> NoReturn:
         """Fail the command before anything is signed."""
@@ -98,14 +110,17 @@ def scale(  # noqa: PLR0913 - one parameter for each option
 
 @click.command()
 @deployment_argument
+@site_option
 @TIMEOUT_OPTION
 @yes_option
 @global_options
-def stop(opts: GlobalOptions, name: str, *, timeout: float, yes: bool) -> None:
+def stop(opts: GlobalOptions, name: str, site: str, *, timeout: float, yes: bool) -> None:
     """Stop NAME until `edgectl start` or the next deploy.
 
     NAME is a deployment (shop) or a workload (shop/web). Its containers are removed; its volumes
     and secrets are kept. Exits with 7 if an offline device may still run one of them.
+
+    With --site, no other site is touched, and the stop lasts until `edgectl start --site`.
     """
     request = ScaleRequest(
         verb="stop",
@@ -114,22 +129,25 @@ def stop(opts: GlobalOptions, name: str, *, timeout: float, yes: bool) -> None:
         is_stop=True,
         timeout=timeout,
         is_yes=yes,
+        site=site,
     )
     _run(opts, request)
 
 
 @click.command()
 @deployment_argument
+@site_option
 @TIMEOUT_OPTION
 @yes_option
 @allow_unplaced_option
 @global_options
-def start(
-    opts: GlobalOptions, name: str, *, timeout: float, yes: bool, allow_unplaced: bool
+def start(  # noqa: PLR0913 - one parameter for each option
+    opts: GlobalOptions, name: str, site: str, *, timeout: float, yes: bool, allow_unplaced: bool
 ) -> None:
     """Start NAME again, as it was before `edgectl stop`.
 
     NAME is a deployment (shop) or a workload (shop/web). Exit codes are those of `edgectl deploy`.
+    A site that was stopped with --site starts only with --site.
     """
     request = ScaleRequest(
         verb="start",
@@ -138,6 +156,7 @@ def start(
         is_stop=False,
         timeout=timeout,
         is_yes=yes,
+        site=site,
         allow_unplaced=allow_unplaced,
     )
     _run(opts, request)
@@ -145,6 +164,9 @@ def start(
 
 def _run(opts: GlobalOptions, request: ScaleRequest) -> None:
     """Sign the changed revision, and wait until the devices have applied it."""
+    if request.site:
+        _run_at_site(opts, request)
+        return
     with open_fleet(opts.context) as fleet:
         newest = fleet.snapshot.require_deployment(deployment_of(request.target))
         if newest not in fleet.permitted_deployments():
@@ -154,6 +176,9 @@ def _run(opts: GlobalOptions, request: ScaleRequest) -> None:
         draft = _prepare(fleet, newest, _apply_change(base, request), request)
         submission.check_schedulable(draft, allow_unplaced=request.allow_unplaced)
         _confirm(draft, base, request)
+        if not request.is_stop:
+            for note in site_exceptions.describe_exceptions(fleet, draft.deployment):
+                terminal.print_message(f"note: {note}")
         submission.sign_and_submit_deploy(fleet, draft)
         signed = draft.deployment
         reduced = _reduced_workloads(newest, signed, request)
@@ -168,12 +193,26 @@ def _run(opts: GlobalOptions, request: ScaleRequest) -> None:
         else:
             explained = draft.plan.unplaced if draft.plan.is_new_version else ()
             steps = deploy_steps(signed, allow_unplaced=request.allow_unplaced, explained=explained)
-            source = click.get_current_context().get_parameter_source("timeout")
-            timeout = None if source is ParameterSource.DEFAULT else request.timeout
-            status = watch.wait_for_revision(fleet, steps, timeout)  # a full timeout again
+            status = watch.wait_for_revision(
+                fleet, steps, request.explicit_timeout
+            )  # in full again
             _warn_of_missing_data(draft, status)
     rows = [tables.replica_to_json(row) for row in status.replicas]
     opts.print_json({"name": signed.name, "version": signed.version, "replicas": rows})
+
+
+def _run_at_site(opts: GlobalOptions, request: ScaleRequest) -> None:
+    with open_fleet(opts.context) as fleet:
+        prepared = stops.prepare(fleet, request.target, request.site, is_stop=request.is_stop)
+        for warning in prepared.warnings:
+            terminal.print_message(f"warning: {warning}")
+        if prepared.warnings and prepared.is_new:
+            question = f"{request.verb.capitalize()} it anyway?"
+            terminal.confirm_or_abort(question, is_yes=request.is_yes)
+        timeout = request.explicit_timeout
+        status = stops.submit(fleet, prepared, timeout, allow_unplaced=request.allow_unplaced)
+    rows = [tables.replica_to_json(e) for e in sites.replicas_at(status.replicas, request.site)]
+    opts.print_json({"name": status.name, "version": status.version, "replicas": rows})
 
 
 def _reduced_workloads(before: Deployment, after: Deployment, request: ScaleRequest) -> set[str]:

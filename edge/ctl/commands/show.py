@@ -14,10 +14,16 @@ from edge.ctl.commands import maintenance
 from edge.ctl.commands.shared import listing
 from edge.ctl.commands.shared.listing import ListCommand
 from edge.ctl.deploy.revisions import overrides
-from edge.ctl.fleet import device_verification, prefetch
+from edge.ctl.fleet import device_verification, prefetch, sites
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
-from edge.ctl.options import COMPLETE_DEPLOYMENTS, SELECTOR_PARAM, GlobalOptions, global_options
+from edge.ctl.options import (
+    COMPLETE_DEPLOYMENTS,
+    SELECTOR_PARAM,
+    GlobalOptions,
+    global_options,
+    site_option,
+)
 from edge.ctl.output import tables, terminal
 from edge.documents import Deployment
 from edge.errors import RequestError
@@ -115,13 +121,18 @@ def deployments(opts: GlobalOptions, *, is_watched: bool) -> None:
 
 @click.command()
 @click.argument("deployment", default="", shell_complete=COMPLETE_DEPLOYMENTS)
+@site_option
 @LABEL_OPTION
 @listing.WATCH_OPTION
 @global_options
-def ps(opts: GlobalOptions, deployment: str, *, labels: LabelSelectors, is_watched: bool) -> None:
+def ps(
+    opts: GlobalOptions, deployment: str, site: str, *, labels: LabelSelectors, is_watched: bool
+) -> None:
     """List replicas, of one deployment or of all."""
     with open_fleet(opts.context) as fleet:
         _warn_if_stale(fleet)
+        if site:
+            sites.require_site(fleet.snapshot.nodes(), site)
 
         def fetch(since: str, wait: float) -> tuple[Sequence[ReplicaRow] | None, str]:
             rows, etag = fleet.hub.list_replicas_if_changed(deployment, since, wait)
@@ -129,6 +140,8 @@ def ps(opts: GlobalOptions, deployment: str, *, labels: LabelSelectors, is_watch
                 _warn_unknown(fleet, deployment)
             if (deployment or not rows) and not since and not opts.is_json:
                 _print_stopped(fleet, deployment)
+            if rows and site:
+                rows = sites.replicas_at(rows, site)
             if rows and labels:
                 nodes = {row.name for row in filter_by_labels(fleet.hub.nodes(), labels)}
                 rows = tuple(row for row in rows if row.node in nodes)

@@ -7,10 +7,11 @@ import click
 
 from edge.ctl.commands.accept_loss import accept_loss
 from edge.ctl.commands.shared import backups
+from edge.ctl.fleet import sites
 from edge.ctl.fleet.fleet import open_fleet
-from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options, yes_option
+from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options, site_option, yes_option
 from edge.ctl.output import terminal
-from edge.ctl.output.exits import CommandExit, ExitCode
+from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.remote import call_client, data_holders, volumes
 from edge.ctl.volumes import table, versions
 from edge.remote.bodies import PromoteVolumeRequest
@@ -23,8 +24,9 @@ FROM_OPTION = click.option(
 
 @click.group("volumes", invoke_without_command=True)
 @click.option("--on", "nodes", metavar="NODE", multiple=True, help="Only this device.")
+@site_option
 @global_options
-def manage_volumes(opts: GlobalOptions, nodes: tuple[str, ...]) -> None:
+def manage_volumes(opts: GlobalOptions, nodes: tuple[str, ...], site: str) -> None:
     """List volumes, including those of deleted deployments.
 
     Each row is one version of a volume: the current data, a standby's copy, a restore point, a
@@ -33,12 +35,22 @@ def manage_volumes(opts: GlobalOptions, nodes: tuple[str, ...]) -> None:
     """
     context = click.get_current_context()
     if context.invoked_subcommand:
-        if nodes:
-            raise click.UsageError("--on only filters the list; name the device as in VOLUME@NODE")
+        if nodes or site:
+            option = "--site" if site else "--on"
+            raise click.UsageError(
+                f"{option} only filters the list; name a device as in VOLUME@NODE"
+            )
         context.obj = opts
         return
+    if nodes and site:
+        raise click.UsageError("use either --on or --site")
     with open_fleet(opts.context) as fleet:
-        listing = volumes.list_volumes(fleet, nodes, has_sizes=True)
+        at_site = (
+            [each.name for each in sites.require_site(fleet.snapshot.nodes(), site)] if site else []
+        )
+        if site and not at_site:
+            raise not_found(f"cannot list the volumes of site {site}: all its devices are revoked")
+        listing = volumes.list_volumes(fleet, nodes or at_site, has_sizes=True)
     shown = listing if nodes else table.with_newest_backups(listing)
     text = table.format_volumes(shown, fleet.now())
     if hidden := len(listing.backups) - len(shown.backups):

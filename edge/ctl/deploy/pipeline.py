@@ -12,7 +12,7 @@ from edge.ctl.compose.selection import NODE_LABEL, ComposeOptions
 from edge.ctl.deploy.fitting import host_labels, steps
 from edge.ctl.deploy.loading.images import ManifestImages
 from edge.ctl.deploy.loading.request import DeployNotice, DeployRequest, resolve_request
-from edge.ctl.deploy.planning import planner, secret_changes
+from edge.ctl.deploy.planning import planner, secret_changes, site_exceptions
 from edge.ctl.deploy.previews import builder, manifest_warnings, seed_plan
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.deploy.revisions import reused_names, site_checks
@@ -89,14 +89,17 @@ def prepare_deploy(
     fleet: Fleet, request: DeployRequest, *, is_manifest: bool = False
 ) -> PreparedDeploy:
     """Return the next revision, unsigned, with a preview of its effects."""
+    request = site_exceptions.with_holds(fleet, request)
     planned = planner.plan_revision(fleet, request)
     draft = builder.build_preview(fleet, request, planned)
     if not draft.plan.is_new_version:
         return draft
+    site_exceptions.check_stops(fleet, draft.running, draft.deployment)
     problem = _reused_name_problem(fleet, draft)
     # An old device that has joined since the deploy must not block a stop, a move or an undo.
     was_checked = not is_manifest and site_checks.needs_upgraded_sites(draft.before)
-    if not (problem or was_checked):
+    adds_hold = draft.before and draft.deployment.held_sites.keys() - draft.before.held_sites.keys()
+    if not problem and (adds_hold or not was_checked):
         hosts = set(planned.placement.places.values())
         nodes = planned.scheduling.nodes
         problem = site_checks.outdated_site_problem(draft.deployment, nodes, hosts)

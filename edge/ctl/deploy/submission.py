@@ -4,12 +4,14 @@ from collections.abc import Collection, Iterable
 
 from edge.api.deployments import Status
 from edge.ctl.build import hub_images
+from edge.ctl.deploy.planning import site_exceptions
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.deploy.revisions import unchanged_waves
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.secrets import approval_prompt, targets
 from edge.documents import Control, Deployment, Document, Node
+from edge.names import NodeName
 from edge.text_utils import join_truncated
 from edge.trust import grants, release_rules
 
@@ -66,18 +68,20 @@ def upload_images(fleet: Fleet, draft: PreparedDeploy) -> None:
 
 
 def revision_documents(fleet: Fleet, draft: PreparedDeploy) -> list[Document]:
-    """Return the new revision, if any, and the command that skips its unchanged first waves.
+    """Return the new revision, if any, with the documents that have to accompany it."""
+    if not draft.plan.is_new_version:
+        return []
+    stops = site_exceptions.stop_documents(fleet, draft.before, draft.deployment)
+    return [*stops, *_with_skipped_waves(fleet, draft)]
+
+
+def _with_skipped_waves(fleet: Fleet, draft: PreparedDeploy) -> list[Document]:
+    """Return the new revision, and the command that skips its unchanged first waves.
 
     The hub stops at the first refusal, so the command cannot apply to a rival's revision.
     """
     new = draft.deployment
-    if not draft.plan.is_new_version:
-        return []
-    if draft.running is None or new.name not in fleet.ledger.deployments:  # new or unverified
-        return [new]
-    names = {name for each in draft.plan.changes for name in (each.node, each.before)}
-    hosts = (each for each in draft.impact_input.nodes.values() if each.name in names)
-    count = unchanged_waves.count_unchanged_waves(draft.running, new, hosts)
+    count = _count_skipped_waves(fleet, draft)
     if not count:
         return [new]
     fleet.ui.print_message(f"{new.name}: starts at wave {count + 1}; no earlier wave has a change")
@@ -94,6 +98,24 @@ def revision_documents(fleet: Fleet, draft: PreparedDeploy) -> list[Document]:
         scope=new.scope,
     )
     return [new, command]
+
+
+def _count_skipped_waves(fleet: Fleet, draft: PreparedDeploy) -> int:
+    new = draft.deployment
+    nodes = draft.impact_input.nodes
+    placed = [(e.workload, nodes[NodeName(e.node)].site) for e in draft.plan.changes if e.node]
+    if (
+        new.rollout
+        and new.fallback
+        and placed
+        and not site_exceptions.has_canaries(fleet, new, placed)
+    ):
+        return len(new.rollout.waves) - 1
+    if draft.running is None or new.name not in fleet.ledger.deployments:  # new or unverified
+        return 0
+    names = {name for each in draft.plan.changes for name in (each.node, each.before)}
+    hosts = (each for each in nodes.values() if each.name in names)
+    return unchanged_waves.count_unchanged_waves(draft.running, new, hosts)
 
 
 def sign_and_submit_deploy(fleet: Fleet, draft: PreparedDeploy) -> None:

@@ -18,6 +18,7 @@ from edge.documents import (
     Member,
     Node,
     Secret,
+    SiteStop,
     Tombstone,
     Voters,
     Voucher,
@@ -111,6 +112,9 @@ class Review(Struct, frozen=True, kw_only=True):
             case Maintenance():
                 until = tables.format_time(document.until)
                 return f"maintenance of site {document.site}: until {until}"
+            case SiteStop():
+                stopped = ", ".join(document.workloads) or "none"
+                return f"stopped workloads of {document.name} at site {document.site}: {stopped}"
             case SettingsDocument():
                 return _describe_settings(document)
             case Control():

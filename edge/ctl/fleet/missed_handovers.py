@@ -8,7 +8,7 @@ from contextlib import suppress
 
 from edge.ctl.home.trust_store import TrustStore
 from edge.ctl.hub.api import HubClient
-from edge.documents import Control, Deployment, Secret, Tombstone, codec
+from edge.documents import Control, Deployment, Secret, SiteStop, Tombstone, codec
 from edge.errors import RequestError
 from edge.names import deployment_of
 from edge.trust import Refused, Verdict
@@ -20,7 +20,7 @@ def verify_after_catching_up(store: TrustStore, hub: HubClient, data: bytes, now
     if not isinstance(verdict, Refused) or verdict.reason != "out-of-scope":
         return verdict
     document = codec.parse_unverified(data)
-    if not isinstance(document, Deployment | Tombstone | Secret | Control):
+    if not isinstance(document, Deployment | Tombstone | Secret | Control | SiteStop):
         return verdict
     name = deployment_of(document.name)
     head = store.ledger.head(f"deployment/{name}")

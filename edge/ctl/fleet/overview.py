@@ -14,13 +14,14 @@ from edge.api.series import SeriesRow
 from edge.conditions import unverified_code
 from edge.ctl.output import tables
 from edge.documents import Deployment
+from edge.documents.operator_signed import ALL_WORKLOADS
 from edge.health import FleetRows, Kind, Problem
 from edge.health.addresses import SiteAddress, format_holders, list_addresses
 from edge.health.deployments import is_stopped
 from edge.health.devices import DOWN_STATES, INTENDED_STATES
 from edge.health.expiry import is_reminder
 from edge.rollout_status import format_health
-from edge.text_utils import pluralise, truncate
+from edge.text_utils import join_truncated, pluralise, truncate
 
 SECTION_LINES_MAX = 4
 """The most lines under one heading, so that the whole summary fits a terminal of 24 lines."""
@@ -46,6 +47,23 @@ class Item(Struct, frozen=True, kw_only=True):
     detail: str = ""
 
 
+class HeldSite(Struct, frozen=True, kw_only=True):
+    """A site of `edgectl rollout hold`."""
+
+    deployment: str
+    site: str
+    revision: int
+    """The revision whose images and configuration the site keeps."""
+
+
+class StoppedSite(Struct, frozen=True, kw_only=True):
+    """A site of `edgectl stop --site`; the workload ``*`` stands for all."""
+
+    deployment: str
+    site: str
+    workloads: tuple[str, ...]
+
+
 class Overview(Struct, frozen=True, kw_only=True):
     """A fleet's status, as `edgectl status -o json` prints it. Problems come first in each list."""
 
@@ -65,6 +83,8 @@ class Overview(Struct, frozen=True, kw_only=True):
     """Includes the series whose ``for`` has not passed, which alone leave `ok` true."""
     unverified: tuple[str, ...] = ()
     """The deployments that have a replica with the condition ``unverified``."""
+    held_sites: tuple[HeldSite, ...] = ()
+    stopped_sites: tuple[StoppedSite, ...] = ()
 
 
 def summarise(
@@ -117,11 +137,21 @@ def summarise(
         addresses=tuple(list_addresses(rows)),
         series_beyond_limit=sum(each.limit is not None for each in series),
         unverified=tuple(sorted({e.deployment for e in rows.replicas if unverified_code(e)})),
+        held_sites=tuple(
+            HeldSite(deployment=name, site=site, revision=revision)
+            for name, newest in sorted(verified.items())
+            for site, revision in rows.effective.get(name, newest).held_sites.items()
+        ),
+        stopped_sites=tuple(
+            StoppedSite(deployment=name, site=site, workloads=stop.workloads)
+            for name, stops in rows.ledger.stops.items()
+            for site, stop in stops.items()
+        ),
     )
 
 
 def format_overview(overview: Overview, columns: int) -> str:
-    """Format a fleet's status in at most 23 lines; all but the counts are cut at ``columns``."""
+    """Format a fleet's status in at most 25 lines; all but the counts are cut at ``columns``."""
     lines = [f"Fleet {overview.fleet}: {_headline(overview)}"]
     limit = SECTION_LINES_MAX_WITH_PROBLEMS if overview.problems else SECTION_LINES_MAX
     if problems := overview.problems:
@@ -144,10 +174,24 @@ def format_overview(overview: Overview, columns: int) -> str:
         lines += (_shorten(line, columns) for line in _list_items(listed, command, limit))
     if holders := format_holders(overview.addresses):
         lines.append(_shorten(f"{'Addresses:':13}{holders}", columns))
+    lines += (_shorten(line, columns) for line in _list_site_exceptions(overview))
     if sites := overview.silenced_sites:
         silenced = f"Alerts are silenced at {pluralise(len(sites), 'site')}: {', '.join(sites)}"
         lines.append(_shorten(silenced, columns))
     return "\n".join(lines)
+
+
+def _list_site_exceptions(overview: Overview) -> Iterator[str]:
+    held = (f"{e.deployment} at {e.site} (revision {e.revision})" for e in overview.held_sites)
+    if names := join_truncated(held):
+        yield f"{'Held:':13}{names}"
+    stopped = (
+        f"{each.deployment}{'' if name == ALL_WORKLOADS else f'/{name}'} at {each.site}"
+        for each in overview.stopped_sites
+        for name in each.workloads
+    )
+    if names := join_truncated(stopped):
+        yield f"{'Stopped:':13}{names}"
 
 
 def _headline(overview: Overview) -> str:

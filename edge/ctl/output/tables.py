@@ -226,7 +226,8 @@ def _replica_note(row: ReplicaRow) -> str:
         note = row.reason if is_rotating or is_degraded else row.scale
     left = f"it left data behind on {row.data_left_on}" if row.data_left_on else ""
     data = "" if row.data_note in note else row.data_note
-    return "; ".join(filter(None, (note, data, left)))
+    held_at = conditions.find_value(row, conditions.HELD_PROGRAM, "revision")
+    return "; ".join(filter(None, (note, data, left, held_at and f"held on revision {held_at}")))
 
 
 def format_replica_state(row: ReplicaRow) -> str:
@@ -234,6 +235,8 @@ def format_replica_state(row: ReplicaRow) -> str:
 
     An idle job is ``failed`` until a run succeeds, even if its last run was in an older revision.
     """
+    if row.state == "ready" and conditions.is_stopped(row):
+        return "stopped"
     job = row.job if row.state == "ready" else None
     if job and job.outcome not in {"", "done"} and not job.turn:
         return "failed"

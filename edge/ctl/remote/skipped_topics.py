@@ -19,9 +19,11 @@ class _Response(Struct):
     status: _Status
 
 
-def fetch_skipped_topics(fleet: Fleet, target: str) -> tuple[list[SkippedTopic], dict[str, str]]:
+def fetch_skipped_topics(
+    fleet: Fleet, target: str, site: str = ""
+) -> tuple[list[SkippedTopic], dict[str, str]]:
     """Return the topics of a deployment, workload or source, and the errors by device."""
-    nodes = _find_sources(fleet, target)
+    nodes = _find_sources(fleet, target, site)
     if not nodes:
         raise not_found(f"no scheduled replica of {target} has `collect`; see `edgectl ps`")
     request = DeviceDiagnosticsRequest(events=0)
@@ -38,13 +40,13 @@ def fetch_skipped_topics(fleet: Fleet, target: str) -> tuple[list[SkippedTopic],
     return topics, errors
 
 
-def _find_sources(fleet: Fleet, target: str) -> dict[str, str]:
+def _find_sources(fleet: Fleet, target: str, site: str) -> dict[str, str]:
     """Return the device of each selected source."""
     deployment = fleet.snapshot.require_deployment(target.partition("/")[0])
     nodes: dict[str, str] = {}
     for row in fleet.snapshot.replicas(deployment.name):
         workload = deployment.workloads_by_name.get(row.workload)
-        if workload and workload.collect and row.node and row.wanted:
+        if workload and workload.collect and row.node and row.wanted and site in {"", row.site}:
             source = sources.replica_source(row.slot, workload, row.node)
             if target in {row.deployment, f"{row.deployment}/{row.workload}", source}:
                 nodes[source] = row.node

@@ -106,6 +106,8 @@ def _unit(
     # For a job, the failure report with its log lines follows the state shortly.
     is_refused = row.state == "failed" and not is_job
     reason = (failure.reason if failure else "") or row.reason
+    unverified = conditions.unverified_code(row) if row.revision == version else ""
+    is_stopped = conditions.is_stopped(row)  # its update may wait for a stopped dependency
     return RolloutReplicaView(
         slot=row.slot,
         node=row.node,
@@ -115,8 +117,8 @@ def _unit(
         wanted=row.wanted,
         state=row.state,
         healthy=is_up,
-        proved=is_up,
-        unverified=conditions.unverified_code(row) if row.revision == version else "",
+        proved=is_up or is_stopped,
+        unverified=conditions.UNVERIFIED_STOPPED if is_stopped else unverified,
         bad=is_current and (is_refused or is_crash_looping or failure is not None),
         reason=units.format_reason_with_restarts(reason, row.restarts) if not is_up else "",
         log=failure.log if failure else None,

@@ -16,6 +16,7 @@ from collections.abc import Iterable, Iterator
 
 import msgspec
 
+from edge.conditions import UNVERIFIED_STOPPED
 from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
 from edge.documents import Deployment
 from edge.names import replica_of, workload_of
@@ -36,6 +37,7 @@ UNVERIFIED_CAUSES = {
     "clock": "a device lacks the time or the time zone for its `hours`",
     "reload": "the program may have rejected its reloaded files; `edgectl restart` tests them",
     "failed": "it failed when it last started",
+    UNVERIFIED_STOPPED: "it is stopped at some sites, which test it when they are started",
 }
 
 
@@ -136,7 +138,7 @@ def updating_replicas(rollout: RolloutView) -> tuple[RolloutReplicaView, ...]:
     """
     failed = {each.node for each in failed_replicas(rollout)}
     online = [each for each in rollout.units if each.online and each.node not in failed]
-    online = [each for each in online if not each.missing_need]
+    online = [e for e in online if not (e.missing_need or e.unverified == UNVERIFIED_STOPPED)]
     unproved = [each for each in online if each.wanted == rollout.version and not each.proved]
     starting = [
         each

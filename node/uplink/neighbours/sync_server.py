@@ -39,7 +39,8 @@ def documents_to_sync(ledger: Ledger, missing: AbstractSet[str]) -> DocumentVers
         streams |= {f"deployment/{each}" for each in _planned(plan)}
         outdated = (e for e in plan.members if not inventory.has_enrolment_records(e, ledger))
         streams |= {f"member/{each.device}" for each in outdated}
-    return tuple((each, _stored_counter(each, ledger, missing)) for each in sorted(streams))
+    ordered = kinds.with_site_stops(sorted(streams), site)
+    return tuple((each, _stored_counter(each, ledger, missing)) for each in ordered)
 
 
 def newer_document_names(
@@ -65,6 +66,8 @@ def may_peer_fetch_document(neighbour: str, stream: str, ledger: Ledger) -> bool
         return False
     if kind in DEPLOYMENT_DOCUMENT_KINDS:
         return _may_run(neighbour, about, ledger)
+    if kind == "stop":
+        return about.partition("/")[2] == site
     if kind in kinds.kinds_for("device"):
         return kinds.is_shared(stream)
     return kind == "member" or stream in _site_wide_streams(site)

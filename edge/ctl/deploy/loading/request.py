@@ -79,6 +79,8 @@ class DeployRequest(msgspec.Struct, frozen=True, kw_only=True):
     """The lookup that resolved the manifest's images, which can also read released ones."""
     is_as_written: bool = False
     """Whether the manifest's images replace released ones."""
+    sets_holds: bool = False
+    """Whether `workloads` has the holds to sign; otherwise those in force replace its own."""
     is_forced: bool = False
     """Whether to sign a new revision even if the newest one is identical."""
     can_retry: bool = False

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from edge import documents, rollout_status
 from edge.ctl.deploy.loading.request import DeployRequest
-from edge.ctl.deploy.planning import permissions
+from edge.ctl.deploy.planning import permissions, site_exceptions
 from edge.ctl.deploy.revisions import port_conflicts, retries, unverified, wave_resolution
 from edge.ctl.deploy.revisions.equivalence import is_revision_unchanged
 from edge.ctl.deploy.revisions.site_waves import RolloutDevice
@@ -17,9 +17,10 @@ from edge.ctl.rollout import old_revisions
 from edge.ctl.secrets import handover
 from edge.documents import Control, Deployment
 from edge.envelope import PAYLOAD_MAX
-from edge.errors import ConfigError, TrustError
+from edge.errors import ConfigError, ManifestError, TrustError
 from edge.manifest.values import size_advice
 from edge.rollout import strategies
+from edge.text_utils import join_truncated
 from edge.trust import authority, grants, release_rules
 
 
@@ -72,8 +73,7 @@ def revision_to_deploy(
     status = fleet.hub.get_rollout_status(deployment.name)[0] if is_needed else None
     rollout = status if before and before.fallback else None
     fallback = wave_resolution.rollback_target(before, control, rollout)
-    deployment = request.apply_rollout(deployment, devices, fallback)
-    deployment = wave_resolution.with_current_sites(deployment, devices)
+    deployment = _with_waves(fleet, request, deployment, devices, fallback)
     if before and before.version == deployment.fallback == 1:
         first = status or fleet.hub.get_rollout_status(before.name)[0]
         if first and first.units and all(each.bad for each in first.units):
@@ -94,6 +94,35 @@ def revision_to_deploy(
     _check_size(deployment)  # the waves have added names
     _check_conflicts(fleet, request, before, deployment, devices)
     return deployment, False
+
+
+def _with_waves(
+    fleet: Fleet,
+    request: DeployRequest,
+    deployment: Deployment,
+    devices: Sequence[RolloutDevice],
+    fallback: int,
+) -> Deployment:
+    """Return the revision with its rollout, whose early waves leave out held and stopped sites."""
+
+    def resolve(candidates: Sequence[RolloutDevice]) -> Deployment:
+        resolved = request.apply_rollout(deployment, candidates, fallback)
+        return wave_resolution.with_current_sites(resolved, candidates)
+
+    with_all = resolve(devices)
+    canaries = site_exceptions.choose_canaries(fleet, deployment, devices)
+    if with_all.rollout is None or len(canaries) in {0, len(devices)}:
+        return with_all  # without any canary, a rollout command skips to the last wave
+    before = fleet.snapshot.deployment(deployment.name)
+    may_repeat = request.is_forced or request.can_retry
+    if before and not (may_repeat or _needs_new_revision(fleet, before, with_all)):
+        return with_all  # a stop alone must not make `apply` sign a revision, or fail
+    try:
+        return wave_resolution.with_first_canary(resolve(canaries), canaries)
+    except ManifestError as error:
+        names = join_truncated(sorted({each.site for each in devices if each not in canaries}))
+        problem = f"cannot begin this wave at a held or stopped site ({names}): name another site"
+        raise ManifestError(problem, path=error.path, file=error.file, line=error.line) from error
 
 
 def _needs_new_revision(fleet: Fleet, before: Deployment, deployment: Deployment) -> bool:

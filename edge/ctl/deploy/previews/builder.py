@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from edge.ctl.deploy.loading import images
 from edge.ctl.deploy.loading.request import DeployRequest
+from edge.ctl.deploy.planning import site_exceptions
 from edge.ctl.deploy.planning.planner import PlannedRevision
 from edge.ctl.deploy.previews import (
     backup_plan,
@@ -28,7 +29,7 @@ from edge.ctl.deploy.previews.plan import (
     without_compose_defaults,
 )
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
-from edge.ctl.deploy.revisions import overrides, wave_resolution
+from edge.ctl.deploy.revisions import held_sites, overrides, wave_resolution
 from edge.ctl.failover import prediction
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
@@ -61,6 +62,7 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
             *plan.warnings,
             *strict_renames.overlap_warnings(data_input, plan.changes),
             *wave_resolution.failing_target_warnings(deployment, replicas),
+            *held_sites.shared_change_warnings(planned.running or deployment, deployment),
         ),
         voters=planned.failover.voters,
         prospects=planned.failover.predictions,
@@ -69,7 +71,11 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
             *sealed.notes,
         ),
         approvals=tuple(sealed.approval_notes),
-        call_notes=(*plan.call_notes, *(each.problem for each in planned.site_conflicts)),
+        call_notes=(
+            *plan.call_notes,
+            *(each.problem for each in planned.site_conflicts),
+            *site_exceptions.describe_exceptions(fleet, deployment),
+        ),
     )
     plan = _add_replication(fleet, plan, data_input, sealed.newly_approved)
     plan = _add_running_changes(plan, planned)

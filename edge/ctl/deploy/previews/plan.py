@@ -171,7 +171,7 @@ def mark_kept_containers(
     runs: Mapping[Slot, Workload],
     nodes: Mapping[NodeName, NodeView],
 ) -> DeployPlan:
-    """Mark replicas as unchanged if the revisions are equal with their own device's values."""
+    """Mark replicas as unchanged if the revisions are equal as their own device resolves them."""
     old = before.workloads_by_name if before else {}
     new = after.workloads_by_name
 
@@ -181,8 +181,8 @@ def mark_kept_containers(
             return False
         wanted = new[change.workload]
         device = nodes.get(NodeName(change.node))
-        has_placeholders = bool(running.values or wanted.values)
-        return has_placeholders and replacement.can_keep_container(running, wanted, device)
+        differs_by_device = any(each.values or each.held for each in (running, wanted))
+        return differs_by_device and replacement.can_keep_container(running, wanted, device)
 
     changes = (
         msgspec.structs.replace(e, kind="unchanged") if is_kept(e) else e for e in plan.changes

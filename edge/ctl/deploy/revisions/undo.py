@@ -3,7 +3,8 @@
 An undo signs old content as a new revision. It uses the newest revision's rollout
 settings, and gets its own rollback target like any other. By default it restores the
 newest revision's rollback target, or else the previous revision. That default skips the revisions
-of `edgectl scale`, `stop`, `start` and `move`, and keeps the current overrides.
+of `edgectl scale`, `stop`, `start`, `move` and `rollout hold`, and keeps the current overrides.
+Every undo keeps the current holds.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -13,6 +14,7 @@ from msgspec.structs import replace
 from edge import control_labels, secret_files
 from edge.api.deployments import Revision
 from edge.ctl.deploy.revisions import overrides, wave_resolution
+from edge.ctl.deploy.revisions.held_sites import without_holds
 from edge.ctl.deploy.revisions.site_waves import RolloutDevice
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.documents import Deployment
@@ -62,19 +64,21 @@ def previous_content(
         if _content(parent) != content or not (is_skipping or summarise_commands(parent)):
             return parent
         revision = parent
-    problem = "its earlier revisions differ only by `edgectl scale`, `stop`, `start` or `move`"
+    problem = "its earlier revisions differ only by `scale`, `stop`, `start`, `move` or holds"
     advice = f"use those commands, or choose from `edgectl rollout history {newest.name}` with --to"
     raise CommandExit(ExitCode.FAILURE, f"cannot undo {newest.name}: {problem}; {advice}")
 
 
 def summarise_commands(revision: Deployment) -> str:
-    """List the overrides and move requests of a revision; "" if it has none."""
+    """List the overrides, move requests and holds of a revision; "" if it has none."""
     moves = (
         f"move of {workload.name} to {node}"
         for workload in revision.workloads
         for node in control_labels.move_requests(workload).values()
     )
-    return ", ".join(filter(None, (overrides.summarise_overrides(revision), *moves)))
+    held = join_truncated(revision.held_sites)
+    parts = (overrides.summarise_overrides(revision), *moves, held and f"{held} held")
+    return ", ".join(filter(None, parts))
 
 
 def describe_undo(newest: Deployment, restored: Deployment, number: int) -> str:
@@ -173,7 +177,7 @@ def recompute_rollout_waves(
 
 
 def _content(revision: Deployment) -> tuple[list[Workload], bool]:
-    workloads = map(control_labels.without_move_requests, revision.workloads)
+    workloads = map(control_labels.without_move_requests, without_holds(revision.workloads))
     return list(map(overrides.without_overrides, workloads)), revision.together
 
 

@@ -9,6 +9,7 @@ Percentages stay percentages. A wave that adds no device is dropped.
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import pairwise
 
 from msgspec.structs import replace
 
@@ -136,6 +137,22 @@ def _with_spare_canary(
         sites=tuple(each for each in source.sites if each != spare.site),
     )
     return replace(rollout, waves=tuple(waves))
+
+
+def with_first_canary(deployment: Deployment, canaries: Sequence[RolloutDevice]) -> Deployment:
+    """Name one of these devices in a first wave whose percentage includes none of them."""
+    rollout = deployment.rollout
+    if rollout is None:
+        return deployment
+    wave_of = finder(deployment.name, rollout)
+    first, *later = rollout.waves
+    if not first.share or any(wave_of(each.name, each.site) == 0 for each in canaries):
+        return deployment
+    canary = rank_canaries(deployment.name, canaries)[0].name
+    others = (replace(e, nodes=tuple(n for n in e.nodes if n != canary)) for e in later)
+    waves = (replace(first, nodes=(canary,)), *others)
+    kept = (new for old, new in pairwise(waves) if new.nodes or new.share > old.share)
+    return replace(deployment, rollout=replace(rollout, waves=(waves[0], *kept)))
 
 
 def with_current_sites(deployment: Deployment, fleet: Sequence[RolloutDevice]) -> Deployment:

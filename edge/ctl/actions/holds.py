@@ -1,0 +1,128 @@
+"""`edgectl rollout hold`: signs the current revision again, with one site's hold changed."""
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from edge import control_labels, rollout_status
+from edge.ctl.deploy import pipeline
+from edge.ctl.deploy.loading.request import DeployRequest
+from edge.ctl.deploy.previews.prepared import PreparedDeploy
+from edge.ctl.deploy.revisions import held_sites, undo
+from edge.ctl.deploy.revisions.site_waves import RolloutDevice
+from edge.ctl.fleet import sites
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.output.exits import not_found
+from edge.ctl.rollout import all_at_once, current_revision, old_revisions
+from edge.ctl.rollout.current_revision import CurrentRevision
+from edge.documents import Deployment
+from edge.errors import ConfigError, TrustError
+from edge.model import Workload
+from edge.text_utils import join_truncated
+
+
+def prepare_hold(fleet: Fleet, name: str, site: str, to: int | None) -> PreparedDeploy | None:
+    """Prepare the revision that holds a site on revision ``to``, or on the one that it runs.
+
+    Returns None if the site is held there already.
+    """
+    problem = f"cannot hold {name} at site {site}"
+    current = _fetch_settled(fleet, name, problem)
+    base = current.effective
+    sites.require_site(fleet.snapshot.nodes(), site)
+    if not held_sites.site_workloads(base.workloads, site):
+        why = f"only workloads with `every` belong to a site, and `sites` must include {site}"
+        raise ConfigError(f"{problem}: {why}")
+    if site in base.held_sites and to in {None, base.held_sites[site]}:
+        return None
+    source = _fetch_source(fleet, current, to or _running_revision(fleet, current, site), site)
+    try:
+        workloads = held_sites.hold_site(base.workloads, source, site)
+    except ConfigError as error:
+        raise ConfigError(f"{problem}: {error}") from error
+    return _prepare(fleet, current, workloads, is_staged=to is not None)
+
+
+def prepare_release(fleet: Fleet, name: str, site: str) -> PreparedDeploy | None:
+    """Prepare the revision that ends a site's hold, if it has one. A rollback restores the hold."""
+    current = _fetch_settled(fleet, name, f"cannot end the hold of {name} at site {site}")
+    if site not in current.effective.held_sites:
+        sites.require_site(fleet.snapshot.nodes(), site)
+        return None
+    workloads = held_sites.release_site(current.effective.workloads, site)
+    return _prepare(fleet, current, workloads, is_staged=True)
+
+
+def _fetch_settled(fleet: Fleet, name: str, problem: str) -> CurrentRevision:
+    """Return the current revision; raise in mid-rollout, as signing it again would skip waves."""
+    newest = fleet.snapshot.require_deployment(name)
+    if newest not in fleet.permitted_deployments():
+        advice = "ask an operator who may deploy it"
+        raise TrustError(
+            "out-of-scope", f"{problem}: it is outside your permission scope; {advice}"
+        )
+    current = current_revision.fetch_current(fleet, newest)
+    if current.rollout and current.rollout.phase not in {
+        "done",
+        *rollout_status.ROLLED_BACK_PHASES,
+    }:
+        advice = f"wait with `edgectl rollout watch {name}`, or run `edgectl rollout abort {name}`"
+        raise ConfigError(f"{problem}: revision {newest.version} is still rolling out; {advice}")
+    return current
+
+
+def _running_revision(fleet: Fleet, current: CurrentRevision, site: str) -> int:
+    """Return the revision that a site last reported, or the current one if it has run none."""
+    base = current.effective
+    local = held_sites.site_workloads(base.workloads, site)
+    rows = sites.replicas_at(fleet.snapshot.replicas(base.name), site)
+    numbers = sorted({each.revision for each in rows if each.workload in local} - {0})
+    if numbers[1:] or (current.is_rolled_back and current.newest.version in numbers):
+        state = f"runs revisions {join_truncated(map(str, numbers))}"
+        if not numbers[1:]:
+            state = f"last ran revision {numbers[0]}, which was rolled back"
+        raise ConfigError(f"cannot hold {base.name}: site {site} {state}; choose one with --to")
+    return numbers[0] if numbers else base.version
+
+
+def _fetch_source(fleet: Fleet, current: CurrentRevision, number: int, site: str) -> Deployment:
+    """Return a verified revision; raise if the hub no longer has it."""
+    newest = current.newest
+    if number == newest.version:
+        return newest
+    rows = fleet.hub.revisions(newest.name)
+    if row := next((each for each in rows if each.version == number and not each.deleted), None):
+        if row.is_rolled_back:
+            fleet.ui.print_message(f"warning: revision {number} of {newest.name} was rolled back")
+        return old_revisions.fetch_revision(fleet, newest, number, rows)
+    problem = f"cannot hold {newest.name} at site {site}: the hub has no revision {number}"
+    raise not_found(f"{problem}; pass --to with one from `edgectl rollout history {newest.name}`")
+
+
+def _prepare(
+    fleet: Fleet, current: CurrentRevision, workloads: tuple[Workload, ...], *, is_staged: bool
+) -> PreparedDeploy:
+    """Plan the revision. One that changes no program needs no waves and no rollback target."""
+    newest = current.newest
+    base = current.effective
+
+    def apply_rollout(new: Deployment, devices: Sequence[RolloutDevice], target: int) -> Deployment:
+        inherited = replace(new, rollout=newest.rollout)
+        return undo.recompute_rollout_waves(inherited, devices, target if is_staged else 0)
+
+    request = DeployRequest(
+        name=newest.name,
+        workloads=tuple(map(control_labels.without_move_requests, workloads)),
+        together=base.together,
+        origins=base.origins,
+        apply_rollout=apply_rollout,
+        sets_holds=True,
+        is_forced=True,
+    )
+    fleet.snapshot.require_unchanged(newest, f"cannot sign {newest.name}")
+    draft = pipeline.prepare_deploy(fleet, request)
+    jobs = join_truncated(sorted(all_at_once.awaited_jobs(workloads)))
+    repeated = (
+        [f"job {jobs} runs once for each revision, so it runs again at every site"] if jobs else []
+    )
+    return replace(draft, plan=replace(draft.plan, warnings=(*repeated, *draft.plan.warnings)))

@@ -1,0 +1,133 @@
+"""Stops and starts a deployment at one site, without a new revision."""
+
+from collections.abc import Iterator
+
+from msgspec import Struct
+
+from edge.api.deployments import Status
+from edge.api.nodes import NodeRow
+from edge.ctl.deploy.planning import site_stops
+from edge.ctl.deploy.revisions import held_sites, overrides, stopped_sites
+from edge.ctl.fleet import sites
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.remote import targets
+from edge.ctl.waiting import watch
+from edge.ctl.waiting.site_stops import SiteStarted, SiteStopped
+from edge.documents import Deployment, SiteStop, schemas
+from edge.documents.operator_signed import ALL_WORKLOADS
+from edge.errors import ConfigError, TrustError
+from edge.names import deployment_of
+from edge.rollout.waves import wave_of
+from edge.text_utils import join_truncated
+from edge.trust import authority
+
+
+class PreparedStop(Struct, frozen=True, kw_only=True):
+    """An unsigned stop or start of one site."""
+
+    deployment: Deployment
+    document: SiteStop
+    is_stop: bool
+    is_new: bool
+    """False if the same request is in force, so that the command only waits."""
+    workloads: frozenset[str]
+    """The workloads whose replicas the command waits for."""
+    warnings: tuple[str, ...] = ()
+
+
+def prepare(fleet: Fleet, target: str, site: str, *, is_stop: bool) -> PreparedStop:
+    """Prepare the stop or start of ``DEPLOYMENT[/WORKLOAD]`` at a site; raise if it cannot work."""
+    problem = f"cannot {'stop' if is_stop else 'start'} {target} at site {site}"
+    newest = fleet.snapshot.require_deployment(deployment_of(target))
+    if newest not in fleet.permitted_deployments():
+        advice = "ask an operator who may deploy it"
+        raise TrustError(
+            "out-of-scope", f"{problem}: it is outside your permission scope; {advice}"
+        )
+    selected = {each.name for each in targets.matching_workloads(newest, target)}
+    before = site_stops.fetch_stops(fleet.snapshot, newest.name).get(site)
+    is_retired = before is not None and not is_stop  # its devices may all have moved
+    devices = [] if is_retired else sites.require_site(fleet.snapshot.nodes(), site)
+    name = target.partition("/")[2]
+    is_verified = before is None or site_stops.is_verified(fleet.snapshot, before)
+    if name and not is_verified:
+        advice = "run `edgectl operator countersign` first, or name the whole deployment"
+        raise TrustError("not-authorised", f"{problem}: its stop cannot be verified; {advice}")
+    try:
+        change = stopped_sites.after_stop if is_stop else stopped_sites.after_start
+        document = site_stops.next_stop(fleet, newest, site, change(newest, site, before, name))
+        _check_devices(document, devices if is_stop else [])
+    except ConfigError as error:
+        raise ConfigError(f"{problem}: {error}") from error
+    local = held_sites.site_workloads(newest.workloads, site)
+    inactive = sorted(selected.intersection(overrides.stopped_workloads(newest)))
+    if inactive and not is_stop and before is None:
+        advice = f"run `edgectl start {target}` without --site"
+        raise ConfigError(
+            f"{problem}: {join_truncated(inactive)} is stopped at all sites; {advice}"
+        )
+    is_lapsed = not is_verified or authority.lapsed_signers(
+        fleet.ledger, document.stream, fleet.now()
+    )
+    warnings = _stop_warnings(newest, document, devices) if is_stop else _start_warnings(inactive)
+    return PreparedStop(
+        deployment=newest,
+        document=document,
+        is_stop=is_stop,
+        is_new=bool(is_lapsed) or document.workloads != (before.workloads if before else ()),
+        workloads=frozenset(selected.intersection(local)),
+        warnings=tuple(warnings),
+    )
+
+
+def _check_devices(stop: SiteStop, devices: list[NodeRow]) -> None:
+    """Raise if a device at the site would ignore the stop; any of them may take a replica over."""
+    required = schemas.required_schema(stop)[0]
+    if old := join_truncated(each.name for each in devices if 0 < each.schema < required):
+        raise ConfigError(f"edge-node on {old} is too old for --site; upgrade it first")
+
+
+def _stop_warnings(newest: Deployment, stop: SiteStop, devices: list[NodeRow]) -> Iterator[str]:
+    numbered = [each.name for each in newest.workloads if each.replicas and not each.every]
+    if numbered and ALL_WORKLOADS in stop.workloads:
+        yield f"{join_truncated(numbered)} keeps running: without `every`, it belongs to no site"
+    rollout = newest.rollout
+    if not (rollout and rollout.waves[1:] and newest.grant):
+        return
+    if any(wave_of(newest.name, rollout, each.name, each.site) == 0 for each in devices):
+        advice = f"deploy {newest.name} as an operator to choose another"
+        yield f"{stop.site} is the canary of deploy keys, whose releases may stall; {advice}"
+
+
+def _start_warnings(inactive: list[str]) -> Iterator[str]:
+    if inactive:
+        yield f"{join_truncated(inactive)} stays stopped at all sites until a start without --site"
+
+
+def submit(
+    fleet: Fleet, prepared: PreparedStop, timeout: float | None, *, allow_unplaced: bool
+) -> Status:
+    """Sign the stop or start, and wait until the site has obeyed it; raise on any other outcome."""
+    if prepared.is_new:
+        fleet.submit(prepared.document)
+    site = prepared.document.site
+    deployment = prepared.deployment
+    workloads = prepared.workloads
+    if prepared.is_stop:
+        step = SiteStopped(deployment=deployment, site=site, workloads=workloads)
+        status = watch.wait_for_revision(fleet, [step], timeout)
+        _warn_of_offline_standbys(fleet, prepared.document)
+        return status
+    started = SiteStarted(
+        deployment=deployment, site=site, workloads=workloads, allow_unplaced=allow_unplaced
+    )
+    return watch.wait_for_revision(fleet, [started], timeout)
+
+
+def _warn_of_offline_standbys(fleet: Fleet, stop: SiteStop) -> None:
+    devices = sites.require_site(fleet.snapshot.nodes(), stop.site)
+    if names := join_truncated(
+        e.name for e in devices if not (e.reporting or stop.stream in e.held)
+    ):
+        risk = "could take over before it learns of the stop from the hub or a neighbour"
+        fleet.ui.print_message(f"warning: {names} is offline, and {risk}")

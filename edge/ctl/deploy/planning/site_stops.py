@@ -1,0 +1,40 @@
+"""Fetches the documents of `edgectl stop --site`, and builds their next versions."""
+
+from edge.ctl.fleet import rejections
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.fleet.snapshot import Snapshot
+from edge.documents import Deployment, SiteStop
+from edge.documents.operator_signed import stop_stream
+
+
+def fetch_stops(snapshot: Snapshot, name: str) -> dict[str, SiteStop]:
+    """Return a deployment's stops by site, even if their signer has lapsed: devices obey those."""
+    prefix = stop_stream(name, "")
+    ledger = snapshot.documents(prefix)
+    lapsed = (each for each, rejection in snapshot.rejected.items() if rejection.is_lapsed)
+    unverified = (rejections.unverified_document(e, snapshot.rejected, ledger) for e in lapsed)
+    newest = {
+        each.site: each
+        for each in (*ledger.newest(SiteStop).values(), *unverified)
+        if isinstance(each, SiteStop) and each.name == name
+    }
+    return {site: stop for site, stop in sorted(newest.items()) if stop.workloads}
+
+
+def is_verified(snapshot: Snapshot, stop: SiteStop) -> bool:
+    return stop in snapshot.ledger.newest(SiteStop).values()
+
+
+def next_stop(
+    fleet: Fleet, deployment: Deployment, site: str, workloads: tuple[str, ...]
+) -> SiteStop:
+    """Return the unsigned document that stops exactly these workloads; call `fetch_stops` first."""
+    return SiteStop(
+        fleet=deployment.fleet,
+        name=deployment.name,
+        site=site,
+        version=fleet.store.next_document_version(stop_stream(deployment.name, site)),
+        issued_at=fleet.now(),
+        workloads=workloads,
+        scope=deployment.scope,
+    )

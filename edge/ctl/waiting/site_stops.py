@@ -1,0 +1,95 @@
+"""The rules for the success of `edgectl stop --site` and `start --site`."""
+
+from collections.abc import Collection
+
+from edge import conditions
+from edge.api.nodes import ReplicaRow
+from edge.ctl.fleet import sites
+from edge.ctl.output.exits import ExitCode
+from edge.ctl.rollout import all_at_once
+from edge.ctl.waiting.deploy import DeploymentRows, RevisionStep
+from edge.ctl.waiting.operation import Progress
+from edge.text_utils import join_truncated
+
+RUNNING_STATES = frozenset({"starting", "running", "stopping"})
+
+
+class _SiteStep(RevisionStep, kw_only=True):
+    site: str
+    workloads: Collection[str]
+
+    def _replicas(self, rows: DeploymentRows) -> list[ReplicaRow]:
+        local = sites.replicas_at(rows.status.replicas, self.site)
+        return [each for each in local if each.workload in self.workloads]
+
+    def _end(self, replicas: list[ReplicaRow], verb: str) -> Progress:
+        """Succeed, unless a device that may have one of the replicas is offline."""
+        if offline := [f"{e.replica} on {e.node}" for e in replicas if e.state == "unknown"]:
+            problem = f"cannot confirm that {join_truncated(offline)} {verb}: the device is offline"
+            effect = f"{self.subject} is accepted, and applies when it reconnects"
+            return Progress("failed", f"{problem}; {effect}", exit_code=ExitCode.TIMED_OUT)
+        return Progress("done", f"{self.deployment.name}: {verb} at site {self.site}")
+
+
+def _still_waiting(pending: list[ReplicaRow]) -> Progress:
+    lines = (f"{e.replica} on {e.node or '-'}: {e.state} {e.reason}".rstrip() for e in pending)
+    return Progress("running", lines=list(lines))
+
+
+class SiteStopped(_SiteStep, kw_only=True):
+    """The device of each of these workloads' replicas at a site has the stop, and runs none."""
+
+    def progress(self, rows: DeploymentRows, _elapsed: float, /) -> Progress:
+        replicas = [each for each in self._replicas(rows) if each.node]
+        online = (each for each in replicas if each.state != "unknown")
+        if pending := [
+            e for e in online if not conditions.is_stopped(e) or e.state in RUNNING_STATES
+        ]:
+            return _still_waiting(pending)
+        return self._end(replicas, "stopped")
+
+    @property
+    def subject(self) -> str:
+        return f"the stop of {self.deployment.name} at site {self.site}"
+
+
+class SiteStarted(_SiteStep, kw_only=True):
+    """Each of these workloads' replicas at a site is healthy again."""
+
+    allow_unplaced: bool = False
+
+    def progress(self, rows: DeploymentRows, _elapsed: float, /) -> Progress:
+        replicas = self._replicas(rows)
+        see = f"see `edgectl ps {self.deployment.name} --site {self.site}`"
+        online = [each for each in replicas if each.node and each.state != "unknown"]
+        started = [each for each in online if not conditions.is_stopped(each)]
+        if failed := [
+            f"{e.replica}: {e.reason or e.state}" for e in started if self._has_failed(e)
+        ]:
+            return Progress("failed", f"cannot start {join_truncated(failed)}; {see}")
+        unplaced = {each.slot for each in rows.status.unplaced}
+        pending = [e for e in online if e not in started or not (e.healthy or self._is_idle_job(e))]
+        pending += [each for each in replicas if not each.node and each.slot not in unplaced]
+        if pending:
+            return _still_waiting(pending)
+        if (missing := [e.replica for e in replicas if not e.node]) and not self.allow_unplaced:
+            return Progress("failed", f"cannot schedule {join_truncated(missing)}; {see}")
+        return self._end(replicas, "started")
+
+    def _is_idle_job(self, row: ReplicaRow) -> bool:
+        """Return whether a job waits for its trigger. Its last run may have failed long ago."""
+        is_awaited = row.workload in all_at_once.awaited_jobs(self.deployment.workloads)
+        return row.job is not None and not is_awaited and row.state == "failed"
+
+    def _has_failed(self, row: ReplicaRow) -> bool:
+        is_crash_looping = row.restarts >= all_at_once.MAX_RESTARTS_BEFORE_FAILURE
+        has_failed = row.state == "failed" or is_crash_looping
+        return has_failed and not (row.healthy or self._is_idle_job(row))
+
+    @property
+    def subject(self) -> str:
+        return f"the start of {self.deployment.name} at site {self.site}"
+
+    @property
+    def default_timeout(self) -> float:
+        return self._start_timeout(self.workloads)
