@@ -27,6 +27,7 @@ from edge.names import (
     Seconds,
     Short,
     Text,
+    deployment_of,
     parts_of,
 )
 from edge.rollout.shapes import Rollout
@@ -326,7 +327,7 @@ class SiteStop(SettingsDocument, frozen=True, tag="stop"):
     def stops(self, slot: str) -> bool:
         """Return whether a replica at this site must not run. A numbered one belongs to no site."""
         workload, separator, _ = parts_of(slot)
-        return separator != "." and self.includes(workload)
+        return deployment_of(slot) == self.name and separator != "." and self.includes(workload)
 
 
 def stop_stream(deployment: str, site: str) -> str:

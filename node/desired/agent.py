@@ -167,6 +167,7 @@ class Agent:
             site=self.site_decision,
             observed=self.observed,
             secret_versions=self.device.secret_versions(),
+            stops=self._site_stops(),
         )
         decision = decide.compute_desired_state(inputs)
         self._record_decision(decision)
@@ -375,13 +376,14 @@ class Agent:
         status = self.device_status()
         replicas = desired_replicas.build_replicas(wanted, self.revisions, secrets, proved, status)
         replicas = desired_replicas.substitute_labels(replicas, status)
-        stops = (
-            *self.ledger.newest(documents.SiteStop).values(),
-            *self.receiver.pending_stops.site_stops,
-        )
-        if own := [each for each in stops if each.site == status.site]:
-            replicas = tuple(desired_replicas.with_site_stops(replicas, own))
+        replicas = tuple(desired_replicas.with_site_stops(replicas, self._site_stops()))
         return self.image_ids.fill_in_image_ids(replicas)
+
+    def _site_stops(self) -> tuple[documents.SiteStop, ...]:
+        """Return the stops at this device's site, also those that a full disk has refused."""
+        stored = self.ledger.newest(documents.SiteStop).values()
+        stops = (*stored, *self.receiver.pending_stops.site_stops)
+        return tuple(each for each in stops if each.site == self.device_status().site)
 
     def record_image_id(self, manifest: str, image_id: str) -> None:
         """Record the ID of an image that was signed only by its manifest digest."""

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct, field, structs
 
-from edge.documents import Assignment
+from edge.documents import Assignment, SiteStop
 from edge.model import ReplicaPlace
 from edge.placement import slot_kinds
 from edge.trust import Refused
@@ -108,6 +108,8 @@ class DesiredStateInput(Struct, frozen=True, kw_only=True):
     """The replicas' latest state, which updates of their dependants wait for."""
     secret_versions: Mapping[str, int] = {}
     """The secrets that this device can decrypt, by full name."""
+    stops: tuple[SiteStop, ...] = ()
+    """The stops at this device's site."""
 
 
 class HeldUpdate(Struct, frozen=True):
@@ -230,10 +232,14 @@ def _add_replicas(
     for slot, place in chosen.items():
         if deferred := choices[slot].deferred:
             state.held_updates[slot] = HeldUpdate(deferred, WINDOW_HOLD)
-        before = _startable_fallback(place, inputs) or inputs.places.get(slot, place)
-        hold = update_order.dependency_hold(
-            before, chosen, revisions, inputs.observed, inputs.site.readiness
-        )
+        before = inputs.places.get(slot, place)
+        hold = None
+        # A stopped replica waits for its dependencies when it starts, not at an old revision.
+        if not any(each.stops(slot) for each in inputs.stops):
+            before = _startable_fallback(place, inputs) or before
+            hold = update_order.dependency_hold(
+                before, chosen, revisions, inputs.observed, inputs.site.readiness
+            )
         hold = hold or _secret_hold(before, place, inputs)
         if slot in inputs.site.data.in_handover and place.version > before.version:
             hold = hold or HANDOVER_HOLD

@@ -127,8 +127,7 @@ def _with_values(replica: Replica, status: DeviceStatus) -> Replica:
 def with_site_stops(replicas: Iterable[Replica], stops: Collection[SiteStop]) -> Iterator[Replica]:
     """Add a hold to each replica that one of these stops of the device's site covers."""
     for replica in replicas:
-        own = (each for each in stops if each.name == replica.deployment)
-        if stop := next((each for each in own if each.stops(replica.slot)), None):
+        if stop := next((each for each in stops if each.stops(replica.slot)), None):
             reason = f"stopped until `edgectl start {stop.name} --site {stop.site}`"
             hold = Hold(conditions.STOP_HOLD, "stops", reason)
             yield replace(replica, holds=(hold, *replica.holds))

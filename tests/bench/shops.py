@@ -4,6 +4,8 @@ Each size gets a real hub, broker and registry. A shop has two servers and two t
 simulated (`tests.bench.scale_devices`), and its own value, password and terminal keys. The time for
 secrets includes the deploy that seals them for the devices, until the hub accepts the revision.
 A second revision then changes one shop's value, and goes through all waves.
+
+A last fleet has 200 customers, each with one gateway and 20 values of its own.
 """
 
 import argparse
@@ -15,6 +17,7 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from statistics import median
 
@@ -32,6 +35,7 @@ ROLES = ("server", "server", "till", "till")
 REPLICAS_PER_SHOP = 6
 COLD_PLAN = "plan that first verifies all devices"
 SECONDS_MAX = {COLD_PLAN: 3.0, "first plan": 3.0, "plan of an update": 3.0, "secrets": 30.0}
+PLAN_SECONDS_MAX = 3.0
 LINES_MAX = 20
 RATIO_MAX = 15.0
 CHANGED_SHOP = "s3"
@@ -87,10 +91,38 @@ secrets = { terminal-key = "/run/secrets/key" }
 freezer = "-18"
 erp = "https://erp.example/api"
 """
+CUSTOMER_PLAN = "plan for customers"
+VALUES_PER_CUSTOMER = 20
+CUSTOMER_MANIFEST = """
+name = "energy"
+
+[rollout]
+waves_by = "site"
+waves = ["1", "10%", "100%"]
+max_unavailable = "25%"
+
+[workload.broker]
+image = "REGISTRY/postgres:1"
+every = "site"
+serves = [1883]
+
+[workload.poller]
+image = "REGISTRY/shop:1"
+every = "site"
+telemetry = true
+env = { ENV }
+alerts.overload = { metric = "power_w", above = "@{limit}" }
+
+[values]
+limit = "5000"
+"""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--shops", type=int, nargs="+", default=(50, 500), help="at least 8")
+    parser.add_argument(
+        "--shops", type=int, nargs="*", default=(50, 500), help="at least 8; none to skip them"
+    )
+    parser.add_argument("--customers", type=int, default=200, help="at least 4")
     parser.add_argument("--rounds", type=int, default=3)
 
 
@@ -99,17 +131,27 @@ def run_benchmark(args: argparse.Namespace) -> Report:
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
     gc.set_threshold(1_000_000)  # a garbage collection would pause all devices at once
     meters = {count: _measure_shops(count, args.rounds) for count in sorted(args.shops)}
+    customers = _measure_customers(args.customers, args.rounds)
+    fleets = {f"{count} shops": meter for count, meter in meters.items()}
+    fleets[f"{args.customers} customers"] = customers
     figures = (
-        Measurement(what=what, who=f"{count} shops", unit=unit, values=tuple(values))
-        for count, meter in meters.items()
+        Measurement(what=what, who=who, unit=unit, values=tuple(values))
+        for who, meter in fleets.items()
         for (what, unit), values in meter.values.items()
     )
-    return Report(
-        bench="shops",
-        figures=tuple(figures),
-        targets=tuple(_targets(meters[min(meters)], meters[max(meters)])),
-        notes=(f"targets apply to {max(meters)} shops; ratios compare them with {min(meters)}",),
-    )
+    seconds = median(customers.values[f"{CUSTOMER_PLAN}, elapsed", "s"])
+    targets = [
+        Target(
+            what=CUSTOMER_PLAN, value=seconds, at_most=PLAN_SECONDS_MAX, unit="s", is_required=True
+        )
+    ]
+    notes = []
+    if meters:
+        targets += _targets(meters[min(meters)], meters[max(meters)])
+        notes.append(
+            f"targets apply to {max(meters)} shops; ratios compare them with {min(meters)}"
+        )
+    return Report(bench="shops", figures=tuple(figures), targets=tuple(targets), notes=tuple(notes))
 
 
 def _targets(small: Meter, large: Meter) -> Iterator[Target]:
@@ -121,7 +163,11 @@ def _targets(small: Meter, large: Meter) -> Iterator[Target]:
         yield Target(what=what, value=value, at_most=limit, unit=unit, is_required=True)
 
 
-def _measure_shops(count: int, rounds: int) -> Meter:
+@contextmanager
+def _enrolled_fleet(
+    sites: int, roles: tuple[str, ...]
+) -> Iterator[tuple[Meter, SimulatedFleet, str]]:
+    """Yield a fleet whose sites have a device of each role, and the name of its registry."""
     with (
         tempfile.TemporaryDirectory(prefix="tb-") as folder,
         hubs.site(Path(folder)) as site,
@@ -132,16 +178,49 @@ def _measure_shops(count: int, rounds: int) -> Meter:
             registry.image(*image.split(":"))
         plan.create_fleet(site, 1)
         os.environ["EDGE_HOME"] = str(site.home)
-        meter = Meter(site, count * len(ROLES))
-        shops = SimulatedFleet(meter.devices, len(ROLES), meter.tally, ROLES)
+        meter = Meter(site, sites * len(roles))
+        shops = SimulatedFleet(meter.devices, len(roles), meter.tally, roles)
         with meter.step("enrolment", "hub"):
             shops.join(stage)
             wait_until("all devices know their peers", shops.is_whole)
-        first = _write_manifest(meter, registry.name, "1")
+        yield meter, shops, registry.name
+
+
+def _measure_customers(count: int, rounds: int) -> Meter:
+    with _enrolled_fleet(count, ("gateway",)) as (meter, gateways, registry):
+        path = _write_customer_manifest(meter, registry, "before")
+        with meter.step("first deploy", "hub", "edgectl"):
+            list(_edgectl("deploy", path, "--yes", "--timeout", f"{TIMEOUT:.0f}s"))
+        path = _write_customer_manifest(meter, registry, "after")
+        meter.note("manifest", Path(path).stat().st_size, "B")
+        _time_plan(meter, CUSTOMER_PLAN, path, rounds)
+        _change_value(meter, gateways, path, 2 * count, {f"energy/poller~{CHANGED_SHOP}"})
+    return meter
+
+
+def _write_customer_manifest(meter: Meter, registry: str, edited: str) -> str:
+    keys = [f"setting-{number}" for number in range(VALUES_PER_CUSTOMER - 1)]
+    env = ", ".join(f'SETTING_{number} = "@{{{key}}}"' for number, key in enumerate(keys))
+    text = CUSTOMER_MANIFEST.replace("REGISTRY", registry).replace("ENV", env)
+    for number in range(meter.devices):
+        values = dict.fromkeys(keys, f"meter-{number}.example:502") | {"limit": str(number)}
+        if f"s{number}" == CHANGED_SHOP:
+            values[keys[0]] = edited
+        text += f"[values.site.s{number}]\n" + "".join(f'{k} = "{v}"\n' for k, v in values.items())
+    path = meter.site.folder / "energy.toml"
+    path.write_text(text)
+    return str(path)
+
+
+def _measure_shops(count: int, rounds: int) -> Meter:
+    with _enrolled_fleet(count, ROLES) as (meter, shops, registry):
+        first = _write_manifest(meter, registry, "1")
         _time_cold_plan(meter, first, rounds)
         _deploy_with_secrets(meter, first, rounds)
-        _time_plan(meter, "plan of an update", _write_manifest(meter, registry.name, "2"), rounds)
-        _change_value(meter, shops, _write_manifest(meter, registry.name, "1", freezer="-30"))
+        _time_plan(meter, "plan of an update", _write_manifest(meter, registry, "2"), rounds)
+        edited = _write_manifest(meter, registry, "1", freezer="-30")
+        expected = {f"shop/web~{CHANGED_SHOP}", f"shop/web~{CHANGED_SHOP}.2"}
+        _change_value(meter, shops, edited, count * REPLICAS_PER_SHOP, expected)
         with open_fleet() as opened, meter.step("deployment page", "hub"):
             opened.hub.page("/deployments/shop")
     return meter
@@ -190,10 +269,12 @@ def _deploy_with_secrets(meter: Meter, path: str, rounds: int) -> None:
                 meter.note("secrets, elapsed", generation + time.monotonic() - began, "s")
 
 
-def _change_value(meter: Meter, shops: SimulatedFleet, path: str) -> None:
+def _change_value(
+    meter: Meter, shops: SimulatedFleet, path: str, replicas: int, expected: set[str]
+) -> None:
     """Deploy the manifest, and compare the workloads that each device receives as a device does."""
     before = {device: device.workloads(1) for device in shops.devices}
-    if sum(map(len, before.values())) * len(ROLES) != meter.devices * REPLICAS_PER_SHOP:
+    if sum(map(len, before.values())) != replicas:
         raise BenchFailed("not every replica of revision 1 has reached its device")
     with meter.step("change of one value", "hub", "edgectl"):
         list(_edgectl("deploy", path, "--yes", "--timeout", f"{TIMEOUT:.0f}s"))
@@ -203,7 +284,7 @@ def _change_value(meter: Meter, shops: SimulatedFleet, path: str) -> None:
         view = NodeView(name=NodeName(device.name), site=SiteName(device.site))
         kept = {e for e in old if e in new and replacement.can_keep_container(old[e], new[e], view)}
         replaced |= {*old, *new} - kept
-    if replaced != {f"shop/web~{CHANGED_SHOP}", f"shop/web~{CHANGED_SHOP}.2"}:
+    if replaced != expected:
         raise BenchFailed(f"one shop's value replaced these containers: {sorted(replaced)}")
 
 

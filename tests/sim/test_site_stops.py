@@ -88,7 +88,16 @@ def test_migration_waits_for_the_start_and_then_for_its_database(world, settings
     assert start(world, "a") == ExitCode.OK
     new = {each.slot: each for each in world.container_runs[count:]}
     assert new["shop/job~a"].began_at >= new["shop/db~a"].ready_at
-    assert {e.workload.env["BUILD"] for e in world.container_runs if e.is_running} == {"2"}
+    assert [e.started_in for e in world.container_runs[count:]] == [2, 2, 2]
+
+
+@long
+@pytest.mark.parametrize("world", [{"a": 1}], indirect=True, ids=[""])
+def test_failed_start_returns_to_the_last_revision_that_worked(world) -> None:
+    assert deploy_app(world, 1) == stop(world, "a") == ExitCode.OK
+    assert [deploy_app(world, each, fault="crash") for each in (2, 3)] == [ExitCode.OK] * 2
+    assert start(world, "a") == ExitCode.ROLLOUT_FAILED
+    assert builds(world.run_for(60)) == {"a": "1"}
 
 
 @long

@@ -380,6 +380,14 @@ def site_settings(version: int = 1, **changes: Any) -> SiteSettings:
     return _changed(made, changes)
 
 
+def site_stop(version: int = 1, **changes: Any) -> documents.SiteStop:
+    """Return the stop of the whole deployment ``web`` at the site ``home``."""
+    stop = documents.SiteStop(
+        fleet=FLEET, name="web", site="home", version=version, issued_at=NOW, workloads=("*",)
+    )
+    return _changed(stop, changes)
+
+
 def site_member(device: Device, **changes: Any) -> SiteMember:
     """Return a device as a plan names it."""
     made = SiteMember(name=device.name, device=device.id, facts=facts(disk=0))

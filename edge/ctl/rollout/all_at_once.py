@@ -107,7 +107,7 @@ def _unit(
     is_refused = row.state == "failed" and not is_job
     reason = (failure.reason if failure else "") or row.reason
     unverified = conditions.unverified_code(row) if row.revision == version else ""
-    is_stopped = conditions.is_stopped(row)  # its update may wait for a stopped dependency
+    is_stopped = conditions.is_stopped(row)
     return RolloutReplicaView(
         slot=row.slot,
         node=row.node,

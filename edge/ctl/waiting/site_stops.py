@@ -3,6 +3,7 @@
 from collections.abc import Collection
 
 from edge import conditions
+from edge.api.deployments import Status
 from edge.api.nodes import ReplicaRow
 from edge.ctl.fleet import sites
 from edge.ctl.output.exits import ExitCode
@@ -57,10 +58,15 @@ class SiteStarted(_SiteStep, kw_only=True):
     """Each of these workloads' replicas at a site is healthy again."""
 
     allow_unplaced: bool = False
+    _known_failures: frozenset[str] | None = None
+    """The replicas in which the newest revision had failed before the start."""
 
     def progress(self, rows: DeploymentRows, _elapsed: float, /) -> Progress:
         replicas = self._replicas(rows)
         see = f"see `edgectl ps {self.deployment.name} --site {self.site}`"
+        if failures := self._new_failures(rows.status, replicas):
+            problem = f"revision {rows.status.version} failed at site {self.site}"
+            return Progress("failed", f"{problem}: {failures}; {see}")
         online = [each for each in replicas if each.node and each.state != "unknown"]
         started = [each for each in online if not conditions.is_stopped(each)]
         if failed := [
@@ -75,6 +81,15 @@ class SiteStarted(_SiteStep, kw_only=True):
         if (missing := [e.replica for e in replicas if not e.node]) and not self.allow_unplaced:
             return Progress("failed", f"cannot schedule {join_truncated(missing)}; {see}")
         return self._end(replicas, "started")
+
+    def _new_failures(self, status: Status, replicas: list[ReplicaRow]) -> str:
+        """Describe the failures since the start. Such a replica may be healthy after a rollback."""
+        slots = {each.slot for each in replicas}
+        failures = {each.slot: each.reason for each in status.failures if each.slot in slots}
+        if self._known_failures is None:
+            self._known_failures = frozenset(failures)
+        new = sorted(failures.keys() - self._known_failures)
+        return join_truncated(f"{slot}: {failures[slot]}" for slot in new)
 
     def _is_idle_job(self, row: ReplicaRow) -> bool:
         """Return whether a job waits for its trigger. Its last run may have failed long ago."""

@@ -196,3 +196,17 @@ def test_a_device_with_only_the_copy_gets_the_revision_once_it_is_upgraded(schem
     _, desired = messages.messages_for_device(FLEET, cache, status, ASSIGNED)
     assert (revision.stream in {each.stream for each in desired.documents}) == is_sent
     assert recovery.lost_document_names(cache, status.latest.report) == ()
+
+
+@pytest.mark.parametrize(
+    ("schema", "stopped", "expected"),
+    [
+        ("13", ("*",), ["stop/web/home", "deployment/web"]),
+        ("12", ("*",), []),
+        ("12", (), ["deployment/web"]),
+    ],
+)
+def test_new_device_gets_no_deployment_without_its_stop(schema, stopped, expected) -> None:
+    stops = (builders.site_stop(site=e, workloads=stopped) for e in ("home", "elsewhere"))
+    cache = cache_of(*map(signed, (builders.deployment("web"), *stops)))
+    assert sent_streams(n1(schemas=(schema,)), cache)[0] == expected

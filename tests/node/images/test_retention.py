@@ -10,7 +10,7 @@ from msgspec import structs
 from msgspec.structs import replace
 
 from edge.disk_space import FreeSpace
-from edge.model import MIB
+from edge.model import MIB, HeldProgram
 from node.images import retention
 from node.images.retention import (
     LOW_DISK_BYTES,
@@ -231,3 +231,11 @@ def test_delta_bases_and_interim_images_stay_while_their_image_is_missing() -> N
 
     assert not removed({THIRD: wanted}, 2 * UNUSED_IMAGE_TTL)
     assert removed({}, LOW_DISK_IMAGE_TTL) == SECOND
+
+
+def test_a_held_site_needs_its_old_image_and_not_the_new_one() -> None:
+    program = HeldProgram(sites={"hotel": 1}, image=image(1))
+    newest = a.deployment(version=3, workloads=(a.workload(image=image(3), held=(program,)),))
+    inputs = usage(a.place(WEB, 3), newest=newest, site="hotel")
+    assert retained_for(inputs).needed == {FIRST}
+    assert retained_for(replace(inputs, site="bakery")).needed == {THIRD}

@@ -24,6 +24,8 @@ def check_deployed(facts: Facts, revision: Deployment, process: Process) -> Iter
     began_at = process.began_at
     disturbed = facts.disturbed_since(began_at)
     for slot, workload in facts.slots(revision):
+        if facts.stops.was_stopped(slot, facts.site_of_slot(slot), began_at - REPORT_DELAY):
+            continue
         runs = [each for each in facts.runs(revision.name) if each.slot == slot]
         current = [each for each in runs if facts.has_content(each, workload)]
         allowed = facts.allowed_devices(slot, workload)
@@ -100,6 +102,8 @@ def check_moved(facts: Facts, slot: str, device: str, began_at: float) -> Iterat
     newest = facts.newest.get(deployment_of(slot))
     workload = newest and newest.workloads_by_name.get(workload_of(slot))
     if workload and _may_be_paused(facts, newest, workload, began_at):
+        return
+    if facts.stops.was_stopped(slot, facts.site_of_slot(slot), began_at):
         return
     if not has_arrived and device not in facts.disturbed_since(began_at):
         yield f"{slot} does not run on {device}"

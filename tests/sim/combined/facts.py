@@ -16,12 +16,13 @@ from msgspec.structs import replace
 from edge import control_labels, documents, envelope, sealing
 from edge.documents import Control, Deployment, Document, Node, Revocation, Secret, Tombstone
 from edge.model import Workload
-from edge.names import deployment_of, parts_of
+from edge.names import deployment_of, parts_of, site_and_number
 from edge.sim import fleet
 from edge.sim.device.runtime import FAULT_VARIABLE, ContainerRun
 from edge.sim.network import BROKER, HUB
 from edge.sim.simulation import Simulation
 from edge.units import DAY, HOUR, MINUTE
+from tests.sim.combined.stop_log import StopLog, held_workload
 
 VALUE = "freezer"
 PLACEHOLDER = f"@{{{VALUE}}}"
@@ -47,6 +48,7 @@ class Facts:
         """`value_name` → device name or "" for the operator → its copy of the secret."""
         self.secret_values: dict[str, list[bytes]] = defaultdict(list)
         """The values that each `value_name` has had, oldest first."""
+        self.stops = StopLog()
         self.deleted_at: dict[str, float] = {}
         self.move_asked_at: dict[str, float] = {}
         """When each device was last drained, or a replica of each deployment was to move."""
@@ -76,6 +78,7 @@ class Facts:
         return self.simulation.kernel.now
 
     def record(self, document: Document) -> None:
+        self.stops.record(document, self.now)
         match document:
             case Deployment():
                 self.revisions[document.name, document.version] = document
@@ -171,11 +174,13 @@ class Facts:
         return replace(run.workload, secrets=signed.secrets, secrets_per=signed.secrets_per)
 
     def has_content(self, run: ContainerRun, workload: Workload) -> bool:
+        workload = held_workload(workload, self.devices[run.node].site)
         local = replace(workload, env=self.environment(workload, run.node), value_tables={})
         return content(self.workload(run)) == content(local)
 
     def environment(self, workload: Workload, device: str) -> dict[str, str]:
         """Return a workload's variables on a device. A missing value keeps its placeholder."""
+        workload = held_workload(workload, self.devices[device].site)
         table = workload.value_tables.get(VALUE)
         if table is None:
             return workload.env
@@ -204,7 +209,17 @@ class Facts:
         return self.revisions.get((revision.name, revision.fallback)) if revision.rollout else None
 
     def slots(self, revision: Deployment) -> Iterator[tuple[str, Workload]]:
-        """Yield the replicas that a revision asks for."""
+        """Yield the replicas that a revision asks for, apart from stopped ones; holds apply."""
+        for slot, workload in self.signed_slots(revision):
+            site = self.site_of_slot(slot)
+            if not self.stops.was_stopped(slot, site, self.now):
+                yield slot, held_workload(workload, site)
+
+    def site_of_slot(self, slot: str) -> str:
+        _, separator, suffix = parts_of(slot)
+        return self.devices[suffix].site if separator == "@" else site_and_number(slot)[0]
+
+    def signed_slots(self, revision: Deployment) -> Iterator[tuple[str, Workload]]:
         for workload in revision.workloads:
             if workload.every == "site":
                 sites = (e for e in self.simulation.scenario.sites if _runs_at(workload, e))

@@ -9,7 +9,7 @@ from edge.ctl.output import toml
 from edge.documents import Deployment
 from edge.names import deployment_of
 from edge.rollout.waves import lot
-from tests.sim.combined import effects, manifests
+from tests.sim.combined import effects, manifests, site_exceptions
 from tests.sim.combined.convergence import Cause, Gap
 from tests.sim.combined.edgectl import Process
 from tests.sim.combined.facts import Facts, content
@@ -59,8 +59,8 @@ class Operator:
         process.resume()
         if process.exit_code and not process.documents:  # a refused command sets no secret
             facts.secret_values = earlier_values
-            if UNFINISHED_RENAME in process.error:  # the operator takes the advice
-                self.manifests.update(earlier_manifests)
+            if UNFINISHED_RENAME in process.error or site_exceptions.is_refused_for_a_site(process):
+                self.manifests.update(earlier_manifests)  # the operator takes the advice
 
     def continue_rollouts(self) -> None:
         """Resume the rollouts that this operator has paused, and promote those that need it."""
@@ -128,8 +128,10 @@ class Operator:
             for section in text.split("\n\n"):
                 self._facts.simulation.log("manifest", "ctl", section.strip().replace("\n", "; "))
 
-    def _prepare_check(self, command: Command) -> EffectCheck:
+    def _prepare_check(self, command: Command) -> EffectCheck:  # noqa: PLR0911 - one for each verb
         facts = self._facts
+        if site_exceptions.is_site_command(command.line):
+            return site_exceptions.prepare_check(facts, command.line)
         match command.line.split():
             case ["deploy" | "scale" | "stop" | "start", name, *_] | ["rollout", "undo", name, *_]:
                 return self._revision_check(command, name.removesuffix(".toml"))
@@ -155,7 +157,7 @@ class Operator:
                 yield "the signed revision is not the requested one"
                 return
             if line.startswith(("stop", "scale")):
-                kept = {slot for slot, _ in facts.slots(revision)}
+                kept = {slot for slot, _ in facts.signed_slots(revision)}
                 yield from effects.check_removed(facts, name, kept, process.began_at)
             if not line.startswith("stop"):
                 yield from effects.check_deployed(facts, revision, process)

@@ -27,8 +27,10 @@ from tests.sim.combined import (
     convergence,
     diagnosis,
     edgectl,
+    exception_operator,
     leaks,
     manifests,
+    site_exceptions,
     site_rules,
     succession,
 )
@@ -103,6 +105,8 @@ class CombinedRun:
 
     def finish(self) -> CombinedResult:
         self._settle()
+        if not self._unexplained:
+            exception_operator.end_exceptions(self.facts, self.operator, self._settle)
         for phase in (self._resume_stalled_rollouts, self._retry, self._cut_power, self._correct):
             if not self._unexplained:
                 phase()
@@ -120,6 +124,7 @@ class CombinedRun:
             *leaks.find_leaks(facts),
             *continuity.find_disruptions(facts, self.script.steps),
             *site_rules.find_violations(facts),
+            *site_exceptions.find_violations(facts, self.operator.processes, self.script.steps),
         )
         counts = {f"rescues by {name}": count for name, count in self.operator.rescues.items()}
         return CombinedResult(

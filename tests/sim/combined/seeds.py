@@ -4,6 +4,7 @@ from random import Random
 
 from edge.sim import fleet
 from tests.sim.combined import manifests
+from tests.sim.combined.exception_operator import ExceptionOperator
 from tests.sim.combined.incidents import Incidents
 from tests.sim.combined.random_operator import RandomOperator
 from tests.sim.combined.scenario import CombinedResult, CombinedRun, started
@@ -40,6 +41,7 @@ def play(seed: int) -> CombinedResult:
 
 def _draw_steps(run: CombinedRun, operator: RandomOperator, rng: Random) -> None:
     incidents = Incidents(run)
+    exceptions = ExceptionOperator(run)
     for name in rng.choice([["shop"], ["shop"], ["shop", "till"]]):
         operator.create_deployment(name)
     steps = [operator.run_random_command] * rng.randint(2, 5)
@@ -54,5 +56,6 @@ def _draw_steps(run: CombinedRun, operator: RandomOperator, rng: Random) -> None
     run.simulation.run_for(8.0)
     for step in steps:
         run.perform(Wait(at=round(run.facts.now + rng.uniform(*rng.choice(PAUSES)), 3)))
+        exceptions.maybe_run_command()
         step()
     run.perform(Wait(at=operator.ends_at))

@@ -15,6 +15,7 @@ from tests.sim.enumeration.transitions import Transition
 
 ROLES = {"n1": "back", "n2": "front", "n3": "front"}
 FLEET = Script(seed=1, sites={"a": 3}, roles=ROLES, ends_with_power_cut=False)
+TWO_SITES = replace(FLEET, sites={"a": 3, "b": 1}, roles=ROLES | {"n4": "back"})
 SETTLE_SECONDS = 15.0
 """Time for the standbys to get their images and copies."""
 FAULT_SECONDS = 12.0
@@ -77,7 +78,7 @@ class Rehearsal:
 @contextmanager
 def settled(transition: Transition) -> Iterator[CombinedRun]:
     """Yield the fleet before the change. No command is running, so the process can be forked."""
-    with scenario.started(FLEET) as run:
+    with scenario.started(TWO_SITES if transition.has_second_site else FLEET) as run:
         for command in transition.before:
             run.perform(command)
             while run.operator.is_waiting:
@@ -93,7 +94,9 @@ def rehearse(transition: Transition) -> Rehearsal:
     with settled(transition) as run:
         facts = run.facts
         nodes = run.simulation.nodes
-        owner = next(each.node for each in facts.running() if each.slot.startswith("shop/db"))
+        owner = next(
+            e.node for e in facts.running() if e.slot.startswith("shop/db") and e.node in ROLES
+        )
         standby = max(sorted(nodes.keys() - {owner}), key=lambda e: len(nodes[e].storage.copies))
         start = facts.now + STEP_SECONDS
         commands: list[Step] = [
@@ -107,7 +110,7 @@ def rehearse(transition: Transition) -> Rehearsal:
             steps[at] = text
         assert all(each.documents for each in run.operator.processes), "a command was refused"
         targets = (e.node for e in facts.runs("shop") if e.began_at > start and e.node != owner)
-        return Rehearsal(owner, next(targets, standby), commands, steps)
+        return Rehearsal(owner, next((e for e in targets if e in ROLES), standby), commands, steps)
 
 
 def _watch(run: CombinedRun, commands: list[Step]) -> Iterator[tuple[float, str]]:

@@ -2,6 +2,8 @@
 
 from dataclasses import dataclass
 
+from msgspec.structs import replace
+
 from edge.sim.device.runtime import FAULT_VARIABLE
 from tests.sim.combined.manifests import Table
 from tests.sim.combined.operator import TIMEOUT, deploy_command
@@ -15,6 +17,8 @@ class Transition:
     """Each of these ends before the next one starts."""
     change: tuple[Command, ...]
     """``at`` counts from the first one. ``{owner}`` and ``{standby}`` stand for devices."""
+    has_second_site: bool = False
+    """Whether a site ``b`` with one device, which no fault hits, stands beside site ``a``."""
 
 
 def service(program: str = "db", build: int = 1, fault: str = "") -> Table:
@@ -46,6 +50,10 @@ def _revise(line: str) -> Command:
     return Command(line=f"{line} --yes {TIMEOUT}")
 
 
+def _at_sites(before: tuple[Command, ...], *change: Command) -> Transition:
+    return Transition(before, change, has_second_site=True)
+
+
 OLD = service()
 NEW = service(build=2)
 BROKEN = service(build=2, fault="unhealthy")
@@ -66,6 +74,9 @@ CANARY = {"rollout": QUICK | {"strategy": "canary", "healthy_for": "12s"}}
 BLUE_GREEN = {"rollout": QUICK | {"strategy": "blue-green", "keep_for": "3s"}}
 DRAIN = Command(line=f"node drain {{owner}} --wait {TIMEOUT}")
 MOVE = Command(line=f"move shop/db.1 --to {{standby}} {TIMEOUT}")
+SITE_DATABASE = DATABASE | PER_SITE
+STOP_SITE = _revise("stop shop --site a")
+HOLD_SITE = _revise("rollout hold shop --site a")
 
 TRANSITIONS = {
     "update": _change(deploy(db=OLD), deploy(ROLLING, db=NEW)),
@@ -124,4 +135,22 @@ TRANSITIONS = {
     "drain-and-update": _change(deploy(db=OLD | DATA), DRAIN, deploy(ROLLING, db=NEW | DATA)),
     "move-volume": _change(deploy(db=OLD | VOLUME | PINNED), MOVE),
     "move-data": _change(deploy(db=OLD | DATA), MOVE),
+    "site-stop": _at_sites((deploy(db=SITE_DATABASE),), STOP_SITE),
+    "site-stop-update": _at_sites(
+        (deploy(db=OLD | PER_SITE),),
+        STOP_SITE,
+        replace(deploy(ROLLING, db=NEW | PER_SITE), at=2.0),
+    ),
+    "site-start": _at_sites(
+        (deploy(db=OLD | PER_SITE, web=WEB | PER_SITE), _revise("stop shop/web --site a")),
+        _revise("start shop --site a"),
+    ),
+    "site-hold": _at_sites((deploy(db=SITE_DATABASE),), HOLD_SITE),
+    "site-hold-update": _at_sites(
+        (deploy(db=SITE_DATABASE), HOLD_SITE), deploy(ROLLING, db=SITE_DATABASE | NEW)
+    ),
+    "site-hold-off": _at_sites(
+        (deploy(db=SITE_DATABASE), HOLD_SITE, deploy(ROLLING, db=SITE_DATABASE | NEW)),
+        _revise("rollout hold shop --off --site a"),
+    ),
 }

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from edge.api.deployments import RolloutRow
 from edge.api.nodes import ReplicaRow
-from edge.conditions import FAILING_STATES, unverified_code
+from edge.conditions import FAILING_STATES, UNVERIFIED_STOPPED, unverified_code
 from edge.ctl.deploy.revisions import overrides
 from edge.ctl.deploy.revisions.site_waves import MAX_NAMES_PER_WAVE, RolloutDevice, SiteWaveBuilder
 from edge.documents import Control, Deployment
@@ -220,6 +220,8 @@ def _has_passed(status: RolloutRow) -> bool:
         return False
     passed = {workload_of(each.slot) for each in units if each.proved}
     untested = [each for each in units if workload_of(each.slot) not in passed]
+    if not passed and any(each.unverified == UNVERIFIED_STOPPED for each in units):
+        return False  # it was deployed while nothing could test it
     if status.phase == "done":
         return not any(each.bad and each.healthy for each in untested)
     return bool(passed) and not (untested or any(e.bad or e.wave > status.wave for e in units))

@@ -1,0 +1,96 @@
+"""Alert limits and hours with a value for each site."""
+
+import pytest
+from msgspec.structs import replace
+
+from edge import manifest, substitution
+from edge.ctl.apply import export
+from edge.documents import schemas
+from edge.errors import ManifestError
+from edge.model import Hours, Workload
+from edge.rollout import replacement
+from edge.units import HOUR, KIB
+from tests.support import builders as a
+
+MANIFEST = """name = "energy"
+[workload.meter]
+image = "registry.example/meter:1"
+every = "site"
+telemetry = true
+alerts.overload = { metric = "power_w", above = "@{limit}", below = 0 }
+hours = { opens = "0 @{from} * * 1-5", lasts = "@{for}", zone = "@{zone}" }
+[values]
+limit = "5000"
+from = "8"
+for = "10h"
+zone = "UTC"
+[values.site.hotel]
+limit = "12000.5"
+from = "6"
+for = "90m"
+zone = "Europe/Berlin"
+"""
+
+
+def meter(text: str = MANIFEST) -> Workload:
+    parsed = manifest.with_files(manifest.parse(text), lambda _: b"")
+    assert (parsed.notices, parsed.literal_placeholders) == ((), ())
+    return replace(parsed.workloads[0].template, image=a.image())
+
+
+def test_site_gets_its_own_limit_and_hours() -> None:
+    local = substitution.workload_at_site(meter(), "hotel")
+    assert (local.alerts["overload"].above, local.alerts["overload"].below) == (12000.5, 0)
+    assert local.hours == Hours(opens="0 6 * * 1-5", lasts=1.5 * HOUR, zone="Europe/Berlin")
+
+
+def test_site_without_values_gets_the_defaults() -> None:
+    local = substitution.workload_at_site(meter(), "bakery")
+    assert local.alerts["overload"].above == 5000
+    assert local.hours == Hours(opens="0 8 * * 1-5", lasts=10 * HOUR)
+
+
+def test_new_limit_keeps_the_container() -> None:
+    assert replacement.can_keep_container(meter(), meter(MANIFEST.replace("12000.5", "9000")))
+
+
+def test_release_0_4_is_not_sent_a_revision_with_these_values() -> None:
+    assert schemas.required_schema(a.deployment(workloads=(meter(),)))[0] == 13
+
+
+def test_exported_manifest_has_the_same_settings() -> None:
+    assert meter(export.export_manifest(a.deployment(workloads=(meter(),))).text) == meter()
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "path"),
+    [
+        ('"12000.5"', '"high"', "values.site.hotel.limit"),
+        ('"12000.5"', '"nan"', "values.site.hotel.limit"),
+        ('"12000.5"', '"-1"', "values.site.hotel"),
+        ('"6"', '"25"', "values.site.hotel.from"),
+        ('"90m"', '"90"', "values.site.hotel.for"),
+        ("Europe/Berlin", "Europe/Bonn", "values.site.hotel.zone"),
+        ('limit = "5000"', "", "workload.meter.alerts.overload.above"),
+        ('limit = "5000"', 'limit = "much"', "workload.meter.alerts.overload.above"),
+        ("values.site.hotel", "values.node.n1", "workload.meter.alerts.overload.above"),
+        ("@{zone}", "@{site}", "workload.meter.hours.zone"),
+        ("1-5", "mon-fri", "workload.meter.hours.opens"),
+    ],
+)
+def test_invalid_value_is_refused_at_its_place(old: str, new: str, path: str) -> None:
+    with pytest.raises(ManifestError) as caught:
+        manifest.parse(MANIFEST.replace(old, new))
+    assert caught.value.path == path
+    assert caught.value.line
+
+
+def test_manifest_holds_twenty_values_for_two_hundred_sites() -> None:
+    keys = [f"setting-{number}" for number in range(20)]
+    env = ", ".join(f'V{number} = "@{{{key}}}"' for number, key in enumerate(keys))
+    text = f'name = "energy"\n[workload.w]\nimage = "registry.example/w:1"\nenv = {{ {env} }}\n'
+    for site in range(200):
+        text += f"[values.site.customer-{site}]\n"
+        text += "".join(f'{key} = "a value of 20 bytes."\n' for key in keys)
+    assert len(text) > 64 * KIB
+    assert a.signed(a.deployment(workloads=(meter(text),)))

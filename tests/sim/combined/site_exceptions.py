@@ -1,0 +1,167 @@
+"""The oracle's rules for held and stopped sites.
+
+A stopped site starts nothing, a stop touches no other site, and a held site keeps its program.
+`Facts.slots` leaves out stopped replicas and resolves holds, so the other rules apply as well.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+
+from edge.documents import Deployment, SiteStop
+from edge.names import deployment_of, parts_of, workload_of
+from tests.sim.combined import effects
+from tests.sim.combined.continuity import QUIET_SECONDS
+from tests.sim.combined.edgectl import Process
+from tests.sim.combined.effects import REPORT_DELAY
+from tests.sim.combined.facts import Facts, is_bad
+from tests.sim.combined.failures import Rule
+from tests.sim.combined.script import Step, Wait
+from tests.sim.combined.stop_log import StopPeriod, held_workload
+
+REFUSALS = ("--off`", "held or stopped site", "` first")
+"""Parts of the errors with which a deploy is refused because of a hold or a stop."""
+
+
+def is_refused_for_a_site(process: Process) -> bool:
+    return "site" in process.error and any(each in process.error for each in REFUSALS)
+
+
+def is_site_command(line: str) -> bool:
+    return line.startswith(("stop", "start", "rollout hold")) and " --site " in line
+
+
+def prepare_check(facts: Facts, line: str) -> Callable[[Process], Iterable[str]]:
+    """Return the check of a command for which `is_site_command` is true."""
+    words = line.removeprefix("rollout ").split()
+    verb, target = words[:2]
+    site = words[words.index("--site") + 1]
+    if verb == "hold":
+        return lambda process: _check_hold(facts, process, site)
+    check = _check_stopped if verb == "stop" else _check_started
+
+    def check_site(process: Process) -> Iterator[str]:
+        if any(not isinstance(e, SiteStop) or e.site != site for e in process.documents):
+            yield "it has signed a document for other sites"
+        is_overtaken = any(
+            process.began_at < at <= facts.now
+            for each in facts.stops.periods
+            for at in (each.began_at, each.ended_at)
+        )
+        if not is_overtaken:
+            yield from check(facts, process, target, site)
+
+    return check_site
+
+
+def _check_stopped(facts: Facts, process: Process, target: str, site: str) -> Iterator[str]:
+    disturbed = facts.disturbed_since(process.began_at)
+    for run in facts.running():
+        is_local = facts.devices[run.node].site == site and parts_of(run.slot)[1] != "."
+        is_known = run.node not in disturbed and run.began_at < facts.now - REPORT_DELAY
+        if is_local and is_known and run.slot.startswith(target):
+            yield f"{run.slot} still runs on {run.node}"
+
+
+def _check_started(facts: Facts, process: Process, target: str, site: str) -> Iterator[str]:
+    newest = facts.newest.get(deployment_of(target))
+    if newest is None or facts.has_failed(newest):
+        return
+    has_run = {e.slot for e in facts.runs(newest.name) if e.began_at < process.began_at}
+    recent = (e for e in facts.runs(newest.name) if (e.ended_at or facts.now) > process.began_at)
+    ready = {each.slot for each in recent if each.ready_at <= facts.now}
+    for slot, workload in facts.slots(newest):
+        is_due = (
+            slot.startswith(target) and slot in has_run and not (workload.run or workload.hours)
+        )
+        if is_due and slot.partition("~")[2] == site and slot not in ready:
+            yield f"{slot} has not started"
+
+
+def _check_hold(facts: Facts, process: Process, site: str) -> Iterator[str]:
+    for revision in (each for each in process.documents if isinstance(each, Deployment)):
+        if (site in revision.held_sites) == ("--off" in process.line):
+            yield "the signed revision is not the requested one"
+        yield from effects.check_deployed(facts, revision, process)
+
+
+def find_violations(
+    facts: Facts, processes: Sequence[Process], steps: Sequence[Step]
+) -> Iterator[str]:
+    for period in facts.stops.periods:
+        yield from _starts_despite_stop(facts, period)
+        yield from _disruptions_elsewhere(facts, period, steps)
+    yield from _lost_holds(facts, processes)
+    yield from _wrong_programs(facts)
+
+
+def _starts_despite_stop(facts: Facts, period: StopPeriod) -> Iterator[str]:
+    """A device knows of a stop if it was undisturbed just after it, or just before the start."""
+    known_at = period.began_at + REPORT_DELAY
+    for run in facts.runs(period.stop.name):
+        if not (
+            known_at < run.began_at < period.ended_at
+            and period.covers(run.slot, facts.devices[run.node].site)
+        ):
+            continue
+        missed = facts.disturbed_between(period.began_at, known_at)
+        if run.node not in missed & facts.disturbed_between(
+            run.began_at - REPORT_DELAY, run.began_at
+        ):
+            started = f"{run.slot} started on {run.node} at {run.began_at:.1f} s"
+            yield f"{Rule.SAFETY}: {started}, although its site was stopped"
+
+
+def _disruptions_elsewhere(
+    facts: Facts, period: StopPeriod, steps: Sequence[Step]
+) -> Iterator[str]:
+    """Yield the containers of other sites that started or ended upon a stop in a quiet fleet."""
+    at = period.began_at
+    nearby = [e for e in steps if not isinstance(e, Wait) and abs(e.at - at) < QUIET_SECONDS]
+    runs = facts.simulation.container_runs
+    is_busy = any(
+        at - QUIET_SECONDS < t < at for e in runs for t in (e.began_at, e.ended_at or 0.0)
+    )
+    if nearby[1:] or is_busy or facts.disturbed_between(at - QUIET_SECONDS, at + REPORT_DELAY):
+        return
+    for run in runs:
+        workload = facts.workload(run)
+        history = facts.history(deployment_of(run.slot))
+        is_timed = workload.hours or (workload.run and workload.run.at) or is_bad(workload)
+        if is_timed or history[-1].fallback or facts.devices[run.node].site == period.stop.site:
+            continue  # a rollout may go on because it no longer waits for the stopped site
+        if any(at < each < at + REPORT_DELAY for each in (run.began_at, run.ended_at or 0.0)):
+            yield f"{Rule.DISRUPTION}: the stop of {period.stop.site} touched {run.slot}"
+
+
+def _lost_holds(facts: Facts, processes: Iterable[Process]) -> Iterator[str]:
+    """Only `rollout hold` changes a hold, and only that of its own site."""
+    for process in processes:
+        for revision in (each for each in process.documents if isinstance(each, Deployment)):
+            before = facts.revisions.get((revision.name, revision.version - 1))
+            if before is None:  # the first revision, or one after a deletion
+                continue
+            named = {*process.line.split()} if is_site_command(process.line) else set()
+            fallback = facts.fallback(before) if facts.has_failed(before) else None
+            changes = [
+                {site for site, _ in each.held_sites.items() ^ revision.held_sites.items()} - named
+                for each in (before, fallback or before)
+            ]
+            if all(changes):
+                yield f"{Rule.SAFETY}: `{process.line}` changed the hold of {min(changes[0])}"
+
+
+def _wrong_programs(facts: Facts) -> Iterator[str]:
+    """Compare each container of a held site with the revision that the hold names."""
+    for run in facts.simulation.container_runs:
+        site = facts.devices[run.node].site
+        number = facts.revision(run).held_sites.get(site)
+        if number is None or parts_of(run.slot)[1] == ".":
+            continue
+        source = facts.revisions[deployment_of(run.slot), number]
+        wanted = held_workload(source.workloads_by_name[workload_of(run.slot)], site)
+        actual = facts.workload(run)
+        if (actual.image.digest, actual.env) != (
+            wanted.image.digest,
+            facts.environment(wanted, run.node),
+        ):
+            started = f"{run.slot} started on {run.node} at {run.began_at:.1f} s"
+            yield f"{Rule.SAFETY}: {started} without the program of revision {number}"
