@@ -114,8 +114,8 @@ def _edgectl(command: click.Command, path: str) -> Iterator[str]:
         if isinstance(each, click.Argument):
             metavar = each.make_metavar(click.Context(command))
             yield f"{path} {metavar}"
-            if metavar == "[FILE]":  # still accepts the calls from when it was required
-                yield f"{path} FILE"
+            if metavar in {"[FILE]", "[WORKLOAD]"}:  # still accepts the calls of a required one
+                yield f"{path} {metavar.strip('[]')}"
     if isinstance(command, click.Group):
         context = click.Context(command)
         for name in command.list_commands(context):

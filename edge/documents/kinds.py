@@ -77,6 +77,10 @@ STORED_KINDS: Mapping[str, StoredDocumentKind] = MappingProxyType(
         "network": StoredDocumentKind(
             types=(operator_signed.SiteNetwork,), recipients="site", is_shared=True
         ),
+        # Before its deployment, and vital, because a device without it starts the workloads.
+        "stop": StoredDocumentKind(
+            types=(operator_signed.SiteStop,), recipients="custom", is_vital=True
+        ),
         # Enough for history and rollback.
         "deployment": StoredDocumentKind(
             types=(operator_signed.Deployment, operator_signed.Tombstone),
@@ -86,10 +90,6 @@ STORED_KINDS: Mapping[str, StoredDocumentKind] = MappingProxyType(
         # An aborted rollout stays aborted, whatever commands follow.
         "control": StoredDocumentKind(
             types=(operator_signed.Control,), recipients="custom", versions=10
-        ),
-        # A device that lost it would start the workloads.
-        "stop": StoredDocumentKind(
-            types=(operator_signed.SiteStop,), recipients="custom", is_vital=True
         ),
         "secret": StoredDocumentKind(types=(operator_signed.Secret,), recipients="custom"),
         "upgrade": StoredDocumentKind(types=(upgrades.Upgrade,), recipients="custom", versions=10),

@@ -7,6 +7,9 @@ import pytest
 
 from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
+from edge.documents import SiteStop, codec
+from edge.sim import network
+from edge.sim.scenario.faults import SimFault
 from edge.sim.simulation import Simulation
 from tests.sim.sites import (
     BY_SITE,
@@ -128,6 +131,33 @@ def test_stop_lasts_through_a_failover_and_a_power_cut(world, failover) -> None:
     assert starts_at(world.run_for(120), "b") == 1
     assert start(world, "b") == ExitCode.OK
     assert builds(world) == {"a": "1", "b": "1"}
+
+
+@long
+@larger_site
+def test_standby_without_uplink_gets_the_stop_from_a_neighbour(world) -> None:
+    assert deploy_app(world, 1) == ExitCode.OK
+    owner = owner_at(world, "b")
+    for name in {"n2", "n3", "n4"} - {owner}:
+        pairs = network.links_of_host(name, [network.BROKER])
+        world.injector.schedule_fault(
+            SimFault(at=world.kernel.now, until=None, kind="cut", pairs=pairs)
+        )
+    assert stop(world.run_for(5), "b") == ExitCode.OK
+    world.run_for(120).nodes[owner].cut_power()
+    assert starts_at(world.run_for(90), "b") == 1
+    assert any(each.kind == "takeover" for each in world.trace.lines)
+
+
+@long
+@three_sites
+def test_offline_bundle_has_the_stop_of_its_own_site(world) -> None:
+    assert deploy_app(world, 1) == ExitCode.OK
+    for site in "bc":
+        world.nodes[owner_at(world, site)].cut_power()
+    assert {stop(world.run_for(120), each) for each in "bc"} == {ExitCode.TIMED_OUT}
+    documents = map(codec.parse_unverified, world.hub.export_site("b").documents)
+    assert [each.site for each in documents if isinstance(each, SiteStop)] == ["b"]
 
 
 @long

@@ -6,7 +6,7 @@ from edge.api.deployments import Status
 from edge.ctl.build import hub_images
 from edge.ctl.deploy.planning import site_exceptions
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
-from edge.ctl.deploy.revisions import unchanged_waves
+from edge.ctl.deploy.revisions import held_sites, unchanged_waves
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.secrets import approval_prompt, targets
@@ -57,11 +57,13 @@ def _with_grant(fleet: Fleet, document: Document) -> Document:
 
 
 def upload_images(fleet: Fleet, draft: PreparedDeploy) -> None:
-    """Upload the images that the hub lacks. Without a manifest, only warn about them."""
+    """Upload the images that the hub lacks. Only warn about those that no manifest supplies."""
     workloads = draft.deployment.workloads
     if draft.uploader is not None:
-        draft.uploader.upload(workloads, draft.before.workloads if draft.before else ())
-    elif hub_images.stored_platforms(workloads):
+        own = held_sites.without_holds(workloads)
+        draft.uploader.upload(own, draft.before.workloads if draft.before else ())
+        workloads = tuple(each for each in workloads if each.held)  # not from this manifest
+    if hub_images.stored_platforms(workloads):
         from edge.ctl.build import upload  # rarely needed
 
         upload.warn_about_missing_images(fleet, workloads)

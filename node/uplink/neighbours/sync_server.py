@@ -39,8 +39,8 @@ def documents_to_sync(ledger: Ledger, missing: AbstractSet[str]) -> DocumentVers
         streams |= {f"deployment/{each}" for each in _planned(plan)}
         outdated = (e for e in plan.members if not inventory.has_enrolment_records(e, ledger))
         streams |= {f"member/{each.device}" for each in outdated}
-    ordered = kinds.with_site_stops(sorted(streams), site)
-    return tuple((each, _stored_counter(each, ledger, missing)) for each in ordered)
+    streams = set(kinds.with_site_stops(streams, site))
+    return tuple((each, _stored_counter(each, ledger, missing)) for each in sorted(streams))
 
 
 def newer_document_names(

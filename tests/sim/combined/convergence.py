@@ -163,6 +163,7 @@ def _is_only_working_revision(facts: Facts, run: ContainerRun, newest: Deploymen
 def _was_interrupted(facts: Facts, since: float) -> bool:
     """Return whether a fault or a command has changed a device since a time."""
     is_changed = any(signed_at(each) > since for each in facts.devices.values())
+    is_changed |= any(each.began_at > since for each in facts.stops.periods)
     return is_changed or bool(facts.disturbed_since(since))
 
 

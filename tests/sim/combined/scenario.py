@@ -256,6 +256,7 @@ class CombinedRun:
             facts.exemptions.update(names)
             self.simulation.log("gap", "", f"{gap}: {', '.join(names) or 'feasible'}")
         finished = facts.newest.keys() - {deployment_of(each.subject) for each in gaps}
+        finished -= {each.stop.name for each in facts.stops.current()}
         facts.converged |= {(name, facts.newest[name].version) for name in finished}
 
 
