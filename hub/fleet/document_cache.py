@@ -83,8 +83,7 @@ class DocumentCache(Struct):
             counter=document.counter,
             digest=digest,
             envelope=data,
-            is_end=isinstance(document, Tombstone)
-            or (isinstance(document, SiteStop) and not document.workloads),
+            is_end=_is_end(document),
             fallback=revision_kept_for_rollback(document),
             schema=_signed_schema(document, data),
             copy_digest=compatible.copy_digest(document),
@@ -222,6 +221,12 @@ def identity_document_names(ledger: Ledger, plan: Plan) -> Iterable[str]:
     vouchers = {ledger.members[each].member.voucher for each in members}
     of_members = (f"{kind}/{each}" for kind in ("member", "node") for each in members)
     return (*(f"voucher/{each}" for each in sorted(vouchers)), *of_members)
+
+
+def _is_end(document: Document) -> bool:
+    if isinstance(document, SiteStop):
+        return not document.workloads
+    return isinstance(document, Tombstone)
 
 
 def _signed_schema(document: Document, data: bytes) -> int:

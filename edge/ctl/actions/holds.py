@@ -62,10 +62,8 @@ def _fetch_settled(fleet: Fleet, name: str, problem: str) -> CurrentRevision:
             "out-of-scope", f"{problem}: it is outside your permission scope; {advice}"
         )
     current = current_revision.fetch_current(fleet, newest)
-    if current.rollout and current.rollout.phase not in {
-        "done",
-        *rollout_status.ROLLED_BACK_PHASES,
-    }:
+    phase = current.rollout.phase if current.rollout else "done"
+    if phase not in {"done", *rollout_status.ROLLED_BACK_PHASES}:
         advice = f"wait with `edgectl rollout watch {name}`, or run `edgectl rollout abort {name}`"
         raise ConfigError(f"{problem}: revision {newest.version} is still rolling out; {advice}")
     return current

@@ -193,9 +193,8 @@ def _run(opts: GlobalOptions, request: ScaleRequest) -> None:
         else:
             explained = draft.plan.unplaced if draft.plan.is_new_version else ()
             steps = deploy_steps(signed, allow_unplaced=request.allow_unplaced, explained=explained)
-            status = watch.wait_for_revision(
-                fleet, steps, request.explicit_timeout
-            )  # in full again
+            timeout = request.explicit_timeout
+            status = watch.wait_for_revision(fleet, steps, timeout)  # a full timeout again
             _warn_of_missing_data(draft, status)
     rows = [tables.replica_to_json(row) for row in status.replicas]
     opts.print_json({"name": signed.name, "version": signed.version, "replicas": rows})

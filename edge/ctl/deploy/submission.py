@@ -105,13 +105,10 @@ def _with_skipped_waves(fleet: Fleet, draft: PreparedDeploy) -> list[Document]:
 def _count_skipped_waves(fleet: Fleet, draft: PreparedDeploy) -> int:
     new = draft.deployment
     nodes = draft.impact_input.nodes
-    placed = [(e.workload, nodes[NodeName(e.node)].site) for e in draft.plan.changes if e.node]
-    if (
-        new.rollout
-        and new.fallback
-        and placed
-        and not site_exceptions.has_canaries(fleet, new, placed)
-    ):
+    changes = (each for each in draft.plan.changes if each.node in nodes)
+    placed = [(each.workload, nodes[NodeName(each.node)].site) for each in changes]
+    is_staged = bool(new.fallback and placed)
+    if new.rollout and is_staged and not site_exceptions.has_canaries(fleet, new, placed):
         return len(new.rollout.waves) - 1
     if draft.running is None or new.name not in fleet.ledger.deployments:  # new or unverified
         return 0
