@@ -213,7 +213,7 @@ def test_a_restricted_key_signs_nothing_else(key):
         *(granted(2), a.tombstone("shop"), a.control("shop")),
         *(a.voucher("v2"), a.node(N1, 9), a.secret("shop/pw", N1), a.revocation(), a.upgrade()),
         *(a.maintenance(), a.site_settings(), a.voters(N1), a.trusted(2), key_list(2)),
-        a.site_network(),
+        *(a.site_network(), a.site_stop(name="shop")),
     )
     for ledger in (device(), a.ledger_of(FLEET)):
         assert {reason(each, ledger, key) for each in others} == {"not-authorised"}

@@ -95,7 +95,7 @@ def test_pathological_text_raises_manifest_error(text: str) -> None:
 
 
 def test_rejects_a_large_file() -> None:
-    assert "at most 65536" in refusal("#" * 65537).problem
+    assert "at most 524288" in refusal("#" * 524289).problem
 
 
 def test_rejects_too_many_workloads() -> None:

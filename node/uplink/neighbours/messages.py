@@ -18,7 +18,8 @@ CHUNK_BYTES = 512  # bytes of a bundle in one message
 VERSION_LIST_PAGE_BYTES = 540  # for the streams of one request
 MAX_DOCUMENTS_PER_REQUEST = 64
 DOCUMENT_BATCH_DIGEST_BYTES = 8
-DocumentName = Annotated[str, Meta(max_length=100)]
+DOCUMENT_NAME_MAX = 100
+DocumentName = Annotated[str, Meta(max_length=DOCUMENT_NAME_MAX)]
 DocumentVersionCounter = Annotated[tuple[Counter, ...], Meta(max_length=4)]
 """A document's version counter; empty if none is stored."""
 DocumentVersions = tuple[tuple[DocumentName, DocumentVersionCounter], ...]

@@ -18,6 +18,7 @@ ONE_OF_EACH = (
     a.secret("web/token", N1),
     a.control(),
     a.deployment(),
+    a.site_stop(),
     a.maintenance(),
     a.site_settings(),
     a.site_network(),

@@ -21,7 +21,7 @@ def test_every_countersigned_kind_is_fetched_and_found():
     ledger = a.ledger_of(
         (
             *a.enrolled(N1),
-            *map(a.signed, (*signed, a.site_network(), a.control(), deletion)),
+            *map(a.signed, (*signed, a.site_network(), a.site_stop(), a.control(), deletion)),
             REMOVAL,
         )
     )

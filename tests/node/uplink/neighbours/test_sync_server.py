@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from edge import envelope
-from node.uplink.neighbours import sync_server
+from node.uplink.neighbours import messages, sync_server
 from node.uplink.neighbours.messages import ChunkRequest
 from tests.support import builders as a
 
@@ -92,10 +92,20 @@ def test_wants_the_dependencies_of_the_site_plan():
         "plan/home": (1, 1, 1),
         "voters/home": (),
         "network/home": (),
+        "stop/moves/home": (),
         "deployment/moves": (),
         f"member/{N2.id}": (),
         f"node/{N1.id}": (),
     }
+
+
+def test_neighbours_can_read_the_request_with_the_longest_names():
+    known = (a.trusted(), a.voucher(site="s" * 63), a.member(N1), a.deployment("d" * 63))
+    ledger = a.ledger_of(map(a.signed, known), me=N1.id, counts_uses=False)
+    held = sync_server.documents_to_sync(ledger, set())
+    assert f"deployment/{'d' * 63}" in dict(held)
+    for page in messages.paginate_document_versions(held):
+        assert messages.decode(messages.encode(messages.VersionsRequest(number=1, held=page)))
 
 
 def test_neighbours_facts_count_as_labels():
