@@ -19,6 +19,7 @@ from edge.documents import (
     Plan,
     Report,
     Secret,
+    SiteStop,
     Tombstone,
     Trust,
     codec,
@@ -44,7 +45,7 @@ class CachedDocument(Struct, frozen=True, kw_only=True, gc=False):
     digest: str
     envelope: bytes
     is_end: bool = False
-    """Whether the document records the deletion of a deployment."""
+    """Whether the document records the deletion of a deployment, or the end of a site's stop."""
     fallback: int = 0
     """For a deployment, the revision to roll back to; 0 for none."""
     schema: int = schemas.FIRST_SCHEMA
@@ -82,7 +83,7 @@ class DocumentCache(Struct):
             counter=document.counter,
             digest=digest,
             envelope=data,
-            is_end=isinstance(document, Tombstone),
+            is_end=_is_end(document),
             fallback=revision_kept_for_rollback(document),
             schema=_signed_schema(document, data),
             copy_digest=compatible.copy_digest(document),
@@ -220,6 +221,12 @@ def identity_document_names(ledger: Ledger, plan: Plan) -> Iterable[str]:
     vouchers = {ledger.members[each].member.voucher for each in members}
     of_members = (f"{kind}/{each}" for kind in ("member", "node") for each in members)
     return (*(f"voucher/{each}" for each in sorted(vouchers)), *of_members)
+
+
+def _is_end(document: Document) -> bool:
+    if isinstance(document, SiteStop):
+        return not document.workloads
+    return isinstance(document, Tombstone)
 
 
 def _signed_schema(document: Document, data: bytes) -> int:

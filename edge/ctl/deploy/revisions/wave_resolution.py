@@ -9,12 +9,13 @@ Percentages stay percentages. A wave that adds no device is dropped.
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import pairwise
 
 from msgspec.structs import replace
 
 from edge.api.deployments import RolloutRow
 from edge.api.nodes import ReplicaRow
-from edge.conditions import FAILING_STATES, unverified_code
+from edge.conditions import FAILING_STATES, UNVERIFIED_STOPPED, unverified_code
 from edge.ctl.deploy.revisions import overrides
 from edge.ctl.deploy.revisions.site_waves import MAX_NAMES_PER_WAVE, RolloutDevice, SiteWaveBuilder
 from edge.documents import Control, Deployment
@@ -138,6 +139,22 @@ def _with_spare_canary(
     return replace(rollout, waves=tuple(waves))
 
 
+def with_first_canary(deployment: Deployment, canaries: Sequence[RolloutDevice]) -> Deployment:
+    """Name one of these devices in a first wave whose percentage includes none of them."""
+    rollout = deployment.rollout
+    if rollout is None:
+        return deployment
+    wave_of = finder(deployment.name, rollout)
+    first, *later = rollout.waves
+    if not first.share or any(wave_of(each.name, each.site) == 0 for each in canaries):
+        return deployment
+    canary = rank_canaries(deployment.name, canaries)[0].name
+    others = (replace(e, nodes=tuple(n for n in e.nodes if n != canary)) for e in later)
+    waves = (replace(first, nodes=(canary,)), *others)
+    kept = (new for old, new in pairwise(waves) if new.nodes or new.share > old.share)
+    return replace(deployment, rollout=replace(rollout, waves=(waves[0], *kept)))
+
+
 def with_current_sites(deployment: Deployment, fleet: Sequence[RolloutDevice]) -> Deployment:
     """Choose the sites of each wave again, for a revision that inherits its rollout settings.
 
@@ -203,6 +220,8 @@ def _has_passed(status: RolloutRow) -> bool:
         return False
     passed = {workload_of(each.slot) for each in units if each.proved}
     untested = [each for each in units if workload_of(each.slot) not in passed]
+    if not passed and any(each.unverified == UNVERIFIED_STOPPED for each in units):
+        return False  # it was deployed while nothing could test it
     if status.phase == "done":
         return not any(each.bad and each.healthy for each in untested)
     return bool(passed) and not (untested or any(e.bad or e.wave > status.wave for e in units))
