@@ -122,4 +122,4 @@ def _replicas_with_rules(rows: FleetRows, lookup: RuleLookup) -> Iterator[tuple[
 
 
 def _should_record(row: ReplicaRow) -> bool:
-    return bool(row.wanted) and not conditions.find(row, conditions.HOLD, "hours")
+    return bool(row.wanted) and not conditions.is_paused(row)

@@ -33,6 +33,8 @@ async def serve(call: RemoteCall, stream: CallStream) -> None:
     if status and conditions.find(status, conditions.HOLD, conditions.HOURS_HOLD):
         problem = f"cannot restart {before.slot} outside its operating hours"
         raise RuntimeFailure(f"{problem}: {status.reason}")
+    if status and conditions.is_stopped(status):
+        raise RuntimeFailure(f"cannot restart {before.slot}: {status.reason}")
     if recreate and before.attempt:
         problem = f"cannot recreate {before.slot}: every run of a job gets a new container"
         raise ConfigError(f"{problem}; use `edgectl run`")

@@ -107,6 +107,7 @@ RELEASE_PARTS = {
             "hubs_lab::follower_replaces_a_lost_leader[kill-boot]",
             "node_replace",
             "wipe",
+            "held_sites",
             "two_sites",
             "each_site",
             "floating_address::idle_client_is_reset_and_served_again_without_the_hub",
