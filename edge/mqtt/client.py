@@ -87,7 +87,7 @@ class MqttClient:
 
     async def __aexit__(self, *_: object) -> None:
         if self._connection is not None:
-            await self._connection.disconnect(with_will=True)
+            await self._connection.disconnect()
         if self._task is not None:
             self._task.cancel()
             await asyncio.wait({self._task})
@@ -172,12 +172,12 @@ class MqttClient:
     async def reload(self, settings: MqttSettings) -> None:
         """Reconnect with new settings, for example after a certificate renewal.
 
-        The last will is not published.
+        The broker publishes the last will, as at the end of every connection.
         """
         self._settings = settings
         self._awake.set()
         if self._connection is not None:
-            await self._connection.disconnect(with_will=False)
+            await self._connection.disconnect()
 
     async def _run(self) -> None:
         loop = asyncio.get_running_loop()
@@ -232,7 +232,7 @@ class MqttClient:
             await self._subscribe(connection, self._topics)
             await asyncio.wait({connection.ended})
         else:  # reloaded meanwhile: this connection uses the old certificate
-            await connection.disconnect(with_will=False)
+            await connection.disconnect()
         return connection.ended.result()
 
     def _mark_connected(self, connection: MqttConnection) -> None:

@@ -228,11 +228,14 @@ class MqttConnection:
         if received.qos and not self.ended.done():
             self._perform(lambda: self._client.ack(received.packet, received.qos))
 
-    async def disconnect(self, *, with_will: bool) -> None:
-        """Send DISCONNECT, with or without triggering the last will, and close."""
+    async def disconnect(self) -> None:
+        """Send DISCONNECT, which has the broker publish the last will, and close.
+
+        That includes a client that is about to reconnect, because it may fail before it does.
+        """
         if self.ended.done():
             return
-        code = DISCONNECT_WITH_WILL if with_will and self._settings.will else 0
+        code = DISCONNECT_WITH_WILL if self._settings.will else 0
         reason_code = ReasonCode(PacketTypes.DISCONNECT, identifier=code)
         self._perform(lambda: self._client.disconnect(reason_code))
         await asyncio.wait({self.ended}, timeout=DISCONNECT_TIMEOUT)

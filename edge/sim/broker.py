@@ -83,8 +83,15 @@ class SimBroker:
         return True
 
     def reconnect(self, session: MqttSession) -> None:
-        """Force a client to reconnect, so that it gets all retained messages again."""
+        """Reconnect as `MqttClient.reload` does, which gets all retained messages again."""
+        if not session.is_up:
+            return
         self._disconnect(session)
+        if self._has_link(session):
+            self._publish_will(session, session.epoch)
+        else:  # the broker does not get the DISCONNECT packet
+            after = self.rng.uniform(*KEEPALIVE_TIMEOUT)
+            self.kernel.after(after, lambda: self._publish_will(session, session.epoch))
 
     def lose_retained_messages(self) -> None:
         """Lose all retained messages and disconnect every client."""
@@ -92,8 +99,11 @@ class SimBroker:
         for _, session in sorted(self.sessions.items()):
             self._disconnect(session)
 
+    def _has_link(self, session: MqttSession) -> bool:
+        return self.network.is_connected(session.client, BROKER) and session.has_route()
+
     def _check_link(self, session: MqttSession) -> None:
-        is_link_up = self.network.is_connected(session.client, BROKER) and session.has_route()
+        is_link_up = self._has_link(session)
         now = self.kernel.now
         if not session.is_up:
             if is_link_up and self.rng.random() >= self.network.link_quality.loss:

@@ -301,6 +301,6 @@ async def disconnect_client(
         if await client.connect() is None:
             reason = client.ended.result().reason
             raise Unreachable(f"cannot close the connection of {name}: {reason}")
-        await client.disconnect(with_will=False)
+        await client.disconnect()
     finally:
         client.close_and_wake_waiters("closed by the hub")

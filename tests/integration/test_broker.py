@@ -201,16 +201,41 @@ async def test_will_is_published_on_a_clean_disconnect(site):
         assert await messages(hub, 2) == [(STATUS, b"online"), (STATUS, b"offline")]
 
 
+async def test_will_is_published_if_a_client_never_returns_from_a_reload(site):
+    settings = site.settings(site.device("n1"), will=LastWill(topic=STATUS, payload=b"offline"))
+    async with (
+        running(site.mosquitto()),
+        online(site.settings(site.hub()), STATUS) as hub,
+        online(settings) as n1,
+    ):
+        assert await n1.publish(STATUS, b"online", retain=True)
+        await n1.reload(replace(settings, port=free_port()))
+        assert await messages(hub, 2) == [(STATUS, b"online"), (STATUS, b"offline")]
+
+
+async def test_will_is_published_if_a_reload_abandons_a_new_connection(site):
+    """That connection has replaced any earlier one at the broker, and so has its will."""
+    settings = site.settings(site.device("n1"), will=LastWill(topic=STATUS, payload=b"offline"))
+    async with (
+        running(site.mosquitto()),
+        online(site.settings(site.hub()), STATUS) as hub,
+        MqttClient(settings, rng=Random(1)) as n1,
+    ):
+        await asyncio.sleep(0)  # the client begins to connect
+        await n1.reload(replace(settings, port=free_port()))
+        assert await messages(hub, 1) == [(STATUS, b"offline")]
+        assert not n1.counters["connected"]
+
+
 async def test_a_renewed_certificate_is_used_without_a_restart(site):
-    """Subscriptions survive, and the will is not published."""
+    """Subscriptions survive."""
     old, new = site.device("n1"), site.device("n1")
-    will = LastWill(topic=STATUS, payload=b"offline")
     async with (
         running(site.mosquitto()) as mosquitto,
         online(site.settings(site.hub()), STATUS) as hub,
-        online(site.settings(old, will=will), DESIRED) as n1,
+        online(site.settings(old), DESIRED) as n1,
     ):
-        await n1.reload(site.settings(new, will=will))
+        await n1.reload(site.settings(new))
         site.revoked.append(old.serial)
         await mosquitto.reload(site.material())
         await until(n1, Connected)

@@ -32,6 +32,7 @@ from tests.support.links import N1, linked
 READS = topics.reads(FLEET)
 REPORT = topics.report(FLEET, names.NodeName("n1"))
 EVENT = topics.event(FLEET, names.NodeName("n1"))
+STATUS = topics.status(FLEET, names.NodeName("n1"))
 NOTICE = schemas.encode_schema_announcement(schemas.FIRST_SCHEMA)
 """Of a new hub, while some device of its fleet is old."""
 NOTICES = {
@@ -96,6 +97,21 @@ async def test_duplicate_report_is_not_sent(tmp_path, monkeypatch):
             assert await link.send_report(builders.report(N1, seq, replicas=replicas))
         received = await messages(hub, 2)
         assert [builders.decode_unverified(data)[0].seq for _, data in received] == [1, 3]
+
+
+async def test_device_is_offline_until_it_has_reconnected(tmp_path):
+    site = long_lived_site(tmp_path)
+    async with (
+        running(site.mosquitto()),
+        online(site.settings(site.hub()), STATUS) as hub,
+        linked(site) as link,
+    ):
+        link.reconnected.clear()
+        await link.reconnect()
+        await eventually(link.reconnected.is_set)
+        await link.announce_online()
+        states = [json.loads(payload)["state"] for _, payload in await messages(hub, 2)]
+        assert states == ["offline", "online"]
 
 
 async def next_event(link, hub) -> dict[str, object]:

@@ -8,6 +8,7 @@ import pytest
 from edge.ctl.commands.shared import backups
 from edge.ctl.fleet.fleet import open_fleet
 from edge.remote.bodies import PromoteVolumeRequest, VolumeRequest, VolumeVersion
+from edge.sim import network
 from edge.sim.device import restic
 from edge.sim.device.oracle import SiteVolume
 from node.backup.state import BackupTarget
@@ -264,6 +265,21 @@ def test_a_volume_that_was_restored_by_hand_ends_the_wait_for_the_backup():
         site.wait_until(lambda: len(site.snapshots()) == 2)
         assert rows <= site.live_rows()
         assert not site.diverged_volumes()
+
+
+@pytest.mark.parametrize("has_link", [True, False])
+def test_a_device_that_dies_while_it_reconnects_can_be_replaced(has_link):
+    with backed_up_site() as site:
+        rows = site.live_rows()
+        site.wait_until(site.snapshots)
+        site.wait(20)
+        simulation = site.simulation
+        links = set() if has_link else network.links_between_groups(["n1"], [network.BROKER])
+        simulation.network.cut_links(links)
+        simulation.broker.reconnect(site.nodes["n1"].daemon.hub.session)
+        simulation.network.restore_links(links)
+        assert "db" in site.replace_all_devices()
+        assert rows <= site.live_rows()
 
 
 def test_a_revocation_shows_the_age_of_the_last_backup():

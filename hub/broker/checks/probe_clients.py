@@ -86,6 +86,6 @@ async def connect_probe(
             raise Unreachable(connection.ended.result().reason)
         await connection.subscribe(list(topics))
         yield ProbeClient(connection, inbox)
-        await connection.disconnect(with_will=False)
+        await connection.disconnect()
     finally:
         connection.close_and_wake_waiters("closed by the hub")

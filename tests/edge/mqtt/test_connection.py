@@ -301,7 +301,7 @@ async def test_disconnect_requests_the_last_will_if_there_is_one(will, packet):
     link.broker.send(CONNACK)
     await link.connection.connect()
     link.from_client()
-    await link.connection.disconnect(with_will=True)
+    await link.connection.disconnect()
     assert link.from_client().hex() == packet
     assert "closed by this client" in await until_ended(link)
     link.broker.close()
