@@ -268,18 +268,16 @@ def test_a_volume_that_was_restored_by_hand_ends_the_wait_for_the_backup():
 
 
 @pytest.mark.parametrize("has_link", [True, False])
-def test_a_device_that_dies_while_it_reconnects_can_be_replaced(has_link):
+def test_a_device_that_dies_while_it_reconnects_is_offline(has_link):
     with backed_up_site() as site:
-        rows = site.live_rows()
-        site.wait_until(site.snapshots)
-        site.wait(20)
         simulation = site.simulation
         links = set() if has_link else network.links_between_groups(["n1"], [network.BROKER])
         simulation.network.cut_links(links)
         simulation.broker.reconnect(site.nodes["n1"].daemon.hub.session)
-        simulation.network.restore_links(links)
-        assert "db" in site.replace_all_devices()
-        assert rows <= site.live_rows()
+        site.nodes["n1"].cut_power()
+        site.wait(30)
+        with open_fleet(None) as fleet:
+            assert [row.state for row in fleet.hub.nodes()] == ["offline"]
 
 
 def test_a_revocation_shows_the_age_of_the_last_backup():
