@@ -1,11 +1,13 @@
 """Decides the daemon's next step in an upgrade, and the state that it reports."""
 
+from collections.abc import Mapping
 from typing import Literal
 
 from msgspec import Struct
 
 from edge.documents import Report
 from edge.documents.upgrades import REASON_MAX, Release, Upgrade, UpgradePermit, UpgradeStatus
+from edge.text_utils import join_truncated
 from edge.units import MIB
 from edge.upgrades import releases, waves
 from edge.upgrades.states import UpgradeState
@@ -35,6 +37,8 @@ class UpgradeInput(Struct, frozen=True, kw_only=True):
     """False also if there is a window and the clock is not set."""
     blocker: str = ""
     """Why the device cannot switch now: a job, a busy workload, a neighbour's reboot."""
+    schemas: Mapping[str, int] = {}
+    """Deployment → the schema version that its replicas on this device need."""
 
 
 class Step(Struct, frozen=True):
@@ -110,6 +114,8 @@ def _revert_step(inputs: UpgradeInput, upgrade: Upgrade, release: Release) -> St
     if record.target != upgrade.target or not has_switched:
         reason = "it keeps the release, because this upgrade did not install it"
         return Step(UpgradeState.UNAFFECTED, reason, is_revert=True)
+    if reason := _unreadable_reason(inputs, record.schema):
+        return Step(UpgradeState.BLOCKED, reason, is_revert=True)
     return _switch_step(inputs, upgrade, is_revert=True)
 
 
@@ -121,10 +127,8 @@ def _install_step(inputs: UpgradeInput, upgrade: Upgrade, release: Release) -> S
         return Step(UpgradeState.PENDING if is_rolling_back(record) else UpgradeState.COMMITTED)
     if reason := _outdated_reason(inputs, upgrade, release):
         return Step(UpgradeState.UNAFFECTED, reason)
-    root = releases.find_blob(release, releases.ROOT_BLOB)
-    if root is not None and 0 < record.capacity < root.size:
-        sizes = f"needs {-(-root.size // MIB)} MiB, but its slot has {record.capacity // MIB} MiB"
-        return Step(UpgradeState.BLOCKED, f"the system {sizes}; build a smaller one")
+    if reason := _too_large_reason(record, release) or _unreadable_reason(inputs, release.schema):
+        return Step(UpgradeState.BLOCKED, reason)
     if upgrade.action == "pause":
         return Step(UpgradeState.PENDING, "the upgrade is paused")
     is_open = waves.is_wave_open(upgrade, inputs.node, releases.release_id(release), inputs.reports)
@@ -145,6 +149,27 @@ def _outdated_reason(inputs: UpgradeInput, upgrade: Upgrade, release: Release) -
     if record.running is None and is_older:
         return f"it runs Tutti {inputs.version}, which is newer than {release.version}"
     return ""
+
+
+def _too_large_reason(record: Record, release: Release) -> str:
+    """Return why a system does not fit into the device's slot, or ""."""
+    root = releases.find_blob(release, releases.ROOT_BLOB)
+    if root is not None and 0 < record.capacity < root.size:
+        sizes = f"needs {-(-root.size // MIB)} MiB, but its slot has {record.capacity // MIB} MiB"
+        return f"the system {sizes}; build a smaller one"
+    return ""
+
+
+def _unreadable_reason(inputs: UpgradeInput, schema: int) -> str:
+    """Return why a release with this schema version (0 if unknown) would lose replicas, or "".
+
+    The health gate is not enough: the hub may unassign such a replica, which looks like a move.
+    """
+    names = sorted(name for name, needed in inputs.schemas.items() if 0 < schema < needed)
+    if not names:
+        return ""
+    advice = "deploy without the newer features, or drain the device"
+    return f"the older release cannot run {join_truncated(names)}; {advice}"
 
 
 def _switch_step(inputs: UpgradeInput, upgrade: Upgrade, *, is_revert: bool) -> Step:

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from edge import __version__, files, site_features
 from edge.async_events import wait_for_event
+from edge.documents import schemas
 from edge.documents.upgrades import Upgrade
 from edge.errors import ConfigError, EdgeError, StoreError
 from edge.names import Slot
@@ -360,7 +361,18 @@ class UpgradeService(OptionalService):
             is_authorised=authority.is_upgrade_authorised(agent.ledger),
             is_connected=self._context.hub.is_connected,
             is_window_open=agent.rollouts.is_window_open(window),
+            schemas=self._deployment_schemas() if upgrade else {},
         )
+
+    def _deployment_schemas(self) -> dict[str, int]:
+        """Return `UpgradeInput.schemas`."""
+        agent = self._context.agent
+        assigned = {(each.deployment, each.version) for each in agent.assigned.values()}
+        needed: dict[str, int] = {}
+        for name, number in assigned & agent.revisions.keys():
+            schema, _ = schemas.required_schema(agent.revisions[name, number])
+            needed[name] = max(schema, needed.get(name, 0))
+        return needed
 
     @property
     def _reboots(self) -> bool:

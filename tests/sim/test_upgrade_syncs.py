@@ -1,6 +1,7 @@
-"""A release is committed only if the device's volumes still sync."""
+"""A release is committed only if the device's volumes still sync, and it can run their replicas."""
 
 import pytest
+from msgspec.structs import replace
 
 from edge.rollout.shapes import Wave
 from edge.sim import fleet
@@ -43,3 +44,20 @@ def test_only_a_release_that_breaks_syncs_is_rolled_back(monkeypatch, system, na
         simulation.run(170)
         expected = "failed" if fails == "in the new release" else "committed"
         assert node.exchange.read_record().phase == expected
+
+
+@pytest.mark.parametrize(("copies", "state"), [(0, "blocked"), (1, "committed")])
+def test_a_downgrade_does_not_start_if_it_cannot_read_a_replicas_revision(copies, state):
+    """``copies = 0``, like ``backup``, needs a newer schema than the release has."""
+    workloads = database("none", copies=copies).workloads
+    scenario = Scenario(seed=1, sites={"a": 1}, deployments={"db": workloads}, duration=0)
+    rollout = builders.rollout(healthy_for=10.0, progress_deadline=60.0)
+    older = replace(release(), schema=12)
+    upgrade = builders.upgrade(fleet=fleet.FLEET_NAME, rollout=rollout, releases=(older,))
+    with simulation_with_files(scenario) as simulation:
+        node = simulation.nodes["n1"]
+        node.install_updater("package")
+        assert not simulation.run(20).hub.submit(fleet.sign_as_operator(upgrade))
+        simulation.run(100)
+        assert simulation.hub.state.upgrade_plan.progress.devices[0].state == state
+        assert (node.updater.installer.running == older) == (state == "committed")

@@ -66,6 +66,16 @@ def test_next_step(record: dict, changes: dict, state: str, action: str):
     assert (step.state, step.action) == (state, action)
 
 
+@pytest.mark.parametrize(("needed", "state"), [(11, "downloading"), (12, "blocked")])
+@pytest.mark.parametrize(("record", "changes"), [({}, {}), (COMMITTED | {"schema": 11}, ABORT)])
+def test_no_switch_to_a_release_that_cannot_read_a_replicas_revision(
+    record: dict, changes: dict, needed: int, state: str
+):
+    step = decisions.next_step(inputs(record, schemas={"shop": needed}, **changes))
+    assert (step.state, bool(step.action)) == (state, state != "blocked")
+    assert step.is_revert == bool(changes)
+
+
 def test_a_revert_ignores_the_window():
     permit = UpgradePermit(target=2, is_revert=True, attempt=1)
     record = STAGED | {"is_revert": True, "running": NEW}
