@@ -107,12 +107,17 @@ def with_site_program(workload: Workload, site: str) -> Workload:
     return workload.with_program(workload.held_program(site)) if workload.held else workload
 
 
+def setting_values(workload: Workload, site: str) -> dict[str, str]:
+    """Return the text of each placeholder in a workload's alert limits and hours at a site."""
+    return {key: e.site.get(site, e.default or "") for key, e in workload.site_values.items()}
+
+
 def workload_at_site(workload: Workload, site: str) -> Workload:
     """Return a workload with a site's program, alert limits and hours."""
     workload = with_site_program(workload, site)
     if not workload.site_values:
         return workload
-    texts = {key: e.site.get(site, e.default or "") for key, e in workload.site_values.items()}
+    texts = setting_values(workload, site)
     return replace(
         workload,
         alerts={name: _fill_in_settings(rule, texts) for name, rule in workload.alerts.items()},

@@ -218,6 +218,12 @@ EXHAUSTIVE_PARTS = {
         integration("backup_replacements"),
         ("node/backup", "hub/placement/restores.py", "hub/fleet/backup_records.py"),
     ),
+    "backup-units": Part(
+        15,
+        "a backup, a wipe and a restore under systemd",
+        integration("backup_units"),
+        ("node/backup", "node/wipe.py", "node/systemd"),
+    ),
     "backup-servers": Part(
         15,
         "backups with damaged, full, shared and append-only repositories",

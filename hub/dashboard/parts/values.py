@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from msgspec import Struct
 
 from edge import substitution
+from edge.model import Workload
 from hub.dashboard.model.devices import DeviceSummary
 from hub.dashboard.model.snapshot import DashboardSnapshot
 
@@ -28,13 +29,22 @@ def list_site_values(
     for device in devices:
         for row in (each.row for each in device.replicas if each.row.deployment in targets):
             workload = targets[row.deployment].workloads_by_name.get(row.workload)
-            values = substitution.device_values(workload, device) if workload else {}
-            for key in values.keys() - {substitution.SITE_LABEL, substitution.NODE_LABEL}:
+            if workload is None:
+                continue
+            for key, text in _values_on_device(workload, device):
                 texts = users.setdefault((row.deployment, key), {})
-                texts.setdefault(values[key], set()).add(device.name)
+                texts.setdefault(text, set()).add(device.name)
     rows = []
     for (name, key), texts in sorted(users.items()):
         for text, own in sorted(texts.items()):
             listed = sorted(own) if len(texts) > 1 else []
             rows.append(SiteValue(deployment=name, key=key, text=text, devices=listed))
     return rows
+
+
+def _values_on_device(workload: Workload, device: DeviceSummary) -> list[tuple[str, str]]:
+    """At a held site, a key can have an old text in the program and a new one in a limit."""
+    built_in = {substitution.SITE_LABEL, substitution.NODE_LABEL}
+    program = substitution.device_values(workload, device)
+    settings = substitution.setting_values(workload, device.site)
+    return [each for each in (*program.items(), *settings.items()) if each[0] not in built_in]
