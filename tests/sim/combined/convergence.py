@@ -79,6 +79,8 @@ def _deployment_gaps(facts: Facts, newest: Deployment) -> list[Gap]:
         causes |= {Cause.OUTSIDE_HOURS}  # its bake time has yet to begin
     if _lacks_canary(facts, newest):
         causes |= {Cause.NO_CANARY}
+    if not facts.schedulable_devices():
+        causes |= {Cause.NO_DEVICE}  # a per-device workload then has no replica with a gap
     has_finished = (newest.name, newest.version) in facts.converged
     if not causes and (has_finished or not _was_interrupted(facts, signed_at(newest))):
         return gaps
