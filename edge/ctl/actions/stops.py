@@ -31,7 +31,7 @@ class PreparedStop(Struct, frozen=True, kw_only=True):
     is_new: bool
     """False if the same request is in force, so that the command only waits."""
     workloads: frozenset[str]
-    """The workloads whose replicas the command waits for."""
+    """The workloads whose replicas a start waits for."""
     warnings: tuple[str, ...] = ()
 
 
@@ -112,14 +112,16 @@ def submit(
         fleet.submit(prepared.document)
     site = prepared.document.site
     deployment = prepared.deployment
-    workloads = prepared.workloads
     if prepared.is_stop:
-        step = SiteStopped(deployment=deployment, site=site, workloads=workloads)
+        step = SiteStopped(deployment=deployment, site=site, stop=prepared.document)
         status = watch.wait_for_revision(fleet, [step], timeout)
         _warn_of_offline_standbys(fleet, prepared.document)
         return status
     started = SiteStarted(
-        deployment=deployment, site=site, workloads=workloads, allow_unplaced=allow_unplaced
+        deployment=deployment,
+        site=site,
+        workloads=prepared.workloads,
+        allow_unplaced=allow_unplaced,
     )
     return watch.wait_for_revision(fleet, [started], timeout)
 

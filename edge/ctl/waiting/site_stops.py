@@ -10,6 +10,7 @@ from edge.ctl.output.exits import ExitCode
 from edge.ctl.rollout import all_at_once
 from edge.ctl.waiting.deploy import DeploymentRows, RevisionStep
 from edge.ctl.waiting.operation import Progress
+from edge.documents import SiteStop
 from edge.text_utils import join_truncated
 
 RUNNING_STATES = frozenset({"starting", "running", "stopping"})
@@ -17,11 +18,6 @@ RUNNING_STATES = frozenset({"starting", "running", "stopping"})
 
 class _SiteStep(RevisionStep, kw_only=True):
     site: str
-    workloads: Collection[str]
-
-    def _replicas(self, rows: DeploymentRows) -> list[ReplicaRow]:
-        local = sites.replicas_at(rows.status.replicas, self.site)
-        return [each for each in local if each.workload in self.workloads]
 
     def _end(self, replicas: list[ReplicaRow], verb: str) -> Progress:
         """Succeed, unless a device that may have one of the replicas is offline."""
@@ -38,10 +34,16 @@ def _still_waiting(pending: list[ReplicaRow]) -> Progress:
 
 
 class SiteStopped(_SiteStep, kw_only=True):
-    """The device of each of these workloads' replicas at a site has the stop, and runs none."""
+    """The device of each replica that a stop covers has that stop, and runs none of them.
+
+    That includes the replicas that only an earlier revision has, as in an unfinished rename.
+    """
+
+    stop: SiteStop
 
     def progress(self, rows: DeploymentRows, _elapsed: float, /) -> Progress:
-        replicas = [each for each in self._replicas(rows) if each.node]
+        local = sites.replicas_at(rows.status.replicas, self.site)
+        replicas = [each for each in local if each.node and self.stop.stops(each.slot)]
         online = (each for each in replicas if each.state != "unknown")
         if pending := [
             e for e in online if not conditions.is_stopped(e) or e.state in RUNNING_STATES
@@ -57,12 +59,14 @@ class SiteStopped(_SiteStep, kw_only=True):
 class SiteStarted(_SiteStep, kw_only=True):
     """Each of these workloads' replicas at a site is healthy again."""
 
+    workloads: Collection[str]
     allow_unplaced: bool = False
     _known_failures: frozenset[str] | None = None
     """The replicas in which the newest revision had failed before the start."""
 
     def progress(self, rows: DeploymentRows, _elapsed: float, /) -> Progress:
-        replicas = self._replicas(rows)
+        local = sites.replicas_at(rows.status.replicas, self.site)
+        replicas = [each for each in local if each.workload in self.workloads]
         see = f"see `edgectl ps {self.deployment.name} --site {self.site}`"
         if failures := self._new_failures(rows.status, replicas):
             problem = f"revision {rows.status.version} failed at site {self.site}"
