@@ -167,7 +167,7 @@ class Agent:
             site=self.site_decision,
             observed=self.observed,
             secret_versions=self.device.secret_versions(),
-            stops=self._site_stops(),
+            stops=self.site_stops(),
         )
         decision = decide.compute_desired_state(inputs)
         self._record_decision(decision)
@@ -376,10 +376,10 @@ class Agent:
         status = self.device_status()
         replicas = desired_replicas.build_replicas(wanted, self.revisions, secrets, proved, status)
         replicas = desired_replicas.substitute_labels(replicas, status)
-        replicas = tuple(desired_replicas.with_site_stops(replicas, self._site_stops()))
+        replicas = tuple(desired_replicas.with_site_stops(replicas, self.site_stops()))
         return self.image_ids.fill_in_image_ids(replicas)
 
-    def _site_stops(self) -> tuple[documents.SiteStop, ...]:
+    def site_stops(self) -> tuple[documents.SiteStop, ...]:
         """Return the stops at this device's site, also those that a full disk has refused."""
         stored = self.ledger.newest(documents.SiteStop).values()
         stops = (*stored, *self.receiver.pending_stops.site_stops)

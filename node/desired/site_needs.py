@@ -7,6 +7,8 @@
   if one device stays dead.
 - After a boot, a service also waits a limited time for the services that it needs. A job waits for
   them without a limit, because its run would fail.
+- After `edgectl start --site`, a service waits for the same time, and also for the jobs of its
+  revision. Its update has not waited for them, because it was stopped.
 - Under an offline bundle, a healthy service rolls back after its dependants have left the failed
   revision. Otherwise the hub sets that order.
 
@@ -36,6 +38,8 @@ class NeedState(Struct, frozen=True, kw_only=True):
     """The newest revision in which it has ever been met."""
     is_booting: bool = False
     """Whether this device has just booted, and still gives the dependency time to start."""
+    is_resuming: bool = False
+    """The same if the dependency was stopped at this site."""
     is_skipped: bool = False
     """Whether the dependency is optional, and no device that is up has a replica of it."""
     used_in: int = 0
@@ -65,7 +69,9 @@ class SiteReadiness(Struct, frozen=True):
             return self.awaited_by_update(deployment, workload)
 
         def is_met(needed: Workload, state: NeedState) -> bool:
-            must_be_up = not needed.run and (workload.run or state.is_booting)
+            if needed.run:
+                return not state.is_resuming or state.reached >= deployment.version
+            must_be_up = workload.run or state.is_booting or state.is_resuming
             return state.is_ready or not must_be_up
 
         never_ready = "" if has_run else self.awaited_by_first_start(deployment, workload)

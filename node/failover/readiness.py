@@ -80,6 +80,8 @@ class ReadinessExchange:
         self._missing_since: dict[str, float] = {}
         self._failed_at: dict[str, float] = {}
         self._ready_since_boot: set[str] = set()
+        self._stopped_at: dict[str, float] = {}
+        """Need → when it was last stopped at this site, until it is met again."""
 
     def step(self, view: MeshView, data: DataDecision, now: float) -> SiteReadiness:
         """Save and gossip the site's readiness, and return it."""
@@ -88,6 +90,7 @@ class ReadinessExchange:
         own = {key: self._own_entry(key, need, site, data) for key, need in needs.items()}
         entries = {key: [own[key], *_peer_entries(view, _gossip_key(site, key))] for key in needs}
         self._track_missing(entries, now)
+        self._track_stops(needs, entries, now)
         states = {key: self._state(key, need, entries[key], now) for key, need in needs.items()}
         self._ready_since_boot &= needs.keys()
         self._reached = {site: {key: each.reached for key, each in states.items()}}
@@ -187,6 +190,22 @@ class ReadinessExchange:
         missing = (key for key in wanted if not any(e.has_replica for e in entries.get(key, ())))
         self._missing_since = {key: self._missing_since.get(key, now) for key in missing}
 
+    def _track_stops(
+        self,
+        needs: Mapping[str, _SiteNeed],
+        entries: Mapping[str, Sequence[ReadinessEntry]],
+        now: float,
+    ) -> None:
+        stops = self._agent.site_stops()
+        earlier = self._stopped_at
+        self._stopped_at = {}
+        for key, need in needs.items():
+            own = (each for each in stops if each.name == need.deployment.name)
+            if any(each.includes(need.dependency.workload) for each in own):
+                self._stopped_at[key] = now
+            elif key in earlier and not any(each.newest for each in entries[key]):
+                self._stopped_at[key] = earlier[key]
+
     def _state(
         self, key: str, need: _SiteNeed, entries: Sequence[ReadinessEntry], now: float
     ) -> NeedState:
@@ -206,6 +225,7 @@ class ReadinessExchange:
             # The limit keeps false gossip from vouching for future revisions.
             reached=min(max(met, *(each.reached for each in entries)), need.deployment.version),
             is_booting=key not in self._ready_since_boot and now < self._booted_at + need.boot_wait,
+            is_resuming=key in self._stopped_at and now < self._stopped_at[key] + need.boot_wait,
             is_skipped=need.dependency.outcome == "optional" and is_missing,
         )
 
