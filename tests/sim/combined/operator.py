@@ -107,12 +107,14 @@ class Operator:
         for line in dict.fromkeys(lines):
             self.rescue(line)
 
-    def correct(self, names: Iterable[str]) -> None:
-        """Remove every obstacle that the operator has made, and deploy again."""
+    def uncordon_devices(self) -> None:
         facts = self._facts
         for name, device in facts.devices.items():
             if device.scheduling != "active" and name not in facts.lost:
                 self.execute(Command(line=f"node uncordon {name}"))
+
+    def correct(self, names: Iterable[str]) -> None:
+        """Deploy again, without the obstacles that the operator has put into the manifests."""
         for name in names:
             self.rescues["corrected deploy"] += 1
             self.execute(deploy_command(manifests.without_obstacles(self.manifests[name])))

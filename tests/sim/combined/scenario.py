@@ -217,7 +217,11 @@ class CombinedRun:
         """Require that a manifest without obstacles converges, whatever has happened before."""
         if not self._gaps:
             return
-        self.operator.correct(sorted({deployment_of(each.subject) for each in self._gaps}))
+        names = sorted({deployment_of(each.subject) for each in self._gaps})
+        self.operator.uncordon_devices()
+        # An obstacle may have kept a hold from ending, and the hold would refuse the correction.
+        exception_operator.end_exceptions(self.facts, self.operator, self._settle)
+        self.operator.correct(names)
         self._settle(is_corrected=True)
 
     def _settle(self, *, is_corrected: bool = False) -> None:
