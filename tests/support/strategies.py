@@ -75,10 +75,11 @@ class _Limits:
         limits = {
             name: getattr(note, name)
             for note in notes
-            for name in ("ge", "le", "pattern", "min_length", "max_length")
+            for name in ("ge", "le", "lt", "pattern", "min_length", "max_length")
             if getattr(note, name) is not None
         }
-        self.low, self.high = limits.get("ge"), limits.get("le")
+        self.low = limits.get("ge")
+        self.high = limits["lt"] - 1 if "lt" in limits else limits.get("le")
         self.pattern = limits.get("pattern")
         self.least = limits.get("min_length", 0)
         self.most = limits.get("max_length", MAX_TEXT_LENGTH)
