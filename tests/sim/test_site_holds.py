@@ -167,6 +167,24 @@ def test_undo_scale_and_apply_keep_a_hold(world) -> None:
 
 
 @long
+@pytest.mark.parametrize("world", [{"a": 1}], indirect=True, ids=[""])
+@pytest.mark.parametrize("command", ["rollout hold", "stop"])
+def test_pin_refuses_an_image_that_only_held_or_stopped_sites_have(world, command) -> None:
+    table = {"name": "shop", "workload": {"web": app(2)}}
+    for folder in ("staging", "production"):
+        Path(folder).mkdir()
+        Path(folder, "shop.toml").write_text(toml.format_manifest(table))
+    Path("production/fleet.toml").write_text('images_from = "../staging"')
+    assert deploy(world, {"web": app(1)}) == ExitCode.OK
+    assert run(world, f"{command} shop --site a --yes --timeout 90s") == ExitCode.OK
+    assert run(world, "apply staging --yes --timeout 90s") == ExitCode.OK
+    assert run(world, "pin production") == ExitCode.ROLLOUT_FAILED
+    undo = "start shop" if command == "stop" else "rollout hold shop --off"
+    assert run(world, f"{undo} --site a --yes --timeout 90s") == ExitCode.OK
+    assert run(world, "pin production") == ExitCode.OK
+
+
+@long
 @three_sites
 def test_deploy_that_could_break_a_held_program_signs_nothing(world) -> None:
     assert deploy_app(world, 1) == ExitCode.OK

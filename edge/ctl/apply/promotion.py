@@ -2,7 +2,8 @@
 
 from pathlib import Path
 
-from edge import manifest, names
+from edge import conditions, manifest, names
+from edge.api.nodes import ReplicaRow
 from edge.ctl.apply import build_pins, fleet_file, folder, pins
 from edge.ctl.apply.folder import ManifestFolder
 from edge.ctl.apply.pins import ImagePins
@@ -53,8 +54,13 @@ def _is_healthy(fleet: Fleet, deployment: Deployment) -> bool:
     status, _ = hub.status(name)
     now = all_at_once.rollout_from_status(status, deployment.workloads) if status else None
     waves = hub.get_rollout_status(name)[0] if outcome.has_staged_rollout(deployment) else now
-    if now is None or waves is None:
+    if status is None or now is None or waves is None:
         return False
-    ran = {names.workload_of(each.slot) for each in now.units if each.proved}
+    untested = {each.slot for each in status.replicas if _is_held_or_stopped(each)}
+    ran = {names.workload_of(e.slot) for e in now.units if e.proved and e.slot not in untested}
     is_done = all((e.version, e.phase) == (deployment.version, "done") for e in (now, waves))
     return is_done and all(each.name in ran for each in deployment.workloads)
+
+
+def _is_held_or_stopped(row: ReplicaRow) -> bool:
+    return conditions.is_stopped(row) or conditions.find(row, conditions.HELD_PROGRAM) is not None
