@@ -5,6 +5,8 @@ from collections.abc import Iterator
 from edge.documents import Deployment
 from edge.names import workload_of
 from edge.sim.device.runtime import ContainerRun
+from node.failover.loop import IDLE_POLL_INTERVAL
+from node.failover.readiness import DEPENDENCY_WAIT
 from tests.sim.combined.effects import REPORT_DELAY
 from tests.sim.combined.facts import Facts, may_have_paused, signed_at
 from tests.sim.combined.failures import Rule
@@ -21,6 +23,8 @@ def _check_start(facts: Facts, run: ContainerRun) -> Iterator[str]:
     workload = revision.workloads_by_name[workload_of(run.slot)]
     if facts.workload(run).env != facts.environment(workload, run.node):
         yield f"has the wrong values: {facts.workload(run).env}"
+    if _has_waited_after_stop(facts, run):
+        return
     later = [
         each
         for each in facts.revisions.values()
@@ -32,6 +36,17 @@ def _check_start(facts: Facts, run: ContainerRun) -> Iterator[str]:
         is_stopped |= may_have_paused(facts, needed, signed_at(revision), run.began_at)
         if not is_stopped and not any(_was_ready(facts, each, name, run) for each in later):
             yield f"started before {name} was ready at its site"
+
+
+def _has_waited_after_stop(facts: Facts, run: ContainerRun) -> bool:
+    """Return whether an unchanged container restarts after its limited wait, as after a boot."""
+    site = facts.devices[run.node].site
+    ends = [each.ended_at for each in facts.stops.periods if each.covers(run.slot, site)]
+    if not ends or run.began_at < max(ends) + DEPENDENCY_WAIT - IDLE_POLL_INTERVAL:
+        return False
+    own = (e for e in facts.runs(facts.revision(run).name) if e.slot == run.slot)
+    earlier = (each for each in own if each.node == run.node and each.began_at < max(ends))
+    return any(facts.has_content(each, facts.workload(run)) for each in earlier)
 
 
 def _was_ready(facts: Facts, revision: Deployment, name: str, dependant: ContainerRun) -> bool:
