@@ -54,6 +54,7 @@ def test_stop_touches_no_other_site_and_lasts_through_a_deploy(world) -> None:
     status = json.loads(output_of(world, "status -o json"))
     assert status["stopped_sites"] == [{"deployment": "shop", "site": "b", "workloads": ["*"]}]
     assert status["ok"]
+    assert "2/2" in status["deployments"][0]["detail"]
     assert start(world, "b") == ExitCode.OK
     assert builds(world) == {"a": "2", "b": "2", "c": "2"}
 

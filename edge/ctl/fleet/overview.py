@@ -6,12 +6,11 @@ from collections.abc import Iterable, Iterator, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import health, rollout_status
+from edge import conditions, health, rollout_status
 from edge.api.alerts import AlertRow
 from edge.api.deployments import RolloutRow
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.api.series import SeriesRow
-from edge.conditions import unverified_code
 from edge.ctl.output import tables
 from edge.documents import Deployment
 from edge.documents.operator_signed import ALL_WORKLOADS
@@ -136,7 +135,9 @@ def summarise(
         silenced_sites=tuple(sorted(rows.ledger.quiet(rows.trusted_now))),
         addresses=tuple(list_addresses(rows)),
         series_beyond_limit=sum(each.limit is not None for each in series),
-        unverified=tuple(sorted({e.deployment for e in rows.replicas if unverified_code(e)})),
+        unverified=tuple(
+            sorted({e.deployment for e in rows.replicas if conditions.unverified_code(e)})
+        ),
         held_sites=tuple(
             HeldSite(deployment=name, site=site, revision=revision)
             for name, newest in sorted(verified.items())
@@ -262,11 +263,14 @@ def _deployment(
             return Item(name=name, state=state, ok=False, detail=problem.summary)
     if signed and is_stopped(signed):
         return Item(name=name, state="stopped", ok=True)
-    wanted = {row.slot for row in replicas if row.wanted or not row.node}
+    stopped = {row.slot for row in replicas if row.wanted and conditions.is_stopped(row)}
+    wanted = {row.slot for row in replicas if row.wanted or not row.node} - stopped
     healthy = wanted - {row.slot for each in problems for row in each.replicas if row.wanted}
     unmatched = sum(each.kind is Kind.NO_MATCHING_DEVICE for each in problems)
-    unverified = healthy & {row.slot for row in replicas if unverified_code(row)}
+    unverified = healthy & {row.slot for row in replicas if conditions.unverified_code(row)}
     detail = format_health(len(healthy - unverified), len(unverified), len(wanted) + unmatched)
+    if stopped:
+        detail += f", {len(stopped)} stopped"
     if not problems:
         return Item(name=name, state="healthy", ok=True, detail=detail)
     detail += f"; {problems[0].summary.removeprefix(f'{name}/')}"
