@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from edge.ctl.audit.details import describe_document
 from edge.ctl.output import terminal, toml
 from edge.ctl.output.exits import ExitCode
 from edge.sim.simulation import Simulation
@@ -39,6 +40,7 @@ def test_held_site_keeps_its_container_and_catches_up(world) -> None:
     assert starts_at(world, "b") == 1
     held = json.loads(output_of(world, "status -o json"))["held_sites"]
     assert held == [{"deployment": "shop", "site": "b", "revision": 1}]
+    assert "b on revision 1" in describe_document(newest(world), ())
     assert hold(world, "b", "--off") == ExitCode.OK
     assert builds(world) == {"a": "2", "b": "2", "c": "2"}
     assert [starts_at(world, each) for each in "abc"] == [2, 2, 2]

@@ -24,6 +24,8 @@ def _summarise(document: Document) -> Iterator[str]:  # noqa: C901 - one case fo
             names = (f"{e.reference}:{e.tag}" if e.tag else e.reference for e in images)
             yield join_truncated(dict.fromkeys(names))
             yield f"scope {document.scope}" if document.scope else ""
+            held = (f"{site} on revision {number}" for site, number in document.held_sites.items())
+            yield f"holds {join_truncated(held)}" if document.held_sites else ""
         case documents.RestrictedKeys():
             titles = (each.title for each in reversed(document.keys) if not each.is_removed)
             yield f"listed now: {join_truncated(titles) or 'no key'}"
