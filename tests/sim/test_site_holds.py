@@ -169,6 +169,45 @@ def test_undo_scale_and_apply_keep_a_hold(world) -> None:
 
 
 @long
+@three_sites
+def test_hold_moves_to_a_revision_that_was_deployed_during_it(world) -> None:
+    assert deploy_app(world, 1) == hold(world, "b") == ExitCode.OK
+    assert deploy_app(world, 2) == deploy_app(world, 3) == ExitCode.OK
+    assert hold(world, "b", "--to 3") == ExitCode.OK
+    assert builds(world) == {"a": "3", "b": "2", "c": "3"}
+    assert newest(world).held_sites == {"b": 3}
+
+
+@long
+@pytest.mark.parametrize("world", [{"a": 1, "b": 1}], indirect=True, ids=[""])
+def test_site_returns_to_a_pruned_revision_after_catching_up(world) -> None:
+    assert deploy_app(world, 1) == hold(world, "b") == ExitCode.OK
+    for build in range(2, 13):
+        assert deploy_app(world, build) == ExitCode.OK
+    assert world.hub.state.cache.history.deployment("shop", 1) is None
+    assert hold(world, "b", "--off") == ExitCode.OK
+    assert run(world, "rollout undo shop --yes --timeout 90s") == ExitCode.FAILURE
+    assert builds(world) == {"a": "12", "b": "12"}
+    assert hold(world, "b", "--to 1") == ExitCode.OK
+    assert builds(world) == {"a": "12", "b": "1"}
+
+
+@long
+@three_sites
+def test_hold_makes_no_other_site_retry_a_failed_revision(world) -> None:
+    assert deploy_app(world, 1) == ExitCode.OK
+    assert run(world, "stop shop --site c --yes") == ExitCode.OK
+    values = {"fault": "", "site": {"c": {"fault": "crash"}}}
+    assert deploy(world, {"web": app(2, "@{fault}")}, rollout=BY_SITE, values=values) == ExitCode.OK
+    assert run(world, "start shop --site c --yes --timeout 90s") == ExitCode.ROLLOUT_FAILED
+    world.run_for(30)
+    assert hold(world, "b") == ExitCode.FAILURE
+    assert newest(world).version == 2
+    assert hold(world, "c") == hold(world, "b") == ExitCode.OK
+    assert builds(world) == {"a": "2", "b": "2", "c": "1"}
+
+
+@long
 @pytest.mark.parametrize("world", [{"a": 1}], indirect=True, ids=[""])
 @pytest.mark.parametrize("command", ["rollout hold", "stop"])
 def test_pin_refuses_an_image_that_only_held_or_stopped_sites_have(world, command) -> None:

@@ -1,6 +1,7 @@
 """`edgectl rollout hold`: signs the current revision again, with one site's hold changed."""
 
 from collections.abc import Sequence
+from contextlib import suppress
 
 from msgspec.structs import replace
 
@@ -35,7 +36,13 @@ def prepare_hold(fleet: Fleet, name: str, site: str, to: int | None) -> Prepared
         raise ConfigError(f"{problem}: {why}")
     if site in base.held_sites and to in {None, base.held_sites[site]}:
         return None
-    source = _fetch_source(fleet, current, to or _running_revision(fleet, current, site), site)
+    _require_no_failures_elsewhere(fleet, current, site, problem)
+    if to is None:
+        source = _fetch_source(fleet, current, _running_revision(fleet, current, site), site)
+    else:
+        source = _fetch_source(fleet, current, to, site)
+        if source.version == to:  # its own program, even if the site was held back from it
+            source = replace(source, workloads=held_sites.without_holds(source.workloads))
     try:
         workloads = held_sites.hold_site(base.workloads, source, site)
     except ConfigError as error:
@@ -45,10 +52,12 @@ def prepare_hold(fleet: Fleet, name: str, site: str, to: int | None) -> Prepared
 
 def prepare_release(fleet: Fleet, name: str, site: str) -> PreparedDeploy | None:
     """Prepare the revision that ends a site's hold, if it has one. A rollback restores the hold."""
-    current = _fetch_settled(fleet, name, f"cannot end the hold of {name} at site {site}")
+    problem = f"cannot end the hold of {name} at site {site}"
+    current = _fetch_settled(fleet, name, problem)
     if site not in current.effective.held_sites:
         sites.require_site(fleet.snapshot.nodes(), site)
         return None
+    _require_no_failures_elsewhere(fleet, current, site, problem)
     workloads = held_sites.release_site(current.effective.workloads, site)
     return _prepare(fleet, current, workloads, is_staged=True)
 
@@ -69,6 +78,21 @@ def _fetch_settled(fleet: Fleet, name: str, problem: str) -> CurrentRevision:
     return current
 
 
+def _require_no_failures_elsewhere(
+    fleet: Fleet, current: CurrentRevision, site: str, problem: str
+) -> None:
+    """Raise if another site has rolled the revision back by itself, as it would try it again."""
+    if current.rollout is None or current.is_rolled_back:
+        return
+    name = current.newest.name
+    failed = {each.slot for each in current.rollout.units if each.bad}
+    rows = (each for each in fleet.snapshot.replicas(name) if each.slot in failed)
+    if others := join_truncated(sorted({each.site for each in rows} - {site, ""})):
+        why = f"revision {current.newest.version} has failed at {others}, which would try it again"
+        advice = f"deploy a working revision first, or run `edgectl rollout undo {name}`"
+        raise ConfigError(f"{problem}: {why}; {advice}")
+
+
 def _running_revision(fleet: Fleet, current: CurrentRevision, site: str) -> int:
     """Return the revision that a site last reported, or the current one if it has run none."""
     base = current.effective
@@ -84,7 +108,7 @@ def _running_revision(fleet: Fleet, current: CurrentRevision, site: str) -> int:
 
 
 def _fetch_source(fleet: Fleet, current: CurrentRevision, number: int, site: str) -> Deployment:
-    """Return a verified revision; raise if the hub no longer has it."""
+    """Return a verified revision or, once that is pruned, one that holds the site on it."""
     newest = current.newest
     if number == newest.version:
         return newest
@@ -93,6 +117,12 @@ def _fetch_source(fleet: Fleet, current: CurrentRevision, number: int, site: str
         if row.is_rolled_back:
             fleet.ui.print_message(f"warning: revision {number} of {newest.name} was rolled back")
         return old_revisions.fetch_revision(fleet, newest, number, rows)
+    kept = (each.version for each in rows if not each.deleted and each.version < newest.version)
+    for version in sorted(kept, reverse=True):
+        with suppress(TrustError):  # its signer may have left
+            later = old_revisions.fetch_revision(fleet, newest, version, rows)
+            if later.held_sites.get(site) == number:
+                return later
     problem = f"cannot hold {newest.name} at site {site}: the hub has no revision {number}"
     raise not_found(f"{problem}; pass --to with one from `edgectl rollout history {newest.name}`")
 

@@ -70,7 +70,7 @@ class SiteStarted(_SiteStep, kw_only=True):
         see = f"see `edgectl ps {self.deployment.name} --site {self.site}`"
         if failures := self._new_failures(rows.status, replicas):
             problem = f"revision {rows.status.version} failed at site {self.site}"
-            return Progress("failed", f"{problem}: {failures}; {see}")
+            return Progress("failed", f"{problem}, which may roll back: {failures}; {see}")
         online = [each for each in replicas if each.node and each.state != "unknown"]
         started = [each for each in online if not conditions.is_stopped(each)]
         if failed := [

@@ -15,7 +15,7 @@ from tests.sim.combined.effects import REPORT_DELAY
 from tests.sim.combined.facts import Facts, is_bad
 from tests.sim.combined.failures import Rule
 from tests.sim.combined.script import Step, Wait
-from tests.sim.combined.stop_log import StopPeriod, held_workload
+from tests.sim.combined.stop_log import StopPeriod
 
 REFUSALS = ("--off`", "held or stopped site", "` first")
 """Parts of the errors with which a deploy is refused because of a hold or a stop."""
@@ -66,7 +66,12 @@ def _check_started(facts: Facts, process: Process, target: str, site: str) -> It
     if newest is None or facts.has_failed(newest):
         return
     has_run = {e.slot for e in facts.runs(newest.name) if e.began_at < process.began_at}
-    recent = (e for e in facts.runs(newest.name) if (e.ended_at or facts.now) > process.began_at)
+    since = process.began_at - REPORT_DELAY  # the device of a running replica may just have failed
+    recent = (
+        each
+        for each in facts.runs(newest.name)
+        if (each.ended_at or facts.now) > (process.began_at if each.was_stopped else since)
+    )
     ready = {each.slot for each in recent if each.ready_at <= facts.now}
     for slot, workload in facts.slots(newest):
         is_due = (
@@ -157,7 +162,7 @@ def _wrong_programs(facts: Facts) -> Iterator[str]:
         if number is None or parts_of(run.slot)[1] == ".":
             continue
         source = facts.revisions[deployment_of(run.slot), number]
-        wanted = held_workload(source.workloads_by_name[workload_of(run.slot)], site)
+        wanted = source.workloads_by_name[workload_of(run.slot)]
         actual = facts.workload(run)
         if (actual.image.digest, actual.env) != (
             wanted.image.digest,

@@ -62,12 +62,26 @@ def hold_site(workloads: Sequence[Workload], source: Deployment, site: str) -> t
     old = site_workloads(source.workloads, site)
 
     def hold(workload: Workload) -> Workload:
-        running = substitution.with_site_program(old[workload.name], site)
-        fields = {name: getattr(running, name) for name in PROGRAM_FIELDS}
-        program = _for_sites(HeldProgram(sites={}, **fields), {site: revision})
+        program = _site_program(old[workload.name], site, revision)
         return replace(workload, held=_add_program(workload, program))
 
     return tuple(hold(e) if e.name in old else e for e in release_site(workloads, site))
+
+
+def has_same_programs(first: Deployment, second: Deployment, site: str) -> bool:
+    """Return whether a site runs the same images and configuration in two revisions."""
+
+    def programs(revision: Deployment) -> dict[str, HeldProgram]:
+        local = site_workloads(revision.workloads, site)
+        return {name: _site_program(each, site, 0) for name, each in local.items()}
+
+    return programs(first) == programs(second)
+
+
+def _site_program(workload: Workload, site: str, revision: int) -> HeldProgram:
+    running = substitution.with_site_program(workload, site)
+    fields = {name: getattr(running, name) for name in PROGRAM_FIELDS}
+    return _for_sites(HeldProgram(sites={}, **fields), {site: revision})
 
 
 def _for_sites(program: HeldProgram, sites: dict[str, int]) -> HeldProgram:

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from edge import control_labels, secret_files
 from edge.api.deployments import Revision
 from edge.ctl.deploy.revisions import overrides, wave_resolution
-from edge.ctl.deploy.revisions.held_sites import without_holds
+from edge.ctl.deploy.revisions.held_sites import has_same_programs, without_holds
 from edge.ctl.deploy.revisions.site_waves import RolloutDevice
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.documents import Deployment
@@ -55,6 +55,8 @@ def previous_content(
     revision = newest
     while revision is newest or min(kept) < revision.version:
         parent = load(revision, revision_to_restore(revision, rows, None))
+        if revision is newest and _content(parent) == content:
+            _refuse_changed_hold(parent, newest)
         is_command = bool(summarise_commands(revision))
         if is_command and not revision.fallback and parent.fallback in kept:
             # After a failed rollout, an override or a move is based on its rollback target.
@@ -67,6 +69,17 @@ def previous_content(
     problem = "its earlier revisions differ only by `scale`, `stop`, `start`, `move` or holds"
     advice = f"use those commands, or choose from `edgectl rollout history {newest.name}` with --to"
     raise CommandExit(ExitCode.FAILURE, f"cannot undo {newest.name}: {problem}; {advice}")
+
+
+def _refuse_changed_hold(parent: Deployment, newest: Deployment) -> None:
+    """Raise if the last change is a held site's program. An undo would revert an older change."""
+    for site in sorted(parent.held_sites.keys() | newest.held_sites.keys()):
+        if not has_same_programs(parent, newest, site):
+            before = parent.held_sites.get(site)
+            option = f"--to {before}" if before else "--off"
+            problem = f"revision {newest.version} only changed the hold of site {site}"
+            advice = f"run `edgectl rollout hold {newest.name} --site {site} {option}`"
+            raise CommandExit(ExitCode.FAILURE, f"cannot undo {newest.name}: {problem}; {advice}")
 
 
 def summarise_commands(revision: Deployment) -> str:
