@@ -68,7 +68,7 @@ class RolloutReplica(Struct, frozen=True, kw_only=True):
     is_outside_hours: bool = False
     """Whether its operating hours keep it stopped, so that it cannot be tested."""
     is_canary_exempt: bool = False
-    """Whether it is held or stopped. It is in the last wave, and its pass proves nothing."""
+    """Whether it is held or stopped. Its pass proves nothing, so it is updated late."""
     unverified: str = ""
     """The code of its condition ``unverified`` on the new revision, or ``stopped``, or ""."""
     proved: bool = False

@@ -34,7 +34,21 @@ def with_dependencies(
             is_required=name in required,
         )
         index.add(resolved[unit.slot], name)
-    return tuple(resolved[each.slot] for each in units)
+    return _with_dependants_waves([resolved[each.slot] for each in units])
+
+
+def _with_dependants_waves(units: Sequence[RolloutReplica]) -> tuple[RolloutReplica, ...]:
+    """Bring a held or stopped replica forward to the wave of a numbered one that waits for it."""
+    earliest: dict[str, int] = {}
+    for unit in units:
+        for slot in unit.needs:
+            earliest[slot] = min(unit.wave, earliest.get(slot, unit.wave))
+    return tuple(
+        replace(unit, wave=min(unit.wave, earliest[unit.slot]))
+        if unit.is_canary_exempt and unit.slot in earliest
+        else unit
+        for unit in units
+    )
 
 
 class _DependencyIndex:

@@ -169,6 +169,18 @@ def test_undo_scale_and_apply_keep_a_hold(world) -> None:
 
 
 @long
+@pytest.mark.parametrize("world", [{"a": 1}], indirect=True, ids=[""])
+def test_numbered_replica_is_updated_although_it_needs_a_held_workload(world) -> None:
+    def deploy_shop(build: int) -> int:
+        web = {key: value for key, value in app(build).items() if key != "every"}
+        return deploy(world, {"db": app(build), "web": web | {"needs": ["db"]}}, rollout=BY_SITE)
+
+    assert deploy_shop(1) == hold(world, "a") == deploy_shop(2) == ExitCode.OK
+    running = {e.slot: e.workload.env["BUILD"] for e in world.container_runs if e.is_running}
+    assert running == {"shop/db~a": "1", "shop/web.1": "2"}
+
+
+@long
 @three_sites
 def test_hold_moves_to_a_revision_that_was_deployed_during_it(world) -> None:
     assert deploy_app(world, 1) == hold(world, "b") == ExitCode.OK

@@ -16,8 +16,9 @@ from edge.ctl.waiting.site_stops import SiteStarted, SiteStopped
 from edge.documents import Deployment, SiteStop, schemas
 from edge.documents.operator_signed import ALL_WORKLOADS
 from edge.errors import ConfigError, TrustError
-from edge.names import deployment_of
+from edge.names import deployment_of, matches_site
 from edge.rollout.waves import wave_of
+from edge.runs import dependencies
 from edge.text_utils import join_truncated
 from edge.trust import authority
 
@@ -91,6 +92,11 @@ def _stop_warnings(newest: Deployment, stop: SiteStop, devices: list[NodeRow]) -
     numbered = [each.name for each in newest.workloads if each.replicas and not each.every]
     if numbered and ALL_WORKLOADS in stop.workloads:
         yield f"{join_truncated(numbered)} keeps running: without `every`, it belongs to no site"
+    workloads = newest.workloads_by_name
+    for name in (each for each in numbered if matches_site(workloads[each].sites, stop.site)):
+        needs = sorted(dependencies.all_dependencies(workloads, name))
+        if needed := join_truncated(e for e in needs if workloads[e].every and stop.includes(e)):
+            yield f"{name} needs {needed}, so it may not start or update at {stop.site} meanwhile"
     rollout = newest.rollout
     if not (rollout and rollout.waves[1:] and newest.grant):
         return

@@ -31,6 +31,7 @@ class Cause(StrEnum):
     ROLLOUT_HALTED = "the rollout has halted (guides/rollouts.md#effect-on-other-devices)"
     NO_CANARY = "the first site cannot test a workload (guides/rollouts.md#waves-of-sites)"
     OUTSIDE_HOURS = "a workload is outside its hours (guides/deploy.md#operating-hours)"
+    NEED_STOPPED = "a dependency is stopped at a site (guides/customers.md#stop-a-site)"
 
 
 @dataclass(frozen=True)
@@ -257,6 +258,8 @@ def _site_need_causes(
     check = _job_gap if needed.run else _service_gap
     for site in {facts.devices[each].site for each in devices}:
         first = f"{revision.name}/{name}~{site}"
+        if facts.stops.was_stopped(first, site, facts.now):
+            yield Cause.NEED_STOPPED
         slots = [slot for slot, _ in facts.slots(revision) if slot.partition(".")[0] == first]
         runs = facts.runs(revision.name)
         if all(check(facts, needed, [e for e in runs if e.slot == slot]) for slot in slots):
