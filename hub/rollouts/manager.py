@@ -82,7 +82,10 @@ class RolloutState(Struct, frozen=True, kw_only=True):
             for slot in unit.replaces
             if self.step.versions.get(unit.slot) == self.scope.version
         }
-        return {**self.pinned, **stepped, **replaced}
+        pinned = self.pinned
+        if self.is_rollback and self.spec.previous:  # it also ends a superseded revision
+            pinned = {slot: each and self.scope.fallback for slot, each in pinned.items()}
+        return {**pinned, **stepped, **replaced}
 
     def has_enough_proof(self, wave: int, passed: Iterable[str]) -> bool:
         """Return whether the health reports of the ``passed`` devices open a wave."""
