@@ -89,8 +89,7 @@ def _require_no_failures_elsewhere(
     rows = (each for each in fleet.snapshot.replicas(name) if each.slot in failed)
     if others := join_truncated(sorted({each.site for each in rows} - {site, ""})):
         why = f"revision {current.newest.version} has failed at {others}, which would try it again"
-        advice = f"deploy a working revision first, or run `edgectl rollout undo {name}`"
-        raise ConfigError(f"{problem}: {why}; {advice}")
+        raise ConfigError(f"{problem}: {why}; deploy a working revision first")
 
 
 def _running_revision(fleet: Fleet, current: CurrentRevision, site: str) -> int:
