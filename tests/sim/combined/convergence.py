@@ -317,9 +317,20 @@ def _volume_causes(
         yield Cause.NO_DATA
     if not holders and workload.failover == "none" and facts.lost and _has_copy(facts, revision):
         yield Cause.NO_DATA  # the copy is from before `replicate` was removed
+    if not any(each.replicate for each in group) and _has_outdated_original(facts, slot, holders):
+        yield Cause.NO_DATA
     for holder in holders:
         if holder not in candidates:
             yield from _data_causes(facts, revision, workload, holder, candidates)
+
+
+def _has_outdated_original(facts: Facts, slot: str, holders: set[str]) -> bool:
+    """Return whether a replica's device is off, and a former primary has kept its older data."""
+    runs = [each for each in facts.runs(deployment_of(slot)) if each.slot == slot]
+    if not runs or facts.simulation.nodes[runs[-1].node].is_on:
+        return False
+    former = (each for each in runs if each.node in holders and each.node != runs[-1].node)
+    return any(facts.workload(each).replicate for each in former)
 
 
 def suitable_devices(facts: Facts, revision: Deployment, slot: str) -> set[str]:
