@@ -15,7 +15,7 @@ from edge.model import ReplicaPlace
 from edge.names import Slot, deployment_of, workload_of
 from edge.placement import renames
 from edge.placement.renames import RevisionOutline
-from edge.placement.replica_revisions import replica_spec
+from edge.placement.replica_revisions import is_superseded, replica_spec
 from netmesh.view import MeshView
 from node.desired.agent import Agent
 from node.desired.site_config import MovableReplica
@@ -76,8 +76,8 @@ class SuccessorTracker(Struct):
             is_job = self._revisions[slot][1].is_job
             if slot in agent.assigned or is_job or agent.site_decision.stopping:
                 continue
-            placed: list[PlanSlot | ReplicaPlace] = [*agent.ledger.plan_slots]
-            placed += agent.assigned.values()
+            placed: list[PlanSlot | ReplicaPlace] = [*agent.assigned.values()]
+            placed += (each for each in agent.ledger.plan_slots if not self._is_skipped(each))
             successors = [*self._successors(slot, placed)]
             if successors and not self._is_any_ready(slot, successors):
                 serving.add(slot)
@@ -125,6 +125,13 @@ class SuccessorTracker(Struct):
             successor = (other.slot, renames.outline_revision(*spec))
             if renames.exclude_each_other((slot, outline), successor):
                 yield Slot(other.slot)
+
+    def _is_skipped(self, planned: PlanSlot) -> bool:
+        """Return whether a local replica never starts, as its revision came after the next one."""
+        ledger = self.agent.ledger
+        if planned.device != ledger.me or planned.slot in self.agent.assigned:
+            return False
+        return is_superseded(planned.version, ledger.deployments.get(deployment_of(planned.slot)))
 
     def _is_stopped(self, replica: PlanSlot | ReplicaPlace) -> bool:
         """Return whether a stop or a deletion has arrived that the plan does not show yet."""
