@@ -138,17 +138,19 @@ def summarise(
         unverified=tuple(
             sorted({e.deployment for e in rows.replicas if conditions.unverified_code(e)})
         ),
-        held_sites=tuple(
-            HeldSite(deployment=name, site=site, revision=revision)
-            for name, newest in sorted(verified.items())
-            for site, revision in rows.effective.get(name, newest).held_sites.items()
-        ),
+        held_sites=tuple(_held_sites(rows)),
         stopped_sites=tuple(
             StoppedSite(deployment=name, site=site, workloads=stop.workloads)
             for name, stops in rows.ledger.stops.items()
             for site, stop in stops.items()
         ),
     )
+
+
+def _held_sites(rows: FleetRows) -> Iterator[HeldSite]:
+    for name, newest in sorted(rows.ledger.deployments.items()):
+        for site, revision in rows.effective.get(name, newest).held_sites.items():
+            yield HeldSite(deployment=name, site=site, revision=revision)
 
 
 def format_overview(overview: Overview, columns: int) -> str:
