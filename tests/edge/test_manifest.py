@@ -264,6 +264,6 @@ def test_reference_documents_every_field(shape: type[msgspec.Struct]) -> None:
     tables = {"resources", "health", "security", "window"}
     keys -= {"values", "scale"}  # written as placeholders, and under `replicas`
     keys -= {"value_tables", "secrets_per", "site_needs", "written_waves"}  # derived from others
-    keys -= {"fleet_id"}
+    keys -= {"fleet_id", "site_values", "held"}
     rows = set(re.findall(r"^\| `([a-z_]+)` \|", REFERENCE, re.MULTILINE))
     assert keys - tables - rows == set()

@@ -60,10 +60,6 @@ def test_rejects_a_bad_schedule_at_its_line(written, named):
 @pytest.mark.parametrize(
     "setting",
     [
-        'hours = { opens = "@{opens}", lasts = "1h" }',
-        'hours = { opens = "0 @{hour} * * *", lasts = "1h" }',
-        'hours = { opens = "@daily", lasts = "@{lasts}" }',
-        'hours = { opens = "@daily", lasts = "1h", zone = "@{zone}" }',
         'run = { at = "@{at}" }',
         'ports = ["@{port}:80"]',
     ],

@@ -64,7 +64,7 @@ def _bounded(shape: Any, notes: list[Meta]) -> st.SearchStrategy[Any]:
         return st.lists(part, min_size=limits.least, max_size=MAX_ITEMS).map(tuple)
     if origin is dict:
         key, value = (values(each) for each in typing.get_args(shape))
-        return st.dictionaries(key, value, max_size=MAX_ITEMS)
+        return st.dictionaries(key, value, min_size=limits.least, max_size=MAX_ITEMS)
     return limits.of(shape)
 
 

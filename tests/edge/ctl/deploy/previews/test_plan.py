@@ -8,6 +8,7 @@ from edge.ctl.deploy.revisions.equivalence import is_revision_unchanged
 from edge.model import (
     Busy,
     Health,
+    HeldProgram,
     Hours,
     Log,
     PlatformImage,
@@ -148,6 +149,8 @@ NON_DEFAULTS = {
     "network_from": "vpn",
     "reload": "HUP",
     "value_tables": {"table": ValueTable(default="1")},
+    "site_values": {"limit": ValueTable(default="1")},
+    "held": (HeldProgram(sites={"home": 1}, image=a.image(), env={"A": "0"}),),
     "order": "start-first",
     "site_needs": ("db",),
     "secrets_per": {"token": "site"},
