@@ -8,7 +8,7 @@ from pathlib import Path
 from edge.errors import ConfigError
 
 SOCKET_MODE = 0o660
-"""Whoever can connect can name any user, so only the service's user and group may."""
+"""Any client can claim any user name, so only the service's user and group may connect."""
 
 
 def bind(listener: socket.socket, path: Path) -> None:
