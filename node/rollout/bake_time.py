@@ -282,9 +282,15 @@ class BakeTracker(Struct):
     def _previous_revisions(
         self, watched: Mapping[str, BakingRevision], previous: Mapping[str, int]
     ) -> dict[str, int]:
-        """Return the previous revision of each watched replica, which a rollback may need."""
+        """Return the previous revision of each watched replica, which a rollback may need.
+
+        It is not replaced by one that failed here, or that never started, as at a stopped site.
+        """
         stored = self.state.before
-        last = {slot: previous.get(slot, 0) for slot in watched}
+        unusable = {slot for slot, each in self.state.watched.items() if not each.has_begun}
+        unusable |= {slot for slot, each in previous.items() if self.has_failed(slot, each)}
+        unusable &= stored.keys()
+        last = {slot: 0 if slot in unusable else previous.get(slot, 0) for slot in watched}
         revisions = {
             slot: last[slot] if 0 < last[slot] < watch.version else stored.get(slot, 0)
             for slot, watch in watched.items()

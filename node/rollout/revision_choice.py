@@ -253,12 +253,16 @@ def rollback_target(
     The candidates are the old side of a blue-green rollout, the deployment's signed rollback
     target, and the replica's previous revision. One that has failed here is the last resort, and
     only if it has no rollback target itself: it was then being retried until the update.
+
+    Commands such as `scale` sign revisions without a target, because the program stays the same.
+    For a replica that missed the revision before, such a revision is an update nevertheless.
     """
     signed = rules.deployment_for_replica(place)
-    if signed is None or not signed.fallback:
+    previous = bake.before.get(place.slot, 0)
+    if signed is None or not (signed.fallback or 0 < previous < place.version - 1):
         return None
     last_resort = None
-    for version in (bake.blue_revision(place), signed.fallback, bake.before.get(place.slot, 0)):
+    for version in (bake.blue_revision(place), signed.fallback, previous):
         if not 0 < version < place.version:
             continue
         candidate = Candidate(replace(place, version=version), "rollback", is_admitted=True)
@@ -276,5 +280,7 @@ def _replace_failed(
 ) -> ReplicaPlace:
     """Return what runs instead of a failed revision. Without a rollback target, it is retried."""
     if current is not None and current.version < place.version:
-        return replace(place, version=current.version)
+        place = replace(place, version=current.version)
+        if (place.slot, place.version) not in rules.device.rollout_gates.failed_slots:
+            return place
     return rollback_target(place, rules, bake) or place
