@@ -92,7 +92,7 @@ def _deployment_gaps(facts: Facts, newest: Deployment) -> list[Gap]:
     old = {each.subject: each for each in _revision_gaps(facts, fallback)}
     common = dict(facts.slots(newest)).keys() & dict(facts.slots(fallback)).keys() & old.keys()
     common -= set(_blue_green_pairs(facts, newest, fallback))
-    common -= set(_left_at_earlier_revision(facts, newest, fallback))
+    common -= set(_left_at_earlier_revision(facts, newest, fallback, is_stalled=bool(causes)))
     down = (each.with_causes_of(old[each.subject]) for each in gaps if each.subject in common)
     # The halt itself explains an infeasible replica that has never started.
     started = {each.slot for each in facts.runs(newest.name)}
@@ -134,19 +134,21 @@ def _blue_green_pairs(facts: Facts, newest: Deployment, fallback: Deployment) ->
 
 
 def _left_at_earlier_revision(
-    facts: Facts, newest: Deployment, fallback: Deployment
+    facts: Facts, newest: Deployment, fallback: Deployment, *, is_stalled: bool
 ) -> Iterator[str]:
     """Yield the replicas that a pause leaves at a revision between the newest and its fallback.
 
     That revision moved them to their device, or served throughout a failed start-first update.
+    A rollout that ``is_stalled`` by a replica that cannot run has not reached the others at all.
     """
     assert newest.rollout is not None
-    if newest.rollout.on_failure != "pause":
-        return
+    is_pause = newest.rollout.on_failure == "pause"
+    reached = {each.slot for each in facts.runs(newest.name) if each.version == newest.version}
     allowed = {slot: facts.allowed_devices(slot, each) for slot, each in facts.slots(fallback)}
     for run in (each for each in facts.runs(newest.name) if each.is_running):
         is_moved = run.slot in allowed and run.node not in allowed[run.slot]
-        may_stay = is_moved or _is_only_working_revision(facts, run, newest)
+        may_stay = is_pause and (is_moved or _is_only_working_revision(facts, run, newest))
+        may_stay |= is_stalled and run.slot not in reached
         if may_stay and fallback.version < run.version < newest.version:
             revision = facts.revisions[newest.name, run.version]
             gaps = {each.subject for each in _revision_gaps(facts, revision)}
