@@ -51,13 +51,13 @@ def check_states(rows: FleetRows) -> Iterator[Problem]:
 
 def check_site_stops(rows: FleetRows) -> Iterator[Problem]:
     """Yield the stops that an online device does not know of, such as after a downgrade."""
-    for name, stops in rows.ledger.stops.items():
+    for name in rows.ledger.stops:
         online = (e for e in rows.replicas if e.deployment == name and e.state != "unknown")
-        covered = (e for e in online if e.node and e.site in stops and stops[e.site].stops(e.slot))
+        covered = (each for each in online if each.node and rows.is_to_stop(each))
         if unaware := [each for each in covered if not conditions.is_stopped(each)]:
             replicas = join_truncated(f"{each.replica} on {each.node}" for each in unaware)
             summary = f"{name} is stopped at some sites, but the stop has not reached {replicas}"
-            advice = "edgectl events; upgrade a device that is too old for `stop --site`"
+            advice = f"edgectl ps {name}; upgrade a device that is too old for `stop --site`"
             subject = deployment_subject(name)
             yield Problem(Kind.DEPLOYMENT_STOPPING, subject, "warning", summary, advice)
 
@@ -91,7 +91,7 @@ def _unmatched_workloads(rows: FleetRows) -> Iterator[Problem]:
 
 
 def _outage(rows: FleetRows, group: Sequence[ReplicaRow], at_site: str) -> Iterator[Problem]:
-    wanted = tuple(row for row in group if row.wanted)  # none if it was stopped on purpose
+    wanted = tuple(row for row in group if row.wanted and not rows.is_to_stop(row))
     if not wanted or any(_is_available(rows, row) for row in group):
         return
     first = wanted[0]

@@ -204,6 +204,11 @@ class FleetRows(Struct, frozen=True, kw_only=True, dict=True):
         devices = self.devices_by_site.get(site, ())
         return [e for e in devices if e.reporting and e.state not in {"dead", "offline"}]
 
+    def is_to_stop(self, row: ReplicaRow) -> bool:
+        """Return whether a replica's site has a stop for it, even if its device is unaware."""
+        stop = self.ledger.stops.get(row.deployment, {}).get(row.site)
+        return stop is not None and stop.stops(row.slot)
+
     def may_be_running(self, row: ReplicaRow) -> bool:
         """Return whether a replica's device is unreachable, but not known to be down."""
         if row.state != "unknown":

@@ -181,6 +181,7 @@ def test_stop_outlasts_its_signer_even_on_a_replacement(world) -> None:
     world.replace_device(owner_at(world, "b"))
     assert starts_at(world.run_for(60), "b") == 1
     assert run(world, "status") == ExitCode.FAILURE
+    assert "workload-down" not in output_of(world.run_for(120), "alerts -o json")
     assert run(world, "operator countersign leaver --yes") == ExitCode.OK
     assert starts_at(world.run_for(60), "b") == 1
     assert start(world, "b") == ExitCode.OK
@@ -261,3 +262,13 @@ def test_site_option_filters_replicas_and_events(world) -> None:
     assert [
         run(world, f"{e} --site typo") for e in ("ps", "alerts", "restart", "logs", "volumes")
     ] == [ExitCode.NOT_FOUND] * 5
+
+
+@long
+@three_sites
+def test_run_everywhere_leaves_out_a_stopped_site(world) -> None:
+    assert deploy(world, {"job": MIGRATION | {"run": {"at": "0 3 1 1 *"}}}) == ExitCode.OK
+    assert stop(world, "b") == ExitCode.OK
+    output = output_of(world, "run shop/job --all -o json")
+    results = json.loads(output[output.index("[") : output.rindex("]") + 1])
+    assert [each["slot"] for each in results] == ["shop/job~a", "shop/job~c"]

@@ -6,7 +6,7 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from edge import names
+from edge import conditions, names
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
 from edge.ctl.output.exits import CommandExit, ExitCode
@@ -16,7 +16,7 @@ from edge.ctl.remote.stream import DeviceStream
 from edge.errors import EdgeError
 from edge.remote import exec_stream
 from edge.remote.bodies import RunJobRequest
-from edge.text_utils import to_single_line
+from edge.text_utils import join_truncated, to_single_line
 
 OUTPUT_TAIL_BYTES = 4096
 
@@ -36,6 +36,10 @@ def find_runs(fleet: Fleet, job: str) -> list[ReplicaRun]:
     if deployment and (workload := deployment.workloads_by_name.get(named.workload)):
         for run in job_results.offline_runs(deployment.name, workload, fleet.snapshot.nodes()):
             runs.setdefault(run.slot, run)
+    stopped = {e.slot for e in rows if e.slot in runs and conditions.is_stopped(e)}
+    if stopped and len(stopped) < len(runs):
+        fleet.ui.print_message(f"skipping stopped replicas: {join_truncated(sorted(stopped))}")
+        runs = {slot: run for slot, run in runs.items() if slot not in stopped}
     # Threads must not prompt for a passphrase or fetch device keys from the hub.
     _ = fleet.operator_key
     fleet.snapshot.documents(*DEVICE_DOCUMENT_PREFIXES)

@@ -158,14 +158,21 @@ def _healthy_count(rollout: RolloutView) -> int:
     return sum(e.proved or (e.healthy and e.version == late and not e.bad) for e in rollout.units)
 
 
+def _format_counts(rollout: RolloutView) -> str:
+    active = [each for each in rollout.units if each.unverified != UNVERIFIED_STOPPED]
+    verified = tuple(each for each in active if not each.unverified)
+    up = _healthy_count(msgspec.structs.replace(rollout, units=verified))
+    counts = format_health(up, len(active) - len(verified), len(active))
+    stopped = len(rollout.units) - len(active)
+    return f"{counts}, {stopped} stopped" if stopped else counts
+
+
 def format_rollout_success(rollout: RolloutView, took: str = "") -> str:
     """Return the final line of a successful rollout; ``took`` is its duration."""
     subject = f"{rollout.name}: revision {rollout.version}"
     after = took and f" ({took})"
     if rollout.phase != "promotable":
-        verified = tuple(each for each in rollout.units if not each.unverified)
-        up = _healthy_count(msgspec.structs.replace(rollout, units=verified))
-        healthy = format_health(up, len(rollout.units) - len(verified), len(rollout.units)) + after
+        healthy = _format_counts(rollout) + after
         if failed_replicas(rollout):
             retry = retry_command(rollout.name, rollout.version)
             return f"warning: {subject} is only partly deployed, {healthy}; retry with `{retry}`"
