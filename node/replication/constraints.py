@@ -99,6 +99,7 @@ def _waits_outside_unit(decided: DecidedUnit, replicas: Collection[Replica]) -> 
     """Return why replicas of other revisions must not start on a unit's volumes.
 
     A workload that an update adds waits only while the unit does, because the update may need it.
+    That includes volumes that no replica of the unit mounts, as in the middle of a rename.
     """
     inputs = decided.inputs
     if not (inputs.settings and (inputs.owner or inputs.local.is_assigned)):
@@ -111,9 +112,10 @@ def _waits_outside_unit(decided: DecidedUnit, replicas: Collection[Replica]) -> 
             continue
         if ("@" in user.slot) != unit.is_per_device:
             continue
-        if named_volumes(user.workload).isdisjoint(unit.volumes):
+        mounted = named_volumes(user.workload)
+        if mounted.isdisjoint(unit.all_volumes):
             continue
-        if user.version < inputs.newest.number:
+        if user.version < inputs.newest.number and not mounted.isdisjoint(unit.volumes):
             waits[user.slot] = SUPERSEDED
         elif reason and user.workload.name not in map(workload_of, unit.slots):
             waits[user.slot] = reason
