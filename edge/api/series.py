@@ -6,6 +6,9 @@ from msgspec import Struct
 
 from edge.api import doc
 
+Period = Literal["hour", "day"]
+DEFAULT_ZONE = "UTC"
+
 
 class SeriesLimit(Struct, frozen=True, kw_only=True):
     """The limits of an alert rule that applies to a series."""
@@ -64,3 +67,34 @@ class PointsPage(Struct, frozen=True, kw_only=True):
 
     points: tuple[PointRow, ...] = ()
     next: Annotated[int, doc("value to pass as `since` for the next page, or 0")] = 0
+
+
+class TotalRow(Struct, frozen=True, kw_only=True):
+    """The increase of a counter in one hour or day."""
+
+    start: Annotated[int, doc("in seconds since the epoch")]
+    end: int
+    zone: Annotated[str, doc("the IANA time zone whose hour or day this is")]
+    value: Annotated[float | None, doc("null before the first reading and after the last")]
+    is_estimated: Annotated[
+        bool, doc("whether a gap or reset affects the value, or it covers only part of the period")
+    ] = False
+
+
+class TotalsPage(Struct, frozen=True, kw_only=True):
+    """A page of consecutive totals, oldest first."""
+
+    totals: tuple[TotalRow, ...] = ()
+    next: Annotated[int, doc("value to pass as `since` for the next page, or 0")] = 0
+
+
+class SiteTimeZone(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The time zone in which a site's hours and days are counted."""
+
+    zone: Annotated[str, doc("an IANA time zone, such as Europe/Berlin")]
+
+
+class TimeZones(Struct, frozen=True, kw_only=True):
+    """The time zone of each site."""
+
+    sites: dict[str, str] = {}

@@ -6,12 +6,19 @@ import re
 from collections.abc import Iterable
 from datetime import UTC, datetime
 
-from edge.api.series import PointRow, SeriesRow
+from edge.api.series import PointRow, SeriesRow, TotalRow
+from edge.errors import ConfigError
+from edge.metric_units import unit_of
+from edge.rollout.windows import load_zone
 from edge.telemetry.series import SeriesPoint
 from edge.text_utils import replace_unprintable
 from edge.units import format_number
 
 CSV_COLUMNS = ("time", "source", "sensor", "metric", "min", "last", "max", "approximate", "seconds")
+TOTAL_COLUMNS = (
+    *("date", "site", "source", "sensor", "metric", "total", "unit", "estimated"),
+    *("start", "end", "zone"),
+)
 _FORMULA_START = re.compile(r'(^|;)(?=[\s"]*[-+=@])')
 """Where a spreadsheet would begin a formula. In many locales, a semicolon starts a new cell."""
 
@@ -23,7 +30,17 @@ def point_record(row: SeriesRow, point: PointRow | SeriesPoint) -> dict[str, str
     return dict(zip(CSV_COLUMNS, (at, row.source, row.sensor, row.metric, *values), strict=True))
 
 
-def format_csv(lines: Iterable[Iterable[str | float]]) -> str:
+def total_record(row: SeriesRow, total: TotalRow) -> dict[str, str | float | None]:
+    """Return the exported fields of an hour or day, with its times in its own zone."""
+    start = _format_local_time(total.start, total.zone)
+    end = _format_local_time(total.end, total.zone)
+    series = (row.site, row.source, row.sensor, row.metric)
+    amount = (total.value, unit_of(row.metric), total.is_estimated)
+    values = (start.partition("T")[0], *series, *amount, start, end, total.zone)
+    return dict(zip(TOTAL_COLUMNS, values, strict=True))
+
+
+def format_csv(lines: Iterable[Iterable[str | float | None]]) -> str:
     """Format CSV lines, in which no text can become a spreadsheet formula."""
     output = io.StringIO()
     csv.writer(output, lineterminator="\n").writerows(map(_format_cell, each) for each in lines)
@@ -37,7 +54,19 @@ def _format_time(at: float) -> str:
         return "?"
 
 
-def _format_cell(value: str | float) -> str:
+def _format_local_time(at: float, zone_name: str) -> str:
+    zone = load_zone(zone_name)
+    if zone is None:  # in UTC, a day could get the wrong date
+        raise ConfigError(f"unknown time zone {zone_name[:64]!r}; install or update tzdata")
+    try:
+        return datetime.fromtimestamp(at, zone).isoformat()
+    except (OverflowError, ValueError, OSError):
+        return "?"
+
+
+def _format_cell(value: str | float | None) -> str:
+    if value is None:
+        return ""
     if isinstance(value, str):
         return _FORMULA_START.sub(r"\1'", replace_unprintable(value))
     return str(value).lower() if isinstance(value, bool) else format_number(value)

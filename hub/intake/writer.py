@@ -126,7 +126,9 @@ class StateWriter:
         self._issuer = CertificateIssuer(identity=hub_keys, lifetime=certificate_for)
         self._recovery = LostDocumentRecovery(self.queue, self.changes, self.emit_event)
         self.history = MetricsHistory()
-        self.series = SeriesService(hub_keys.folder, lambda: self.state, clock)
+        self.series = SeriesService(
+            hub_keys.folder, lambda: self.state, clock, self.get_db_metadata
+        )
         self.traffic = MqttTraffic(since=clock())
         self._handler = MessageHandler(
             counters=self.backlog.counters, history=self.history, traffic=self.traffic

@@ -1,12 +1,14 @@
 """Receives batches of application metrics, commits them, and only then acknowledges them."""
 
 import asyncio
+import math
 import sqlite3
 import time
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
+from itertools import islice
 from pathlib import Path
 from typing import TypeVar
 
@@ -14,7 +16,7 @@ import msgspec
 from msgspec.structs import replace
 
 from edge import decoding
-from edge.api.series import SeriesRow
+from edge.api.series import DEFAULT_ZONE, Period, SeriesRow, TotalRow
 from edge.async_events import wait_for_event
 from edge.errors import StoreError
 from edge.health import Kind, Problem
@@ -28,7 +30,7 @@ from edge.telemetry.series import (
 )
 from edge.units import DAY, HOUR, MINUTE
 from hub.fleet.rate_limits import RateLimiter
-from hub.series import excursion_tables, tables
+from hub.series import excursion_tables, tables, time_zones, total_tables, totals
 from hub.series.admission import BatchValidator, RecentSites
 from hub.series.alert_rules import RevisionHistory, RuleLookup, SeriesAlerts
 from hub.series.batch_queue import BATCHES_PER_DEVICE_MAX, COMMIT_BYTES, BatchQueue
@@ -57,7 +59,11 @@ class SeriesService:
     """The history of application metrics, as the event loop uses it."""
 
     def __init__(
-        self, folder: Path, get_state: Callable[[], HubState], clock: Callable[[], float]
+        self,
+        folder: Path,
+        get_state: Callable[[], HubState],
+        clock: Callable[[], float],
+        get_metadata: Callable[[str], str],
     ) -> None:
         self.database = MetricsDatabase(folder)
         self.retention = DEFAULT_METRICS_RETENTION
@@ -77,10 +83,11 @@ class SeriesService:
         self.revisions: RevisionHistory = {}
         self._intervals: dict[str, int] = {}
         self._excursions = excursion_tables.ExcursionRecorder()
-        self.database.schemas.append(excursion_tables.SCHEMA)
+        self.database.schemas += [excursion_tables.SCHEMA, total_tables.SCHEMA]
         self.database.hooks.append(self._excursions.record)
         self._alerts = SeriesAlerts()
         self._get_state = get_state
+        self._get_metadata = get_metadata
         self._clock = clock
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="metrics")
         self._queue = BatchQueue()
@@ -110,6 +117,32 @@ class SeriesService:
         return await self.run_in_database(
             lambda db: tables.read_points(db, series, since, until, step, limit=limit)
         )
+
+    def zone(self, site: str) -> str:
+        """Return the name of a site's time zone."""
+        zones = time_zones.decode_zones(self._get_metadata(time_zones.TIME_ZONES_DB_KEY))
+        return zones.get(site, DEFAULT_ZONE)
+
+    async def totals(
+        self, series: int, per: Period, since: float, until: float, limit: int | None = None
+    ) -> list[TotalRow]:
+        """Return a counter's hours or days that start in [since, until); raise `StoreError`.
+
+        They end with the current one. If ``since`` is 0, they begin with the first reading.
+        """
+        end = math.ceil(min(until, self._clock()))
+        start = math.ceil(min(since, end))
+        read = total_tables.read_days if per == "day" else total_tables.read_hours
+
+        def read_rows(connection: sqlite3.Connection) -> list[TotalRow]:
+            counter = total_tables.read_counter(connection, series)
+            if counter is None:
+                return []
+            calendar = time_zones.load_calendar(per, self.zone(counter.site))
+            periods = read(connection, counter, calendar, start)
+            return list(islice(totals.list_rows(periods, calendar, start, end), limit))
+
+        return await self.run_in_database(read_rows)
 
     async def run_in_database(self, function: Callable[[sqlite3.Connection], ResultT]) -> ResultT:
         """Run a function in one transaction on the database thread; raise `StoreError`."""

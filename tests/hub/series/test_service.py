@@ -51,7 +51,10 @@ class Hub:
     def restart(self):
         self.series.close()
         self.series = SeriesService(
-            self.writer.identity.folder, lambda: self.writer.state, self.clock
+            self.writer.identity.folder,
+            lambda: self.writer.state,
+            self.clock,
+            self.writer.get_db_metadata,
         )
         self.writer.series = self.series
 
