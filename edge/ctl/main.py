@@ -80,7 +80,7 @@ COMMAND_GROUPS = {
     "Devices and sites": {
         "node": ("node:node", "Approve, label, drain, reboot, replace or revoke devices."),
         "token": ("token:token", "Manage join tokens for new devices."),
-        "site": ("site:site", "Manage a site's address, DNS and quorum."),
+        "site": ("site:site", "Manage a site's address, DNS, quorum and time zone."),
         "upgrade": ("upgrade:upgrade", "Upgrade edge-node or the system of devices."),
         "image": ("image:image", "Build and flash bootable device images."),
         "bundle": ("bundle:bundle", "Update an offline site, or create a support bundle."),

@@ -16,6 +16,8 @@ from edge import debug_log
 from edge.ctl.output import terminal
 
 if TYPE_CHECKING:
+    from datetime import datetime, tzinfo
+
     from edge.ctl.compose.selection import ComposeOptions
 
 Params = ParamSpec("Params")
@@ -141,19 +143,32 @@ def _parse_selector(text: str) -> dict[str, str]:
 
 
 def _parse_time(text: str) -> float:
+    return to_timestamp(_parse_local_time(text))
+
+
+def to_timestamp(value: "float | datetime", zone: "tzinfo | None" = None) -> float:
+    """Resolve a `LOCAL_TIME_PARAM`. A time without an offset is in ``zone``, by default UTC."""
     from datetime import UTC, datetime
+
+    if not isinstance(value, datetime):
+        return value
+    return value.replace(tzinfo=value.tzinfo or zone or UTC).timestamp()
+
+
+def _parse_local_time(text: str) -> "float | datetime":
+    from datetime import datetime
 
     if re.fullmatch(DURATION_PATTERN, text):
         return time.time() - DURATION_PARAM.convert(text, None, None)
     try:
-        parsed = datetime.fromisoformat(text)
+        return datetime.fromisoformat(text)
     except ValueError:
-        advice = "use an age such as 7d, or a UTC time such as 2027-01-31 or 2027-01-31T14:00"
+        advice = "use an age such as 7d, or a time such as 2027-01-31 or 2027-01-31T14:00"
         raise click.BadParameter(f"{text!r} is not a time; {advice}") from None
-    return parsed.replace(tzinfo=parsed.tzinfo or UTC).timestamp()
 
 
 TIME_PARAM = ParsedParam("time", _parse_time)
+LOCAL_TIME_PARAM = ParsedParam("time", _parse_local_time)
 NAME_PARAM = ParsedParam("name", _parse_name)
 SELECTOR_PARAM = ParsedParam("key=value", _parse_selector)
 

@@ -158,6 +158,7 @@ EVENT_KINDS: Mapping[str, EventKind] = {
     "silent": EventKind("hub", "A device stopped reporting."),
     "started": EventKind("device", "edge-node started."),
     "takeover": EventKind("both", "A replica failed over to another device."),
+    "time-zone": EventKind("hub", "An operator changed the time zone of a site."),
     "trial": EventKind(
         "device", "A replica was updated and must now stay healthy for a set time (the bake time)."
     ),

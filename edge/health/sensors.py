@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 from edge.api.series import SeriesRow
 from edge.health.problems import Kind, Problem, deployment_subject
 from edge.health.rows import FleetRows, SeriesExcursion
+from edge.metric_units import with_unit
 from edge.model.metrics import AlertRule
 from edge.names import workload_of
 from edge.telemetry.excursions import REPEAT_INTERVAL, Excursion, format_series, matches_sensor
@@ -54,7 +55,9 @@ def limit_problem(row: SeriesExcursion, now: float) -> Problem:
     ended_at = min(excursion.ended_at, now)  # its last window may still be open
     began_at = excursion.alert_began_at
     is_repeated = excursion.repeated_at > began_at
-    state = f"{limit.side} {limit.value:g}{' repeatedly' if is_repeated else ''}"
+    threshold = with_unit(f"{limit.value:g}", row.key.name)
+    peak = with_unit(f"{excursion.peak:g}", row.key.name)
+    state = f"{limit.side} {threshold}{' repeatedly' if is_repeated else ''}"
     period = f"has been {state} since {_format_time(began_at)}"
     if ended_at:
         period = f"was {state} from {_format_time(began_at)} to {_format_time(ended_at)}"
@@ -71,7 +74,7 @@ def limit_problem(row: SeriesExcursion, now: float) -> Problem:
         Kind.METRIC_LIMIT,
         subject,
         "warning" if _is_firing(row, now) else "uncertain",
-        f"{heading}: {name} {period}, {extreme} {excursion.peak:g}",
+        f"{heading}: {name} {period}, {extreme} {peak}",
         f"edgectl metrics {subject.deployment}",
         rule=limit.rule,
         began_at=began_at,

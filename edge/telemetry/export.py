@@ -1,10 +1,10 @@
-"""The exported form of application metrics: one record for each point, and CSV."""
+"""The exported form of application metrics: one record for each point or total, and CSV."""
 
 import csv
 import io
 import re
 from collections.abc import Iterable
-from datetime import UTC, datetime
+from datetime import UTC, datetime, tzinfo
 
 from edge.api.series import PointRow, SeriesRow, TotalRow
 from edge.errors import ConfigError
@@ -47,6 +47,14 @@ def format_csv(lines: Iterable[Iterable[str | float | None]]) -> str:
     return output.getvalue()
 
 
+def require_zone(name: str) -> tzinfo:
+    """Load a zone, or raise `ConfigError`: in UTC, a day could get the wrong date."""
+    zone = load_zone(name)
+    if zone is None:
+        raise ConfigError(f"unknown time zone {name[:64]!r}; install or update tzdata")
+    return zone
+
+
 def _format_time(at: float) -> str:
     try:
         return f"{datetime.fromtimestamp(at, UTC):%Y-%m-%dT%H:%M:%SZ}"
@@ -55,9 +63,7 @@ def _format_time(at: float) -> str:
 
 
 def _format_local_time(at: float, zone_name: str) -> str:
-    zone = load_zone(zone_name)
-    if zone is None:  # in UTC, a day could get the wrong date
-        raise ConfigError(f"unknown time zone {zone_name[:64]!r}; install or update tzdata")
+    zone = require_zone(zone_name)
     try:
         return datetime.fromtimestamp(at, zone).isoformat()
     except (OverflowError, ValueError, OSError):

@@ -76,6 +76,7 @@ from hub.api.polling import DevicePaginator, LongPoller
 from hub.api.requests import JSON_MEDIA_TYPE
 from hub.api.series_routes import SeriesRoutes
 from hub.api.sessions import NONCE_RANDOM_BYTES, TOKEN_TTL, Sessions
+from hub.api.time_zone_routes import TimeZoneRoutes
 from hub.fleet.document_cache import CachedDocument
 from hub.fleet.rate_limits import MAX_LONG_POLL_SECONDS, RateLimiter, ResourceQuota
 from hub.intake.bundles import http_status
@@ -152,6 +153,7 @@ class Api:
         self.blobs = BlobRoutes(writer)
         self.losses = LossRoutes(writer)
         self.series = SeriesRoutes(writer)
+        self.time_zones = TimeZoneRoutes(writer)
         self.metrics = MetricsRoutes(writer, info.version, self._admit)
         self.app = Starlette(
             exception_handlers={
@@ -731,6 +733,7 @@ ROUTE_GROUPS = (
     MetricsRoutes,
     RemoteCallRoutes,
     SeriesRoutes,
+    TimeZoneRoutes,
 )
 """The classes with handlers. `Api` has an instance of each of the others as an attribute."""
 

@@ -1,21 +1,26 @@
 """The API routes of application metrics."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 from http import HTTPStatus
 
 from starlette.requests import Request
 from starlette.responses import Response
 
-from edge.api.series import PointRow, PointsPage, SeriesPage, SeriesRow
+from edge.api.series import PointRow, PointsPage, SeriesPage, SeriesRow, TotalsPage
 from edge.errors import RequestError
+from edge.metric_units import is_counter
 from edge.names import COUNTER_MAX, Counter
 from hub.api import permissions, requests
 from hub.api.openapi import Route, query_param
 from hub.api.permissions import Access
 from hub.intake.writer import StateWriter
+from hub.series import total_tables
+from hub.series.records import StoredSeries
 
 SERIES_PAGE_MAX = 1000
 POINTS_PAGE_MAX = 5000
+TOTALS_PAGE_MAX = 500
 FILTERS = ("deployment", "source", "sensor", "metric")
 FILTER_PARAMS = [query_param(name, str, f"only the series of this {name}") for name in FILTERS]
 
@@ -34,6 +39,7 @@ class SeriesRoutes:
         parameters=[
             *FILTER_PARAMS,
             query_param("state", str, "only the series in these states, separated by commas"),
+            query_param("expired", Counter, "1 adds the counters that have only daily totals left"),
             query_param("after", Counter, "pagination cursor: start after this ID"),
             query_param("limit", Counter, "maximum number of series"),
         ],
@@ -42,7 +48,9 @@ class SeriesRoutes:
         after = requests.get_int_query_param(request, "after", 0)
         limit = requests.get_int_query_param(request, "limit", SERIES_PAGE_MAX)
         limit = min(max(limit, 1), SERIES_PAGE_MAX)
-        rows = sorted((e for e in self._select(request) if e.id > after), key=lambda row: row.id)
+        with_expired = bool(requests.get_int_query_param(request, "expired", 0))
+        selected = await self._select(request, with_expired=with_expired)
+        rows = sorted((row for row in selected if row.id > after), key=lambda row: row.id)
         cursor = str(rows[limit - 1].id) if len(rows) > limit else ""
         return requests.as_json(SeriesPage(series=tuple(rows[:limit]), next=cursor))
 
@@ -58,7 +66,7 @@ class SeriesRoutes:
             raise requests.malformed_request_error(f"unknown filter {unknown[0][:32]!r}")
         if not any(requests.get_query_param(request, each) for each in ("deployment", "source")):
             raise requests.malformed_request_error("name a deployment or a source")
-        rows = self._select(request)
+        rows = await self._select(request, with_expired=True)
         ledger = self.writer.state.ledger
         if rows and not permissions.owns_deployment(
             request.state.operator, rows[0].deployment, ledger
@@ -83,23 +91,61 @@ class SeriesRoutes:
         since = requests.get_int_query_param(request, "since", 0)
         until = requests.get_int_query_param(request, "until", COUNTER_MAX)
         step = requests.get_int_query_param(request, "step", 0)
-        series = self._find_series(request)
+        series = (await self._find_series(request)).id
         points = await self.writer.series.points(series, since, until, step, POINTS_PAGE_MAX + 1)
         cursor = points.pop().at if len(points) > POINTS_PAGE_MAX else 0
         rows = tuple(PointRow(**point._asdict()) for point in points)
         return requests.as_json(PointsPage(points=rows, next=cursor))
 
-    def _find_series(self, request: Request) -> int:
+    @Route(
+        "GET /v1/series/{id}/totals",
+        Access.VIEW,
+        "The increase of a counter in each hour or day of its site's time zone, oldest first",
+        TotalsPage,
+        parameters=[
+            query_param("per", str, "`hour` or `day` (the default)"),
+            query_param("since", Counter, "only periods that start at or after this Unix time"),
+            query_param("until", Counter, "only periods that start before this Unix time"),
+        ],
+    )
+    async def list_totals(self, request: Request) -> Response:
+        per = requests.get_query_param(request, "per") or "day"
+        if per not in {"hour", "day"}:
+            raise requests.malformed_request_error(f"per must be hour or day, not {per[:32]!r}")
+        since = requests.get_int_query_param(request, "since", 0)
+        until = requests.get_int_query_param(request, "until", COUNTER_MAX)
+        series = await self._find_series(request, with_expired=True)
+        if not is_counter(series.key.name):
+            problem = f"{series.key.name} is not a counter; the name of one ends in _total"
+            raise requests.malformed_request_error(problem)
+        rows = await self.writer.series.totals(
+            series.id, "hour" if per == "hour" else "day", since, until, TOTALS_PAGE_MAX + 1
+        )
+        cursor = rows.pop().start if len(rows) > TOTALS_PAGE_MAX else 0
+        return requests.as_json(TotalsPage(totals=tuple(rows), next=cursor))
+
+    async def _find_series(self, request: Request, *, with_expired: bool = False) -> StoredSeries:
         text = request.path_params["id"][:32]
         number = int(text) if text.isdecimal() else 0
-        for series in self.writer.series.database.series.values():
-            if series.id == number and self._may_read(request, series.key.source, series.node):
-                return number
-        raise requests.not_found(f"there is no series {text!r}")
 
-    def _select(self, request: Request) -> list[SeriesRow]:
+        def find(candidates: Iterable[StoredSeries]) -> StoredSeries | None:
+            return next((each for each in candidates if each.id == number), None)
+
+        series = find(self.writer.series.database.series.values())
+        if series is None and with_expired:
+            expired = await self.writer.series.run_in_database(total_tables.read_expired_series)
+            series = find(expired.values())
+        if series is None or not self._may_read(request, series.key.source, series.node):
+            raise requests.not_found(f"there is no series {text!r}")
+        return series
+
+    async def _select(self, request: Request, *, with_expired: bool) -> list[SeriesRow]:
         now = self.writer.clock()
-        rows = self.writer.series.rows(self.writer.state.view(now), now)
+        view = self.writer.state.view(now)
+        rows = self.writer.series.rows(view, now)
+        if with_expired:  # a series may expire in between, and be in both
+            expired = await self.writer.series.expired_rows(view, now)
+            rows = list({row.id: row for row in (*rows, *expired)}.values())
         for name in FILTERS:
             if value := requests.get_query_param(request, name):
                 rows = [row for row in rows if getattr(row, name) == value]

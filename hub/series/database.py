@@ -18,7 +18,7 @@ from edge.telemetry import crossings
 from edge.telemetry.crossings import Crossings
 from edge.telemetry.series import READING_LEAD_MAX, SERIES_PER_DEVICE_MAX, SeriesKey, SeriesPoint
 from edge.units import MIB
-from hub.series import site_history, tables
+from hub.series import site_history, tables, total_tables
 from hub.series.records import CommitResult, ReceivedPoints, SeriesChange, StoredSeries
 from hub.store.engines.sqlite import CORRUPTION_ERRORS, remove_database
 
@@ -30,6 +30,8 @@ DISK_RESERVE = 64 * MIB
 """Free space that is left to the hub's main database."""
 TRIM_POINTS = 20_000
 """Expiry ends its transaction after about this many points, so that reads need not wait."""
+SIZE_TOLERANCE = 1.1
+"""Up to this multiple of the size limit, points wait until the daily totals include them."""
 SQLITE_VERSION_MIN = (3, 35)
 """The first with ``RETURNING``."""
 _PRAGMAS = f"""
@@ -48,7 +50,7 @@ class MetricsDatabase:
 
     def __init__(self, folder: Path) -> None:
         self.path = folder / METRICS_FILE
-        self.schemas = [tables.SCHEMA]
+        self.schemas = [tables.SCHEMA, total_tables.SCHEMA]
         """SQL scripts that create missing tables."""
         self.hooks: list[CommitHook] = []
         self.series: Mapping[SeriesKey, StoredSeries] = {}
@@ -119,14 +121,19 @@ class MetricsDatabase:
         with self.transaction() as connection:
             kept = self._delete_series(connection, lambda each: each.key in keys)
             tables.queue_purge(connection, (e.id for e in self.series.values() if e.key in keys))
+            total_tables.delete_counters(connection, keys)
         self.series = kept
 
     def trim(self, expired_before: float, max_size: int) -> tuple[int, bool]:
         """Delete the oldest points; return how many had not expired, and whether more must go."""
         deleted = evicted = deleted_before = 0
         with self.transaction() as connection:
+            needed_since = total_tables.oldest_outdated_time(connection)
             while deleted < TRIM_POINTS and (end := tables.oldest_bucket_end(connection)):
-                if end > expired_before and tables.used_bytes(connection) <= max_size:
+                size = tables.used_bytes(connection)
+                if end > expired_before and size <= max_size:
+                    break
+                if end > needed_since and size <= max_size * SIZE_TOLERANCE:
                     break
                 count = tables.delete_points(connection, end)
                 deleted += count

@@ -8,7 +8,6 @@ from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
-from itertools import islice
 from pathlib import Path
 from typing import TypeVar
 
@@ -30,7 +29,7 @@ from edge.telemetry.series import (
 )
 from edge.units import DAY, HOUR, MINUTE
 from hub.fleet.rate_limits import RateLimiter
-from hub.series import excursion_tables, tables, time_zones, total_tables, totals
+from hub.series import excursion_tables, tables, time_zones, total_rollup, total_tables
 from hub.series.admission import BatchValidator, RecentSites
 from hub.series.alert_rules import RevisionHistory, RuleLookup, SeriesAlerts
 from hub.series.batch_queue import BATCHES_PER_DEVICE_MAX, COMMIT_BYTES, BatchQueue
@@ -52,6 +51,8 @@ COMMIT_DELAY_PER_SERIES = 0.0025
 STARTUP_GRACE = 5 * MINUTE
 PURGED_SERIES_MAX = 20
 """In one minute. Each purge may rewrite thousands of pages, and commits wait for it."""
+ROLLUP_TIME_MAX = 3.0
+"""Seconds in each minute for storing daily totals, during which commits wait."""
 ResultT = TypeVar("ResultT")
 
 
@@ -83,8 +84,9 @@ class SeriesService:
         self.revisions: RevisionHistory = {}
         self._intervals: dict[str, int] = {}
         self._excursions = excursion_tables.ExcursionRecorder()
-        self.database.schemas += [excursion_tables.SCHEMA, total_tables.SCHEMA]
+        self.database.schemas.append(excursion_tables.SCHEMA)
         self.database.hooks.append(self._excursions.record)
+        self._rollup = total_rollup.TotalsRollup(self.zone)
         self._alerts = SeriesAlerts()
         self._get_state = get_state
         self._get_metadata = get_metadata
@@ -130,19 +132,17 @@ class SeriesService:
 
         They end with the current one. If ``since`` is 0, they begin with the first reading.
         """
-        end = math.ceil(min(until, self._clock()))
-        start = math.ceil(min(since, end))
-        read = total_tables.read_days if per == "day" else total_tables.read_hours
+        now = self._clock()
+        end = math.ceil(min(until, now))
+        oldest = now - total_rollup.days_kept(self.retention) * DAY
+        start = math.ceil(min(max(since, oldest), end)) if since else 0
+        read = partial(self._rollup.read, series=series, per=per, span=(start, end), limit=limit)
+        return await self.run_in_database(read)
 
-        def read_rows(connection: sqlite3.Connection) -> list[TotalRow]:
-            counter = total_tables.read_counter(connection, series)
-            if counter is None:
-                return []
-            calendar = time_zones.load_calendar(per, self.zone(counter.site))
-            periods = read(connection, counter, calendar, start)
-            return list(islice(totals.list_rows(periods, calendar, start, end), limit))
-
-        return await self.run_in_database(read_rows)
+    async def expired_rows(self, view: FleetView, now: float) -> Sequence[SeriesRow]:
+        """Return the counters that `rows` lacks, because only their daily totals are left."""
+        expired = await self.run_in_database(total_tables.read_expired_series)
+        return RowCache().rows(expired, view, now)
 
     async def run_in_database(self, function: Callable[[sqlite3.Connection], ResultT]) -> ResultT:
         """Run a function in one transaction on the database thread; raise `StoreError`."""
@@ -279,6 +279,7 @@ class SeriesService:
             if not await self.run_in_database(tables.purge_next_series):
                 break
         expiry_time = min(now, self.clock_guard.reached)
+        await self._store_totals(now)
         needed_since = await self.run_in_database(excursion_tables.oldest_unreported_time)
         expired_before = min(expiry_time - self.retention, needed_since)
         trim = partial(self.database.trim, expired_before, self.max_size)
@@ -286,8 +287,16 @@ class SeriesService:
         while has_more:
             evicted, has_more = await self._run_in_thread(trim)
             self.incidents.drop("", "size-limit", evicted, now)
+        first_day = expiry_time // DAY - total_rollup.days_kept(self.retention)
+        await self.run_in_database(partial(self._rollup.expire, before=int(first_day * DAY)))
         self._sites.refresh(self._get_state(), expiry_time)
         await self.save()
+
+    async def _store_totals(self, now: float) -> None:
+        due = await self.run_in_database(partial(self._rollup.list_due, now=now))
+        deadline = self.uptime() + ROLLUP_TIME_MAX
+        while due and self.uptime() < deadline:
+            await self.run_in_database(partial(self._rollup.store_next, due=due))
 
     async def save(self) -> None:
         """Store what a restart needs, if it has changed since `load`; raise `StoreError`."""

@@ -25,6 +25,14 @@ def set_zone(text: str, site: str, zone: str) -> str:
     return msgspec.json.encode({k: v for k, v in zones.items() if v != DEFAULT_ZONE}).decode()
 
 
+def is_usable(name: str) -> bool:
+    """Return whether a zone is installed, and means the same on every machine."""
+    from edge.manifest import rollout  # noqa: PLC0415 - it loads the whole manifest parser
+
+    is_machine_local = name.rpartition("/")[2] in rollout.MACHINE_LOCAL_TIME_ZONES
+    return not is_machine_local and load_zone(name) is not None
+
+
 def load_calendar(per: Period, name: str) -> Calendar:
     """Fall back to UTC, under that name, if the zone is not installed on this hub."""
     zone = load_zone(name)

@@ -4,7 +4,7 @@ A commit only marks from when a counter's days are outdated. They are stored lat
 before their points expire. Triggers keep the marks, so that an older release keeps them too.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterable, Iterator
 from itertools import chain
 from sqlite3 import Connection
 from typing import NamedTuple
@@ -66,8 +66,6 @@ SELECT counters.id, series, coalesce(site, last_site), zone, outdated_since, exp
 FROM counters LEFT JOIN series ON series.id = series
 """
 _DayRow = tuple[int, int, int, str, float, int, int | None, float, float, int]
-CalendarLookup = Callable[[str], Calendar]
-"""Returns the calendar of a site."""
 
 
 class Counter(NamedTuple):
@@ -96,6 +94,12 @@ def read_counter(connection: Connection, series: int) -> Counter | None:
 
 def read_counters(connection: Connection) -> list[Counter]:
     return [Counter(*row) for row in connection.execute(_COUNTERS)]
+
+
+def oldest_outdated_time(connection: Connection) -> int:
+    """Return the start of the oldest point that the stored days do not include yet."""
+    query = "SELECT coalesce(min(outdated_since), ?) FROM counters"
+    return int(connection.execute(query, [COUNTER_MAX]).fetchone()[0])
 
 
 def read_expired_series(connection: Connection) -> dict[SeriesKey, StoredSeries]:
@@ -131,21 +135,35 @@ def read_hours(
     if level and not counter.expired_until <= level.at <= max(since, counter.expired_until):
         level = None
     points = _read_points(connection, counter, level.at if level else counter.expired_until)
-    increases = totals.find_increases(points, level)
-    first = [totals.Increase(level.at, level, 0.0, is_estimated=False)] if level else []
-    return totals.sum_periods(chain(first, increases), calendar)
+    return totals.sum_periods(totals.find_increases(points, level), calendar)
 
 
 def store_days(connection: Connection, counter: Counter, calendar: Calendar) -> int:
-    """Replace a counter's outdated days; return how many it has stored."""
+    """Replace a counter's outdated days; return how many points that has added up."""
     resumed = _find_resumable_day(connection, counter, counter.valid_until(calendar))
     start = resumed.start if resumed else -COUNTER_MAX
-    rows = [_to_row(counter, e) for e in _calculate_days(connection, counter, calendar, resumed)]
+    days = list(_calculate_days(connection, counter, calendar, resumed))
+    rows = [_to_row(counter, day) for day in days]
     connection.execute("DELETE FROM days WHERE counter = ? AND start >= ?", (counter.id, start))
     connection.executemany("INSERT INTO days VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", rows)
     statement = "UPDATE counters SET outdated_since = NULL, zone = ? WHERE id = ?"
     connection.execute(statement, (calendar.name, counter.id))
-    return len(rows)
+    return sum(day.readings for day in days)
+
+
+def delete_days(connection: Connection, before: int) -> None:
+    """Delete the days that start before a time, and the counters that then have nothing left."""
+    # Naming the counters makes this one seek for each, instead of a scan of all days.
+    statement = "DELETE FROM days WHERE counter IN (SELECT id FROM counters) AND start < ?"
+    connection.execute(statement, [before])
+    connection.execute("""
+        DELETE FROM counters WHERE last_at IS NOT NULL
+            AND NOT EXISTS (SELECT 1 FROM days WHERE counter = id)
+    """)
+
+
+def delete_counters(connection: Connection, keys: Iterable[SeriesKey]) -> None:
+    connection.executemany("DELETE FROM counters WHERE (source, sensor, name) = (?, ?, ?)", keys)
 
 
 def _find_resumable_day(connection: Connection, counter: Counter, until: int) -> PeriodTotal | None:

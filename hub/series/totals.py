@@ -58,6 +58,8 @@ class PeriodTotal(Struct, gc=False):
     is_estimated: bool = False
     checkpoint: Checkpoint | None = None
     """At the last reading in the period that was no fall."""
+    readings: int = 0
+    """How many this calculation has added."""
 
 
 class Calendar(NamedTuple):
@@ -93,7 +95,6 @@ def find_increases(points: Iterable[SeriesPoint], level: Reading | None) -> Iter
         reading = _to_reading(point)
         if level is None:
             level = reading
-            yield Increase(reading.at, reading, 0.0, point.is_approximate)
             continue
         if reading.at <= (_to_reading(fallen[-1]) if fallen else level).at:
             continue
@@ -122,14 +123,15 @@ def sum_periods(
     for increase in increases:
         covered_until = increase.reading.at
         if total is None:
-            start, end = calendar.period_at(increase.start - 1)
-            total = PeriodTotal(start, end, calendar.name, is_estimated=True)
+            start, end = calendar.period_at(increase.start)
+            total = PeriodTotal(start, end, calendar.name, is_estimated=start < increase.start)
         while True:
             _add_share(total, increase)
             if covered_until <= total.end:
                 break
             yield total
             total = calendar.open_period(total.end)
+        total.readings += 1
         if not increase.is_fall:
             total.checkpoint = Checkpoint(increase.reading, total.value, total.is_estimated)
     if total is not None:

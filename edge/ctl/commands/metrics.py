@@ -3,20 +3,26 @@
 import math
 import re
 import time
+from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime, tzinfo
 from typing import NamedTuple
 
 import click
 
-from edge.api.series import SeriesRow
+from edge.api.series import DEFAULT_ZONE, SeriesRow
 from edge.ctl import options
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.hub.api import HubClient
-from edge.ctl.options import TIME_PARAM, DefaultCommandGroup, GlobalOptions, global_options
+from edge.ctl.options import LOCAL_TIME_PARAM, DefaultCommandGroup, GlobalOptions, global_options
 from edge.ctl.output import series, tables, terminal
 from edge.ctl.output.exits import ExitCode, not_found
+from edge.metric_units import is_counter
 from edge.telemetry.excursions import matches_sensor
+from edge.telemetry.export import TOTAL_COLUMNS, require_zone, total_record
 from edge.text_utils import join_truncated
 from edge.units import DAY
+
+EMPTY_RANGE = "--since must be in the past, and earlier than --until"
 
 
 def _parse_filter(text: str) -> str:
@@ -49,11 +55,14 @@ class SeriesSelection(NamedTuple):
         filters = {"deployment": deployment, "metric": self.metric}
         return {key: value for key, value in filters.items() if value}
 
-    def fetch(self, hub: HubClient) -> list[SeriesRow]:
-        """Return the selected series in order; raise if a filter matches none."""
+    def fetch(self, hub: HubClient, *, with_expired: bool = False) -> list[SeriesRow]:
+        """Return the selected series in order; raise if a filter matches none.
+
+        ``with_expired`` adds the counters that have only daily totals left.
+        """
         rows = [
             row
-            for row in hub.list_series(self.filters)
+            for row in hub.list_series(self.filters | ({"expired": "1"} if with_expired else {}))
             if self.target in {None, row.deployment, row.source, re.split("[.~@]", row.source)[0]}
             and matches_sensor(self.sensor or "*", row.sensor)
             and row.site == (self.site or row.site)
@@ -62,6 +71,20 @@ class SeriesSelection(NamedTuple):
             advice = "`edgectl metrics` lists those that have reached the hub"
             raise not_found(f"no series matches {', '.join(filter(None, self))}; {advice}")
         return sorted(rows, key=lambda row: (row.source, row.sensor, row.metric))
+
+
+class TimeRange(NamedTuple):
+    """The values of --since and --until."""
+
+    since: float | datetime | None
+    until: float | datetime | None
+
+    def resolve(self, zone: tzinfo = UTC) -> tuple[int, int]:
+        """Return the start and end in Unix time."""
+        # This clock may be behind.
+        until = time.time() + DAY if self.until is None else self.until
+        start = math.ceil(options.to_timestamp(self.since or 0, zone))
+        return max(0, start), max(0, math.ceil(options.to_timestamp(until, zone)))
 
 
 @click.group(cls=DefaultCommandGroup)
@@ -122,33 +145,69 @@ def _list_skipped_topics(opts: GlobalOptions, selection: SeriesSelection) -> int
 @sensor_option
 @metric_option
 @options.site_option
-@click.option("--since", type=TIME_PARAM, help="Start at this age or UTC time: 7d, 2027-01-31.")
-@click.option("--until", type=TIME_PARAM, help="End before this age or UTC time.")
+@click.option("--since", type=LOCAL_TIME_PARAM, help="Start at this age or time: 7d, 2027-01-31.")
+@click.option("--until", type=LOCAL_TIME_PARAM, help="End before this age or time.")
+@click.option(
+    "--per", type=click.Choice(["hour", "day"]), help="Print the totals of counters instead."
+)
 @global_options
 def export(
-    opts: GlobalOptions, /, since: float | None, until: float | None, **selection: str | None
+    opts: GlobalOptions,
+    /,
+    since: float | datetime | None,
+    until: float | datetime | None,
+    per: str | None,
+    **selection: str | None,
 ) -> None:
     """Print the stored history as CSV, one series after another.
 
     Each line is one aggregation window, with its start in UTC and its length in seconds. A name
     that a spreadsheet would run as a formula gets an apostrophe. With -o json, each window is a
     line of JSON.
+
+    With --per, each line is the increase of a counter, whose name ends in _total. Times, also
+    those of --since and --until, are then in each site's time zone (`edgectl site timezone`).
     """
-    start = max(0, math.ceil(since or 0))
-    end = math.ceil(time.time() + DAY if until is None else until)  # this clock may be behind
-    if start >= end:
-        raise click.UsageError("--since must be in the past, and earlier than --until")
+    span = TimeRange(since, until)
+    start, end = span.resolve()
+    if start >= end and not per:
+        raise click.UsageError(EMPTY_RANGE)
     with open_fleet(opts.context) as fleet:
+        if per:
+            _export_totals(opts, fleet.hub, SeriesSelection(**selection), per, span)
+            return
         rows = SeriesSelection(**selection).fetch(fleet.hub)
         if not opts.is_json:
             terminal.write(series.format_csv([series.CSV_COLUMNS]))
         for row in rows:
             for points in fleet.hub.read_point_pages(row.id, start, end):
-                records = [series.point_record(row, point) for point in points]
-                if opts.is_json:
-                    terminal.write("".join(f"{opts.format_stream_item(e)}\n" for e in records))
-                else:
-                    terminal.write(series.format_csv(record.values() for record in records))
+                _write_records(opts, [series.point_record(row, point) for point in points])
+
+
+def _export_totals(
+    opts: GlobalOptions, hub: HubClient, selection: SeriesSelection, per: str, span: TimeRange
+) -> None:
+    zones = hub.list_time_zones()
+    rows = [row for row in selection.fetch(hub, with_expired=True) if is_counter(row.metric)]
+    if not rows:
+        raise not_found("no counter matches; --per needs a metric whose name ends in _total")
+    spans = {e.site: span.resolve(require_zone(zones.get(e.site, DEFAULT_ZONE))) for e in rows}
+    if all(start >= end for start, end in spans.values()):
+        raise click.UsageError(EMPTY_RANGE)
+    if not opts.is_json:
+        terminal.write(series.format_csv([TOTAL_COLUMNS]))
+    for row in rows:
+        for totals in hub.read_total_pages(row.id, per, *spans[row.site]):
+            _write_records(opts, [total_record(row, total) for total in totals])
+
+
+def _write_records(
+    opts: GlobalOptions, records: Sequence[Mapping[str, str | float | None]]
+) -> None:
+    if opts.is_json:
+        terminal.write("".join(f"{opts.format_stream_item(each)}\n" for each in records))
+    else:
+        terminal.write(series.format_csv(record.values() for record in records))
 
 
 @metrics.command()
@@ -159,13 +218,13 @@ def export(
 @options.yes_option
 @global_options
 def forget(opts: GlobalOptions, /, yes: bool, **selection: str | None) -> None:
-    """Delete series with their history, such as those of a removed sensor.
+    """Delete series with their history and totals, such as those of a removed sensor.
 
     A series appears again with its next reading.
     """
     wanted = SeriesSelection(**selection)
     with open_fleet(opts.context) as fleet:
-        rows = wanted.fetch(fleet.hub)
+        rows = wanted.fetch(fleet.hub, with_expired=True)
         sources = sorted({row.source for row in rows})
         subject = f"the history of {len(rows)} series of {join_truncated(sources)}"
         refusal = f"cannot delete {subject} without confirmation; add --yes"

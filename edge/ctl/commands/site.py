@@ -1,4 +1,4 @@
-"""`edgectl site`: manages a site's floating address, DNS, failure timeout and quorum."""
+"""`edgectl site`: manages a site's floating address, DNS, failure timeout, quorum and time zone."""
 
 from collections.abc import Iterable, Sequence
 
@@ -36,7 +36,7 @@ FAILURE_TIMEOUT_MIN = 1.0  # seconds; the failure detector needs about as long
 
 @click.group()
 def site() -> None:
-    """Manage a site's address, DNS and failover."""
+    """Manage a site's address, DNS, failover and time zone."""
 
 
 @site.command("voters")
@@ -170,6 +170,29 @@ def _print_failure_timeout(
             f"warning: a shorter stall can still stop {workloads}, whose lease then expires;"
             f' set lease = "{lease:g}s" to prevent that'
         )
+
+
+@site.command("timezone")
+@click.argument("site_name", metavar="SITE")
+@click.argument("zone", required=False)
+@global_options
+def manage_time_zone(opts: GlobalOptions, site_name: str, zone: str | None) -> None:
+    """Show or set the time zone of the hourly and daily totals of SITE.
+
+    ZONE is a name such as Europe/Berlin; the default is UTC. Days whose readings have expired keep
+    their previous zone. Schedules and containers do not use this setting.
+    """
+    with open_fleet(opts.context) as fleet:
+        zones = fleet.hub.list_time_zones()
+        if site_name not in zones:
+            problem = f"site {site_name!r} has no device or join token; see `edgectl get nodes`"
+            raise not_found(problem)
+        if zone is not None:
+            fleet.hub.set_time_zone(site_name, zone)
+    zone = zone or zones[site_name]
+    opts.print_result(
+        {"site": site_name, "zone": zone}, f"site {site_name}: the time zone is {zone}"
+    )
 
 
 @site.command()

@@ -39,7 +39,16 @@ from edge.api.nodes import (
     VoucherRow,
     Vouchers,
 )
-from edge.api.series import PointRow, PointsPage, SeriesPage, SeriesRow
+from edge.api.series import (
+    PointRow,
+    PointsPage,
+    SeriesPage,
+    SeriesRow,
+    SiteTimeZone,
+    TimeZones,
+    TotalRow,
+    TotalsPage,
+)
 from edge.api.telemetry import Figures, FiguresRow
 from edge.api.upgrades import UpgradeProgress
 from edge.ctl.hub import paths, session
@@ -370,6 +379,28 @@ class HubClient:
                 return
             since = page.next
         raise WireError("cannot read the points: the hub returns too many pages")
+
+    def read_total_pages(
+        self, series: int, per: str, since: int, until: int
+    ) -> Iterator[Iterable[TotalRow]]:
+        """Yield the hours or days of a counter, oldest first, a page at a time."""
+        for _ in range(PAGES_MAX):
+            reply = self._get(f"/v1/series/{series}/totals?per={per}&since={since}&until={until}")
+            page = _decode(reply, TotalsPage)
+            yield page.totals
+            if not page.next:
+                return
+            since = page.next
+        raise WireError("cannot read the totals: the hub returns too many pages")
+
+    def list_time_zones(self) -> Mapping[str, str]:
+        """Return the time zone of each site."""
+        with _explain_missing_route("time zones and totals"):
+            return _decode(self._get("/v1/time-zones"), TimeZones).sites
+
+    def set_time_zone(self, site: str, zone: str) -> None:
+        body = msgspec.json.encode(SiteTimeZone(zone=zone))
+        self._send("PUT", f"/v1/sites/{quote(site, safe='')}/time-zone", body)
 
     def delete_series(self, filters: Mapping[str, str]) -> tuple[SeriesRow, ...]:
         """Delete the series that match the filters, and return them."""

@@ -4,6 +4,7 @@ from collections.abc import Iterable
 
 from edge.api.series import SeriesRow
 from edge.ctl.output import tables
+from edge.metric_units import with_unit
 from edge.telemetry.export import CSV_COLUMNS, format_csv, point_record
 
 __all__ = ["CSV_COLUMNS", "format_csv", "format_series", "point_record"]
@@ -17,21 +18,25 @@ def format_series(rows: Iterable[SeriesRow], now: float, *, is_wide: bool = Fals
             row.source,
             row.sensor,
             row.metric,
-            _format_value(row.value),
+            _format_value(row, row.value),
             tables.format_age(row.at, now),
             _format_state(row, now),
-            *((_format_value(row.low), _format_value(row.high), row.node) if is_wide else ()),
+            *(_format_wide_cells(row) if is_wide else ()),
         )
         for row in rows
     )
     return tables.format_table((*titles, "MIN", "MAX", "NODE") if is_wide else titles, lines)
 
 
-def _format_value(value: float | None) -> str:
-    return "" if value is None else f"{value:.12g}"
+def _format_wide_cells(row: SeriesRow) -> tuple[str, ...]:
+    return _format_value(row, row.low), _format_value(row, row.high), row.node
+
+
+def _format_value(row: SeriesRow, value: float | None) -> str:
+    return "" if value is None else with_unit(f"{value:.12g}", row.metric)
 
 
 def _format_state(row: SeriesRow, now: float) -> str:
     if row.state not in {"above", "below"}:
         return row.state
-    return f"{row.state} {_format_value(row.limit)} for {tables.format_age(row.since, now)}"
+    return f"{row.state} {_format_value(row, row.limit)} for {tables.format_age(row.since, now)}"

@@ -40,6 +40,7 @@ EXPECTED = {
         "POST /v1/reports",
         "POST /v1/sites/{name}/links",
         "POST /v1/sites/{name}/bundle",
+        "PUT /v1/sites/{name}/time-zone",
     ],
     "operator ci-upload": [
         "POST /v1/blobs/query",
@@ -65,7 +66,9 @@ EXPECTED = {
         "GET /v1/nodes/{name}/telemetry",
         "GET /v1/series",
         "GET /v1/series/{id}/points",
+        "GET /v1/series/{id}/totals",
         "GET /v1/telemetry",
+        "GET /v1/time-zones",
         "GET /v1/upgrade",
         "GET /v1/vouchers",
     ],

@@ -1,5 +1,7 @@
 """Listing, reading and deleting series through the API."""
 
+import json
+
 import pytest
 
 from edge.documents import Scope
@@ -76,3 +78,51 @@ def test_a_scope_reads_its_devices_and_deletes_only_its_deployments(hub):
 def test_series_can_be_selected_by_state(hub):
     assert sensors(ask(hub, "GET", "?state=stale,ok")) == "cab"
     assert not sensors(ask(hub, "GET", "?state=above,below"))
+
+
+def test_totals_have_pages_and_the_access_rules_of_points(hub):
+    points = [(3600 * n, n, n, n) for n in range(700)]
+    store(hub, encode_batch(*points[:350], name="e_total", at=NOW - 700 * 3600))
+    store(hub, encode_batch(*points[350:], name="e_total", at=NOW - 700 * 3600))
+    first = ask(hub, "GET", "/4/totals?per=hour").json
+    second = ask(hub, "GET", f"/4/totals?per=hour&since={first['next']}").json
+    assert sum(each["value"] or 0 for each in first["totals"] + second["totals"]) == pytest.approx(
+        699
+    )
+    assert first["totals"][-1]["end"] == second["totals"][0]["start"]
+    assert [ask(hub, "GET", e).status for e in ("/4/totals?per=week", "/1/totals")] == [400, 400]
+    add_scope_for_another_site(hub)
+    assert ask(hub, "GET", "/4/totals", "blue").status == 404
+
+
+def test_an_expired_counter_is_listed_only_on_request_and_within_the_scope(hub):
+    store(hub, encode_batch((0, 1, 1, 1), (60, 3, 3, 3), name="e_total", at=NOW - 40 * 86400))
+    hub.run(hub.writer.series.maintain())
+    add_scope_for_another_site(hub)
+    assert sensors(ask(hub, "GET", "?metric=e_total")) == ""
+    assert sensors(ask(hub, "GET", "?metric=e_total&expired=1")) == "freezer"
+    assert sensors(ask(hub, "GET", "?metric=e_total&expired=1", "blue")) == ""
+    assert ask(hub, "GET", "/4/totals", "blue").status == 404
+    assert ask(hub, "GET", "/4/totals").json["totals"][0]["value"] == 2
+
+
+def test_a_time_zone_needs_a_known_site_in_the_scope_and_a_real_zone(hub):
+    def put(site, zone, name="operator"):
+        path = f"/v1/sites/{site}/time-zone"
+        body = json.dumps({"zone": zone}).encode()
+        return hub.ask("PUT", path, body, authorization=hub.bearer(name)).status
+
+    add_scope_for_another_site(hub)
+    assert put("home", "Europe/Berlin") == 200
+    for zone in ("", "Berlin", "Europe", "localtime", "../UTC", "zone.tab", "a\0", "x" * 300, 1):
+        assert put("home", zone) == 400, zone
+    assert (put("hmoe", "UTC"), put("home", "UTC", "blue")) == (404, 403)
+    listed = hub.ask("GET", "/v1/time-zones", authorization=hub.bearer())
+    assert listed.json == {"sites": {"home": "Europe/Berlin"}}
+
+
+def add_scope_for_another_site(hub):
+    blue = a.operator("blue", scope=Scope(name="blue", sites=("away",)))
+    assert not hub.submit(
+        offline_hub.trust_for(hub.writer.identity, 2, operators=(a.operator(), blue))
+    )

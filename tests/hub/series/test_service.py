@@ -326,3 +326,15 @@ async def test_an_old_sqlite_is_named_and_acknowledges_nothing(hub, monkeypatch)
     with pytest.raises(StoreError, match=r"3\.35"):
         await hub.send()
     assert not hub.series.answers
+
+
+async def test_days_outlive_their_points_and_expire_after_400_days(hub):
+    async def total():
+        return sum(e.value or 0 for e in await hub.series.totals(1, "day", 0, 2 * NOW))
+
+    assert await hub.send((0, 1, 1, 1), (60, 8, 8, 8), name="energy_total")
+    await hub.wait(399 * DAY)
+    assert (hub.rows(), await hub.points(), await total()) == ((), [], 7)
+    await hub.wait(4 * DAY)
+    assert await total() == 0
+    assert not await hub.series.expired_rows(hub.writer.state.view(NOW), NOW)
