@@ -57,10 +57,14 @@ _SUFFIXES_BY_UNIT = {
 """Leaves out ambiguous suffixes, such as ``_a`` (a phase), ``_min`` and ``_mwh`` (milli, mega)."""
 _UNITS = {name: unit for unit, names in _SUFFIXES_BY_UNIT.items() for name in names.split()}
 _AGGREGATION_WORDS = frozenset({"total", "mean", "now"})
-_PHASE_WORDS = frozenset(
-    {"phase", "line", "channel", "voltage", "current", "power", "energy", "zone", "room"}
-)
-"""Before ``_c``, these show that it is the third of several, and no temperature."""
+_MISLEADING_AFTER = {
+    "c": {"phase", "line", "channel", "voltage", "current", "power", "energy", "zone"},
+    "m3": {"g", "mg", "kg"},
+    "ms": {"speed", "wind", "gust"},
+    "v": {"phase", "current"},
+    "w": {"phase", "current", "voltage"},
+}
+"""Suffix → the words after which it means something else, as in ``voltage_c``."""
 
 
 def unit_of(name: str) -> str:
@@ -69,8 +73,10 @@ def unit_of(name: str) -> str:
     if words[-1] in _AGGREGATION_WORDS:
         words.pop()
     for start in range(len(words)):  # the longest suffix first
-        if unit := _UNITS.get("_".join(words[start:])):
-            return "" if _is_misleading(words[:start], words[start:]) else unit
+        suffix = "_".join(words[start:])
+        if suffix in _UNITS:
+            previous = words[start - 1] if start else ""
+            return "" if _is_misleading(previous, suffix) else _UNITS[suffix]
     return ""
 
 
@@ -84,8 +90,7 @@ def with_unit(number: str, name: str) -> str:
     return f"{number} {unit}" if number and unit else number
 
 
-def _is_misleading(before: list[str], suffix: list[str]) -> bool:
-    if not before:
-        return len("".join(suffix)) == 1
-    is_ratio = before[-1] == "per" or (suffix == ["m3"] and before[-1] in {"g", "mg", "kg"})
-    return is_ratio or (suffix == ["c"] and before[-1] in _PHASE_WORDS)
+def _is_misleading(previous: str, suffix: str) -> bool:
+    if not previous:
+        return len(suffix) == 1
+    return previous == "per" or previous in _MISLEADING_AFTER.get(suffix, ())

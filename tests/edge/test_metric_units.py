@@ -20,6 +20,7 @@ UNITS = {
     "power_phase_c": "",
     "price_per_kwh": "",
     "voc_mg_m3": "",
+    "wind_speed_ms": "",
     "flow": "",
     "w": "",
     "total": "",
