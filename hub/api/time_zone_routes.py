@@ -37,7 +37,7 @@ class TimeZoneRoutes(Struct, frozen=True):
         "Set the time zone of a site's hourly and daily totals",
         SiteTimeZone,
         body=SiteTimeZone,
-        errors=(400, 413),
+        errors=(400, 404, 413),
     )
     async def set_zone(self, request: Request) -> Response:
         site = request.path_params["name"]
