@@ -231,7 +231,10 @@ EXHAUSTIVE_PARTS = {
         ("node/backup",),
     ),
     "series-history": Part(
-        5, "application metrics at the hub", integration("series_history"), ("hub/series",)
+        10,
+        "application metrics and daily totals at the hub",
+        integration("series_history daily_totals"),
+        ("hub/series",),
     ),
     "watch": Part(
         5,
