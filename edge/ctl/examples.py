@@ -26,6 +26,10 @@ EXAMPLES = {
     "scale": {"shop/web 3": "until the next deploy"},
     "run": {"shop/report": "on one device", "shop/report --all": "every replica"},
     "rollout undo": {"shop": "the previous revision", "shop --to 4": "a particular one"},
+    "import": {
+        "k8s/ --site berlin": "a folder of YAML files",
+        "- --site 'shop-*' --secrets-into ../secrets": "from kubectl or helm",
+    },
     "secret set": {
         "shop/token --from-file token.txt": "for all sites",
         "shop/tls --site rome --from-file tls.pem": "for one",

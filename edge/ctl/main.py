@@ -58,6 +58,10 @@ COMMAND_GROUPS = {
         "diff": ("plan:diff", "Compare a manifest with what is deployed."),
         "show": ("apply:show", "Print the manifest of a deployment."),
         "convert": ("convert:convert", "Convert a Compose file to a manifest."),
+        "import": (
+            "import_kubernetes:import_kubernetes",
+            "Convert Kubernetes files to a manifest.",
+        ),
         "schema": ("validate:schema", "Print the JSON Schema of the manifest."),
         "apply": ("apply:apply", "Deploy the changed manifests in a folder."),
         "pin": ("apply:pin", "Pin images to the digests that are healthy in staging."),

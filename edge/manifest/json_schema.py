@@ -43,6 +43,9 @@ def manifest_schema() -> Schema:
         "together": Field(BOOLEAN, "Run all workloads on the same device. Default: false."),
         "secret": secret_table.SECRET_FIELD,
         "values": Field(_values(), "The texts of @{KEY} placeholders: defaults and overrides."),
+        "unresolved": Field(
+            list_of(TEXT), "What `edgectl import` left for you to decide. It prevents a deploy."
+        ),
         "rollout": Field(
             _rollout(), "How a new revision replaces the old one. Default: all at once."
         ),

@@ -45,6 +45,7 @@ TOP_LEVEL_KEYS = {
     "secrets": "write `secrets` in a workload, or [secret] for a value per site or device",
     "sites": "",
     "values": "",
+    "unresolved": "",
     "every": "write it in each workload",
     "replicate": "write it in a workload; with `together` it covers all of them",
     "backup": "write [workload.NAME.backup]; with `together` it covers all workloads",
@@ -86,6 +87,7 @@ def _as_toml(value: object, place: Place) -> object:
 
 def _read_manifest(root: TomlTable) -> Manifest:
     place = root.place
+    _check_resolved(root)
     if "name" not in root:
         raise place.error('cannot deploy without a name: write name = "…" at the top')
     name = root.read("name", converters.parse_name, "")
@@ -131,6 +133,19 @@ def _read_manifest(root: TomlTable) -> Manifest:
         literal_placeholders=tuple(values.find_literal_placeholders(root.content, place)),
         notices=tuple(metrics.rule_warnings(templates)),
     )
+
+
+def _check_resolved(root: TomlTable) -> None:
+    """Raise if the manifest is a draft of `edgectl import` that still needs decisions."""
+    items = root.content.get("unresolved", [])
+    if items == []:
+        return
+    listed = items if isinstance(items, list) else [items]
+    problem = f"cannot use a draft with {text_utils.pluralise(len(listed), 'unresolved item')}"
+    error = root.error("unresolved", f"{problem}: fix or accept each, and delete it from the list")
+    lines = [f"  {text_utils.to_single_line(str(item))}" for item in listed]
+    problem = f"{error.problem}\n{fields.combined_error(lines)}"
+    raise ManifestError(problem, path=error.path, file=error.file, line=error.line)
 
 
 def _read_workload(

@@ -24,15 +24,18 @@ FolderReader = Callable[[str], FolderContents]
 
 
 def read_seeds(table: TomlTable) -> tuple[FileDraft, ...]:
-    """Return a workload's seeds, each with its volume as the target."""
+    """Return a workload's seeds, each with its volume as the target.
+
+    The source "" is an empty seed, which only sets the volume's owner. Git keeps no empty folder.
+    """
     volumes = {each.source for each in mounts.read_volumes(table) if "/" not in each.source}
     drafts = []
     for volume, value, place in table.read_entries("seeds"):
         if volume not in volumes:
             problem = f"cannot seed {volume}: the workload mounts no volume of that name"
             raise place.error(f'{problem}; write volumes = ["NAME:/path"] and use that name')
-        source = posixpath.normpath(convert_or_raise_at(value, scalars.parse_text, place))
-        drafts.append(FileDraft(volume, source, place))
+        source = convert_or_raise_at(value, scalars.parse_text, place)
+        drafts.append(FileDraft(volume, source and posixpath.normpath(source), place))
     seeded = {each.target for each in drafts}
     for name, target in mounts.read_secrets(table).items():
         volume = target.partition(":")[0]
@@ -54,16 +57,19 @@ def with_seeds(manifest: Manifest, read: FolderReader) -> Manifest:
                 secrets = _secrets_by_path(manifest, seed)
                 loaded[seed.target] = _with_secrets(_read(seed, read), secrets, seed)
             elif other.source != seed.source:
-                problem = f"cannot seed {seed.target} from both {other.source} and {seed.source}"
+                sources = " and ".join(each.source or '""' for each in (other, seed))
+                problem = f"cannot seed {seed.target} from both {sources}"
                 raise seed.place.error(f"{problem}: use one folder, or two volumes")
         drafts.append(replace(draft, template=structs.replace(draft.template, seeds=loaded)))
     base = posixpath.dirname(manifest.file)
-    paths = {volume: posixpath.join(base, seed.source) for volume, seed in first.items()}
+    paths = {volume: posixpath.join(base, e.source) for volume, e in first.items() if e.source}
     local = {volume: LocalFolder(posixpath.normpath(path)) for volume, path in paths.items()}
     return replace(manifest, workloads=tuple(drafts), local_folders=local)
 
 
 def _read(seed: FileDraft, read: FolderReader) -> Folder:
+    if not seed.source:
+        return Folder()
     try:
         folder, skipped = read(seed.source)
     except OSError as error:
@@ -93,7 +99,7 @@ def _with_secrets(folder: Folder, secrets: Mapping[str, str], seed: FileDraft) -
     for path, name in secrets.items():
         if path in subfolders or posixpath.dirname(path) not in subfolders:
             problem = f"cannot put secret {name} at {path}"
-            raise seed.place.error(f"{problem}: name a file in a folder that {seed.source} has")
+            raise seed.place.error(f"{problem}: name a file in a folder that the seed has")
         mode = entries.get(path, FolderEntry(path=path)).mode
         entries[path] = FolderEntry(path=path, mode=mode, secret=name)
     return Folder(entries=tuple(entries[p] for p in sorted(entries, key=lambda p: p.split("/"))))

@@ -16,6 +16,15 @@ DEFAULTS_NOTE = (
     "Compose services have Docker's usual privileges inside their containers; to remove them,"
     " write `cap_drop: [ALL]`"
 )
+IMPORTED_DEFAULTS_NOTE = (
+    "some workloads have the usual privileges of Docker and Kubernetes inside their containers;"
+    " to remove them, delete `root_capabilities` and `privileges`"
+)
+
+
+def has_imported_defaults(workload: Workload) -> bool:
+    """Return whether a workload has the settings that `edgectl import` and `convert` write."""
+    return workload.resources.pids == DEFAULT_PIDS and not workload.init
 
 
 def without_defaults(workload: Workload) -> Workload:

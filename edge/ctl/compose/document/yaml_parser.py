@@ -14,11 +14,13 @@ from edge import text_utils
 from edge.ctl.compose.document.nodes import ListNode, MapNode, ScalarNode, YamlNode
 from edge.errors import ManifestError
 from edge.manifest.scalars import quote_value
-from edge.units import KIB
+from edge.units import KIB, MIB
 
 MAX_COMPOSE_BYTES = 256 * KIB  # the largest public Compose files have 60 KB
 MAX_NESTING_DEPTH = 50
 MAX_MERGED_ENTRIES = 100_000  # total entries that the `<<` merge keys of a file may copy
+MAX_STREAM_NODES = 500_000  # in all files of a `StreamReader`; they take about 100 MB
+MAX_ALIASED_CHARS = MIB  # what the aliases in those files may repeat
 YAML_MERGE_KEY = "<<"
 COMPOSE_YAML_TAGS = frozenset({"!reset", "!override"})
 UNICODE_SPACES = "\xa0\u2002\u2003\u2009\u202f\u3000"
@@ -28,6 +30,7 @@ YAML_LOADER = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 _BLANK_TAB = re.compile(r"^[ \t]*\t[ \t]*$", re.MULTILINE)
 _HAS_CONTENT = re.compile(r"[ \t]*[^ \t\r#]")
 _BAD_TOKEN_START = re.compile(r"cannot start any token|violates indentation")
+_JSON_ESCAPE = re.compile(r"(?i)\\\\|\\u(d[89ab][0-9a-f]{2})\\u(d[c-f][0-9a-f]{2})")
 
 
 def parse_yaml(text: str, file: str) -> YamlNode:
@@ -43,7 +46,9 @@ def parse_yaml(text: str, file: str) -> YamlNode:
         raise _syntax_error(error, text, file) from error
 
 
-def _syntax_error(error: yaml.YAMLError, text: str, file: str) -> ManifestError:
+def _syntax_error(
+    error: yaml.YAMLError, text: str, file: str, *, may_quote: bool = True
+) -> ManifestError:
     mark = getattr(error, "problem_mark", None)
     reason = str(getattr(error, "problem", None) or error).partition("\n")[0]
     if mark is None:
@@ -51,7 +56,7 @@ def _syntax_error(error: yaml.YAMLError, text: str, file: str) -> ManifestError:
     lines = text.split("\n")
     char = "".join(lines[mark.line : mark.line + 1])[mark.column :][:1]
     if _BAD_TOKEN_START.search(reason):
-        reason = f"quote a value that begins with {quote_value(char)}"
+        reason = f"quote a value that begins with {quote_value(char) if may_quote else 'a symbol'}"
         if char == "\t":
             reason = "the line is indented with a tab; use spaces"
     problem = f"cannot read this as YAML: {reason}, column {mark.column + 1}"
@@ -127,10 +132,13 @@ class _Builder:
             node, levels = anchor
             self._check_depth(event, self._depth + 1 + levels)
             return node
-        name = quote_value(f"*{event.anchor}")
-        if event.anchor in self._anchors:
-            raise self._error(event, f"cannot use alias {name} inside its own anchor")
-        raise self._error(event, f"cannot find anchor &{event.anchor} for {name}")
+        raise self._error(event, self._describe_bad_alias(event.anchor))
+
+    def _describe_bad_alias(self, anchor: str) -> str:
+        name = quote_value(f"*{anchor}")
+        if anchor in self._anchors:
+            return f"cannot use alias {name} inside its own anchor"
+        return f"cannot find anchor &{anchor} for {name}"
 
     def _items(self, events: Iterator[yaml.Event]) -> tuple[YamlNode, ...]:
         items = []
@@ -147,12 +155,15 @@ class _Builder:
             if not isinstance(key, ScalarNode):
                 raise self._error(event, "cannot use a list or table as a key")
             if key.text in own:
-                problem = f"duplicate key {quote_value(key.text)}, also in line {lines[key.text]}"
-                advice = "; write `<<: [*a, *b]`" if key.text == YAML_MERGE_KEY else ""
-                raise self._error(event, problem + advice)
+                self._report_duplicate_key(event, key.text, lines[key.text])
             own[key.text] = self._node(next(events), events)
             lines[key.text] = _line(event)
         return self._with_merged(own)
+
+    def _report_duplicate_key(self, event: yaml.Event, key: str, first_line: int) -> None:
+        problem = f"duplicate key {quote_value(key)}, also in line {first_line}"
+        advice = "; write `<<: [*a, *b]`" if key == YAML_MERGE_KEY else ""
+        raise self._error(event, problem + advice)
 
     def _with_merged(self, own: dict[str, YamlNode]) -> dict[str, YamlNode]:
         merged = own.pop(YAML_MERGE_KEY, None)
@@ -171,6 +182,72 @@ class _Builder:
 
     def _error(self, event: yaml.Event, problem: str) -> ManifestError:
         return ManifestError(problem, file=self._file, line=_line(event))
+
+
+class StreamReader(_Builder):
+    """Parses files of several YAML or JSON documents, with limits for all of them together.
+
+    Its errors quote nothing from a file, which may contain passwords. As in Helm, the last of two
+    equal keys counts.
+    """
+
+    def __init__(self) -> None:
+        super().__init__("")
+        self.duplicate_keys: list[str] = []
+        """The ``file:line`` of each repeated key."""
+        self._nodes = 0
+        self._chars = 0
+        """The size of everything parsed so far, as if aliases were written out."""
+        self._aliased_chars = 0
+        self._anchor_chars: dict[str, int] = {}
+
+    def parse(self, text: str, file: str) -> list[YamlNode]:
+        """Return the root of each document; raise `ManifestError` if ``text`` is invalid."""
+        self._file = file
+        if text.lstrip().startswith(("{", "[")):
+            text = _JSON_ESCAPE.sub(_join_surrogates, text)
+        text = text.replace("\n\ufeff", "\n")  # from concatenated files
+        try:
+            events = yaml.parse(text, Loader=YAML_LOADER)
+            starts = (each for each in events if isinstance(each, yaml.DocumentStartEvent))
+            return [self._node(next(events), events) for _ in starts]
+        except yaml.YAMLError as error:
+            raise _syntax_error(error, text, file, may_quote=False) from None
+
+    def _node(self, event: yaml.Event, events: Iterator[yaml.Event]) -> YamlNode:
+        self._nodes += 1
+        if self._nodes > MAX_STREAM_NODES:
+            problem = f"cannot read more than {MAX_STREAM_NODES} keys and values"
+            raise self._error(event, f"{problem}: leave out the objects that you do not need")
+        start = self._chars
+        node = super()._node(event, events)
+        if isinstance(event, yaml.AliasEvent):
+            self._chars += self._anchor_chars[event.anchor]
+            self._aliased_chars += self._anchor_chars[event.anchor]
+            if self._aliased_chars > MAX_ALIASED_CHARS:
+                problem = f"cannot repeat more than {MAX_ALIASED_CHARS} characters by aliases"
+                raise self._error(event, f"{problem}: use fewer of them")
+            return node
+        self._chars += 1 + len(getattr(event, "value", ""))
+        if event.anchor:
+            self._anchor_chars[event.anchor] = self._chars - start
+        return node
+
+    def _describe_bad_alias(self, anchor: str) -> str:  # noqa: ARG002 - it may be a password
+        return "cannot find the anchor of this alias; quote a value that begins with `*`"
+
+    def _report_duplicate_key(self, event: yaml.Event, key: str, first_line: int) -> None:
+        if key in {"apiVersion", "kind"} and self._depth == 1:
+            problem = f"cannot read a second `{key}` after line {first_line}"
+            raise self._error(event, f"{problem}: separate objects with `---`")
+        self.duplicate_keys.append(f"{self._file}:{_line(event)}")
+
+
+def _join_surrogates(match: re.Match[str]) -> str:
+    """Convert JSON's escape for a character beyond 16 bits, which YAML does not have."""
+    if match[1] is None:
+        return match[0]
+    return bytes.fromhex(match[1] + match[2]).decode("utf-16-be")
 
 
 def _line(event: yaml.Event) -> int:

@@ -66,7 +66,7 @@ def _image(service: ComposeService) -> Iterator[Translation]:
     if (shared := _find_shared_build(service, image.text())) is not None:
         yield from manifest_fields(builds.translate_build(service, shared))
         return
-    yield ManifestField(("image",), _reference(image.text()), image)
+    yield ManifestField(("image",), qualify_image(image.text()), image)
     if build is not None:
         advice = f"{image.text()} is pulled; to build the image instead, pass --build"
         yield Notice(f"`build` is ignored: {advice}", build)
@@ -86,7 +86,7 @@ def _find_shared_build(service: ComposeService, image: str) -> YamlCursor | None
 
 
 def _comparable_name(image: str) -> str:
-    name = _reference(image.removeprefix(f"{DOCKER_HUB_REGISTRY}/"))
+    name = qualify_image(image.removeprefix(f"{DOCKER_HUB_REGISTRY}/"))
     return name.removesuffix(":latest")
 
 
@@ -102,7 +102,7 @@ def _command(service: ComposeService) -> Iterator[Translation]:
         yield from (ManifestField.list_item(key, each, given[key]) for each in arguments)
 
 
-def _reference(text: str) -> str:
+def qualify_image(text: str) -> str:
     """Return an image name with its registry, which defaults to Docker Hub."""
     first, slash, _ = text.partition("/")
     if not slash:

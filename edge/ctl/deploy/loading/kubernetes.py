@@ -22,5 +22,5 @@ def is_kubernetes(text: str) -> bool:
 def refusal(file: str) -> ManifestError:
     """Return the error for a Kubernetes file, or for a folder of them."""
     problem = "cannot use Kubernetes files: Tutti reads its own manifests and Compose files"
-    advice = "docs/concepts/glossary.md maps Kubernetes terms to Tutti's"
-    return ManifestError(f"{problem}; {advice}, and `edgectl init` creates a manifest", file=file)
+    advice = "convert them with `edgectl import` (docs/guides/kubernetes.md)"
+    return ManifestError(f"{problem}; {advice}", file=file)

@@ -135,8 +135,7 @@ def _known_notes(
         failover = replace(failover, deployment=running, places=places, colocated=colocated)
     placed = replace(planned.placement, places=failover.places, unplaced=(), unmatched=())
     plan = make_deploy_plan(running, running, placed, failover.places)
-    if request.is_compose:
-        plan = without_compose_defaults(plan, running, running)
+    plan = without_compose_defaults(plan, running, running, is_compose=request.is_compose)
     plan = replace(plan, prospects=prediction.describe_failover(failover))
     plan = _add_replication(fleet, plan, replace(inputs, after=running))
     plan = _add_client_advice(fleet, request, plan, [*prediction.movable_lan_workloads(failover)])

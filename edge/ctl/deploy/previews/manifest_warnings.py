@@ -26,8 +26,9 @@ def add_manifest_warnings(
     """Return the complete plan of a manifest, including the notices of the fitting steps."""
     plan = _with_undeliverable(draft, fleet.snapshot.nodes())
     plan = replace(plan, warnings=(*_warnings(fleet, request, draft, notices), *plan.warnings))
-    if request.is_compose:
-        plan = without_compose_defaults(plan, draft.before, draft.deployment)
+    plan = without_compose_defaults(
+        plan, draft.before, draft.deployment, is_compose=request.is_compose
+    )
     notes = [each.text for each in notices if each.kind == "plan-note"]
     plan = replace(plan, notes=(*plan.notes, *notes), known_notes=plan.known_notes.union(notes))
     return seed_plan.add_seed_notes(

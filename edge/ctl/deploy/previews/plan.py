@@ -199,17 +199,28 @@ def add_missing_labels(
 
 
 def without_compose_defaults(
-    plan: DeployPlan, before: Deployment | None, after: Deployment
+    plan: DeployPlan, before: Deployment | None, after: Deployment, *, is_compose: bool = True
 ) -> DeployPlan:
-    """Replace the security warnings about the defaults of Compose services with one note."""
-    old = map(privileges.without_defaults, before.workloads if before else ())
-    new = tuple(map(privileges.without_defaults, after.workloads))
-    has_defaults = any(each.security.root_capabilities for each in after.workloads)
+    """Replace the security warnings about the defaults of Compose services with one note.
+
+    In a manifest, this applies to the workloads that were imported with those defaults.
+    """
+    plain = {e.name for e in after.workloads if is_compose or privileges.has_imported_defaults(e)}
+    if not plain:
+        return plan
+
+    def strip(workload: Workload) -> Workload:
+        return privileges.without_defaults(workload) if workload.name in plain else workload
+
+    old = map(strip, before.workloads if before else ())
+    new = tuple(map(strip, after.workloads))
+    has_defaults = any(e.security.root_capabilities for e in after.workloads if e.name in plain)
+    note = privileges.DEFAULTS_NOTE if is_compose else privileges.IMPORTED_DEFAULTS_NOTE
     return msgspec.structs.replace(
         plan,
         weakenings=_grouped_by_text(new, manifest.weakenings),
         new_weakenings=_new_weakenings(old, new),
-        notes=(*plan.notes, privileges.DEFAULTS_NOTE) if has_defaults else plan.notes,
+        notes=(*plan.notes, note) if has_defaults else plan.notes,
     )
 
 

@@ -1,0 +1,143 @@
+"""Reads the keys and values of ConfigMaps and Secrets, also of those that an operator creates."""
+
+import base64
+import binascii
+import re
+from collections.abc import Iterable, Iterator
+
+from msgspec import Struct
+
+from edge.ctl.compose import credentials
+from edge.ctl.kubernetes.fields import ObjectField
+from edge.ctl.kubernetes.objects import KubernetesObject
+
+SECRET_TEMPLATE_KINDS = frozenset({"SealedSecret", "ExternalSecret", "Certificate"})
+"""The kinds that name a Secret's keys, but not its values."""
+REDACTED = "<secret>"
+_KEY = re.compile(r"(?!\.\.|\.$)[-._a-zA-Z0-9]{1,253}")
+_ORDINARY_WORD = re.compile(r"[a-z]{1,11}")
+"""A password such as ``postgres`` also occurs as a user, a host and a program."""
+
+
+class DataEntry(Struct, frozen=True):
+    """One key's value, or None if the input has only the key."""
+
+    value: bytes | None
+    at: ObjectField
+
+
+class SecretKey(Struct, frozen=True):
+    """The origin of a secret: a key of an object, or a variable of a workload."""
+
+    kind: str
+    owner: str
+    key: str
+    is_readable: bool = False
+    """Whether every user in the container may read its file."""
+
+
+class DataObject(Struct, frozen=True):
+    """The contents of a ConfigMap or Secret."""
+
+    source: KubernetesObject
+    entries: dict[str, DataEntry]
+    has_all_keys: bool = True
+
+
+class DataObjects:
+    """The ConfigMaps and Secrets of the input. An invalid key is an error even if it is unused."""
+
+    def __init__(self, objects: Iterable[KubernetesObject]) -> None:
+        self._by_name: dict[tuple[str, str], DataObject] = {}
+        for item in objects:
+            if item.kind in {"ConfigMap", "Secret"}:
+                self._by_name[item.kind, item.name] = DataObject(item, _read_entries(item))
+            elif item.kind in SECRET_TEMPLATE_KINDS:
+                name, data = _read_secret_template(item)
+                self._by_name.setdefault(("Secret", name), data)
+        self._passwords = sorted(set(self._find_passwords()), key=lambda e: (-len(e), e))
+
+    def find(self, kind: str, name: str) -> DataObject | None:
+        return self._by_name.get((kind, name))
+
+    def has_password(self, text: str) -> bool:
+        """Return whether a text outside the Secrets repeats one of their passwords."""
+        return credentials.contains_secret_value(text, self._passwords)
+
+    def redact(self, text: str) -> str:
+        for password in self._passwords:
+            if credentials.contains_secret_value(text, (password,)):
+                text = text.replace(password, REDACTED)
+        return text
+
+    def _find_passwords(self) -> Iterator[str]:
+        secrets = (data for (kind, _), data in self._by_name.items() if kind == "Secret")
+        for key, entry in (pair for data in secrets for pair in data.entries.items()):
+            text = (entry.value or b"").decode(errors="replace").strip()
+            if len(text) < credentials.MIN_SECRET_CHARS or _ORDINARY_WORD.fullmatch(text):
+                continue
+            if credentials.is_credential(key, text) or credentials.contains_credential(text):
+                yield text
+
+
+def _read_entries(item: KubernetesObject) -> dict[str, DataEntry]:
+    is_secret = item.kind == "Secret"
+    encoded, plain = ("data", "stringData") if is_secret else ("binaryData", "data")
+    is_encrypted = bool(item.root["sops"])
+    item.root["sops"].mark_handled()
+    entries = {}
+    for section in (encoded, plain):
+        for key, at in _checked_entries(item.root[section]).items():
+            text = at.raw_text()
+            if is_encrypted and text.startswith("ENC["):
+                entries[key] = DataEntry(None, at)
+            else:
+                value = _decode_base64(at) if section == encoded else text.encode(errors="replace")
+                entries[key] = DataEntry(value, at)
+    return dict(sorted(entries.items()))
+
+
+def _checked_entries(section: ObjectField) -> dict[str, ObjectField]:
+    entries = section.entries()
+    for key, at in entries.items():
+        # The key is left out of the error, because a typo can turn a value into a key.
+        at_key = ObjectField(at.node, section.path, section.usage)
+        if not _KEY.fullmatch(key):
+            raise at_key.error("cannot use this key: write only letters, digits, `-`, `_` and `.`")
+    return entries
+
+
+def _decode_base64(at: ObjectField) -> bytes | None:
+    text = re.sub(r"[\r\n]", "", at.raw_text())
+    if text.startswith(("${", "<")):  # a deployment tool fills it in
+        return None
+    try:
+        return base64.b64decode(text, validate=True)
+    except (binascii.Error, ValueError):
+        advice = "encode it, or move it to `stringData` (in a ConfigMap, `data`)"
+        raise at.error(f"cannot read this value as base64: {advice}") from None
+
+
+def _read_secret_template(item: KubernetesObject) -> tuple[str, DataObject]:
+    """Return the name and the keys of the Secret that an operator would create."""
+    spec = item.spec
+    has_all_keys = True
+    if item.kind == "Certificate":
+        name = spec["secretName"].text()
+        keys = dict.fromkeys(("tls.crt", "tls.key"), spec)
+    elif item.kind == "SealedSecret":
+        name = item.name
+        keys = _checked_entries(spec["encryptedData"]) | _checked_entries(spec["template"]["data"])
+    else:
+        name = spec["target"]["name"].text(item.name)
+        template = spec["target"]["template"]
+        keys = _checked_entries(template["data"])
+        if not keys or template["mergePolicy"].text() == "Merge":
+            keys |= {each["secretKey"].text(): each for each in spec["data"].items()}
+            has_all_keys = not spec["dataFrom"].has_content
+        has_all_keys = has_all_keys and not template["templateFrom"].has_content
+    for key, at in keys.items():
+        if not _KEY.fullmatch(key):
+            raise at.error("cannot use this key: write only letters, digits, `-`, `_` and `.`")
+    entries = {key: DataEntry(None, keys[key]) for key in sorted(keys)}
+    return name, DataObject(item, entries, has_all_keys)

@@ -1,0 +1,70 @@
+"""Writes an imported deployment: all of its files or none, and over no existing one."""
+
+import os
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
+from pathlib import Path
+
+from edge import files
+from edge.ctl.kubernetes.translation import ImportedDeployment
+from edge.errors import ConfigError, StoreError
+
+FILE_MODE = 0o666  # before the umask
+EXECUTABLE_MODE = 0o777
+
+
+def manifest_path(imported: ImportedDeployment, into: Path) -> Path:
+    return into / f"{imported.name}.toml"
+
+
+def secret_paths(imported: ImportedDeployment, secrets_into: Path | None) -> dict[str, Path]:
+    """Return the file for each secret whose value is written."""
+    if secrets_into is None:
+        return {}
+    names = (name for name, value in imported.secrets.items() if value is not None)
+    return {name: secrets_into / imported.name / name for name in names}
+
+
+def write_deployment(imported: ImportedDeployment, into: Path, secrets_into: Path | None) -> None:
+    secrets = secret_paths(imported, secrets_into)
+    manifest = manifest_path(imported, into)
+    if secrets_into and _real_path(secrets_into / imported.name).is_relative_to(_real_path(into)):
+        problem = f"cannot write secrets into {into}, from where they could be committed"
+        raise ConfigError(f"{problem}; pass a folder outside it to --secrets-into")
+    folders = [into / imported.name] if imported.files else []
+    for path in (manifest, *folders, *secrets.values()):
+        if os.path.lexists(path):
+            advice = "remove it, or import into another folder and compare"
+            raise ConfigError(f"cannot create {path}: it already exists; {advice}")
+    with ExitStack() as undo:
+        for name, path in secrets.items():
+            _create(undo, path, imported.secrets[name] or b"", files.PRIVATE_MODE)
+        for name, file in imported.files.items():
+            mode = EXECUTABLE_MODE if file.is_executable else FILE_MODE
+            _create(undo, into / name, file.content, mode)
+        _create(undo, manifest, imported.manifest.encode(errors="replace"), FILE_MODE)
+        undo.pop_all()
+
+
+def _real_path(path: Path) -> Path:
+    return Path(os.path.realpath(path))
+
+
+def _create(undo: ExitStack, path: Path, content: bytes, mode: int) -> None:
+    """Create a file and its missing folders, and register their removal."""
+    folder_mode = files.PRIVATE_FOLDER_MODE if mode == files.PRIVATE_MODE else EXECUTABLE_MODE
+    try:
+        for folder in reversed(path.parents):
+            if not folder.is_dir():
+                folder.mkdir(folder_mode)
+                undo.callback(_try_removal, folder.rmdir)
+        with open(path, "xb", opener=lambda name, flags: os.open(name, flags, mode)) as file:
+            undo.callback(_try_removal, path.unlink)
+            file.write(content)
+    except OSError as error:
+        raise StoreError(f"cannot create {path}: {error.strerror}; nothing was written") from error
+
+
+def _try_removal(remove: Callable[[], None]) -> None:
+    with suppress(OSError):
+        remove()

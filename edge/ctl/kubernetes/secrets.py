@@ -1,0 +1,51 @@
+"""Turns the keys of Secrets into the deployment's secrets."""
+
+import itertools
+
+from edge.ctl.kubernetes.data_objects import DataEntry, SecretKey
+from edge.ctl.kubernetes.drafts import DeploymentDraft, ScannedText, WorkloadDraft, unique_name
+from edge.model import FILE_MAX
+from edge.names import LABEL_MAX
+from edge.secret_files import WORLD_READABLE_PREFIX
+
+
+def _stem(key: SecretKey) -> str:
+    """Return the text that names a secret. If it is too long, the object's name is shortened."""
+    prefix = WORLD_READABLE_PREFIX if key.is_readable else ""
+    if f"{key.owner}-".startswith(WORLD_READABLE_PREFIX) and not key.is_readable:
+        prefix = "secret-"
+    room = max(LABEL_MAX - len(prefix) - len(key.key) - 1, 0)
+    return f"{prefix}{key.owner[:room]}-{key.key}"
+
+
+def add_secret(
+    deployment: DeploymentDraft,
+    workload: WorkloadDraft,
+    key: SecretKey,
+    entry: DataEntry,
+    target: str,
+) -> None:
+    """Give a workload a secret as a file or variable.
+
+    A workload can list each secret once, so a second use of the same key gets a copy.
+    """
+    used = workload.table.get("secrets", {})
+    for copy in itertools.count():
+        if (key, copy) not in deployment.secret_names:
+            new_name = unique_name(_stem(key), deployment.secrets)
+            deployment.secret_names[key, copy] = new_name
+            deployment.secrets[new_name] = entry.value
+        name = deployment.secret_names[key, copy]
+        if name not in used:
+            break
+    workload.set_entry("secrets", name, target, entry.at)
+    if copy:
+        first = deployment.secret_names[key, 0]
+        workload.comment("secrets", f"{name} is a copy of {first}; change both together.")
+    if entry.value is None:
+        return
+    if len(entry.value) > FILE_MAX:
+        problem = f"secret {name} is larger than {FILE_MAX} bytes"
+        deployment.report.unresolved(entry.at, f"{problem}: shorten it, or copy it into a volume")
+    text = entry.value.decode(errors="replace")
+    deployment.texts.append(ScannedText(workload=workload, text=text, at=entry.at, is_secret=True))
