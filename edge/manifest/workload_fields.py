@@ -442,7 +442,9 @@ WORKLOAD_FIELDS = {
         map_of(TEXT), "Configuration files, as path in the container = local file.", bundle="keys"
     ),
     "seeds": Field(
-        map_of(TEXT), "What new volumes start with, as volume name = local folder.", bundle="keys"
+        map_of(TEXT),
+        'What new volumes start with, as volume name = local folder or "".',
+        bundle="keys",
     ),
     "mounts": Field(
         map_of(TEXT), "Read-only files and folders, as container path = local path.", bundle="keys"

@@ -73,9 +73,10 @@ def _report_unknown_name(
         problem = "is the Kubernetes API: turn off what uses it"
     elif service in targets and namespace == deployment.namespace:
         problem = f"is not among the `aliases`: write {targets[service].pod.name}"
+    elif deployment.find("Service", service) and namespace == deployment.namespace:
+        problem = f"belongs to the untranslated Service {service}: add it to a workload's `aliases`"
     elif service in targets and not scanned.is_secret:
-        problem = f"is in another namespace: import again with --namespace {namespace}, or, "
-        problem += OUTSIDE_ADVICE
+        problem = f"is in another namespace: if this one is meant, pass --namespace {namespace}"
     else:
         problem = f"is a Service outside the input: {OUTSIDE_ADVICE}"
     if scanned.is_secret:

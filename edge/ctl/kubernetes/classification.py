@@ -13,6 +13,7 @@ from edge.ctl.kubernetes.drafts import DeploymentDraft
 from edge.ctl.kubernetes.fields import ObjectField
 from edge.ctl.kubernetes.objects import WORKLOAD_KINDS, KubernetesObject
 from edge.manifest.fields import format_path
+from edge.text_utils import join_truncated
 
 HANDLED_KINDS = frozenset(
     {*WORKLOAD_KINDS, *routes.ROUTE_KINDS, *access.BINDING_KINDS, "Service", "NetworkPolicy"}
@@ -39,6 +40,8 @@ KIND_ADVICE = {
         ("IngressRouteTCP", "IngressRouteUDP", "TCPRoute", "UDPRoute", "TLSRoute"),
         'publish the port with `ports` and publish = "site"',
     ),
+    "CustomResourceDefinition": "an operator needs the Kubernetes API, so leave it out",
+    "Cluster": "for a database, add a workload with a volume and `replicate`",
     **dict.fromkeys(("ReplicationSource", "ReplicationDestination"), "add a `backup` table"),
 }
 DEFAULT_KIND_ADVICE = "add a workload that does its job, or check that nothing needs it"
@@ -48,7 +51,8 @@ status metadata.uid metadata.resourceVersion metadata.generation metadata.creati
 metadata.managedFields metadata.selfLink metadata.finalizers metadata.ownerReferences
 template.metadata.name template.metadata.namespace jobTemplate.metadata.name spec.selector
 spec.serviceName spec.clusterIPs spec.ipFamilies spec.healthCheckNodePort spec.templateGeneration
-containers.ports initContainers.ports fieldRef.apiVersion spec.manualSelector
+ports.containerPort ports.name ports.protocol initContainers.ports fieldRef.apiVersion
+spec.manualSelector
 """
 BOOKKEEPING = frozenset(_BOOKKEEPING.split())
 """These only identify objects or record their state. Declared ports are only documentation."""
@@ -127,7 +131,7 @@ REMEDIES = {
     "resources.claims": "list the hardware in `devices`",
     "volumeDevices": "mount the disk on the device, and add the folder to `volumes`",
     "mountPropagation": "only a writable host folder shows later mounts; check that this is enough",
-    "loadBalancerSourceRanges": "published ports are open to the LAN; filter clients in the program",
+    "loadBalancerSourceRanges": "the port is open to the LAN; filter clients in the program",
     "completions": _ONE_RUN,
     "parallelism": _ONE_RUN,
     "completionMode": _ONE_RUN,
@@ -137,6 +141,7 @@ MAX_KEY_STEPS = 3
 
 
 def classify_remainder(deployment: DeploymentDraft) -> None:
+    unknown_kinds = set()
     for item in deployment.objects:
         if item in deployment.translated:
             if item.kind not in SECRET_TEMPLATE_KINDS:
@@ -146,8 +151,12 @@ def classify_remainder(deployment: DeploymentDraft) -> None:
         elif item.kind in IGNORED_KINDS or _is_argo_cd_object(item):
             deployment.report.ignore(item.kind)
         elif item.kind not in HANDLED_KINDS:
-            advice = KIND_ADVICE.get(item.kind, DEFAULT_KIND_ADVICE)
-            deployment.report.unresolved(item.root, f"{item} has no equivalent: {advice}")
+            unknown_kinds.add(item.kind)
+    for kind in sorted(unknown_kinds):
+        items = deployment.of_kind(kind)
+        problem = f"there is no equivalent of {kind} {join_truncated(e.name for e in items)}"
+        advice = KIND_ADVICE.get(kind, DEFAULT_KIND_ADVICE)
+        deployment.report.unresolved(items[0].root, f"{problem}: {advice}")
 
 
 def _is_argo_cd_object(item: KubernetesObject) -> bool:

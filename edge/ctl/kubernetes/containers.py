@@ -26,10 +26,10 @@ def translate_container(
     image = container["image"].required_text().strip()
     if "{{" in image:
         raise container["image"].error(f"cannot import a template: {RENDER_ADVICE}")
-    workload.set("image", process.qualify_image(image), container["image"])
+    workload.set_value("image", process.qualify_image(image), container["image"])
     if container["workingDir"].text():
-        workload.set("working_folder", container["workingDir"].absolute_path(), container)
-    workload.set("init", value=False, at=container)
+        workload.set_value("working_folder", container["workingDir"].absolute_path(), container)
+    workload.set_value("init", value=False, at=container)
     _translate_stop(pod, workload)
     _translate_resources(deployment, workload)
     _translate_user(pod, workload)
@@ -49,12 +49,12 @@ def _translate_stop(pod: PodDraft, workload: WorkloadDraft) -> None:
     seconds = min(at.integer(DEFAULT_GRACE_SECONDS), STOP_TIMEOUT_RANGE[1])
     is_job_default = "run" in workload.table and seconds == DEFAULT_GRACE_SECONDS
     if seconds != DEFAULT_WORKLOAD.stop_after and not is_job_default:
-        workload.set("stop_after", format_exact_duration(seconds), at)
+        workload.set_value("stop_after", format_exact_duration(seconds), at)
     if at.integer() > seconds:
         workload.comment("stop_after", f"This is the maximum; the pod had {at.integer()} seconds.")
     signal = workload.container["lifecycle"]["stopSignal"]
     if signal:
-        workload.set("stop_signal", signal.text(), signal)
+        workload.set_value("stop_signal", signal.text(), signal)
 
 
 def _translate_resources(deployment: DeploymentDraft, workload: WorkloadDraft) -> None:
@@ -90,7 +90,7 @@ def _translate_user(pod: PodDraft, workload: WorkloadDraft) -> None:
     extra_groups = [context["fsGroup"], *context["supplementalGroups"].items()]
     if user:
         suffix = f":{group.integer()}" if group else ""
-        workload.set("user", f"{user.integer()}{suffix}", user)
+        workload.set_value("user", f"{user.integer()}{suffix}", user)
     elif group:
         extra_groups.append(group)
         workload.comment("groups", "runAsGroup is a supplementary group, unless you set `user`.")
@@ -139,7 +139,7 @@ def _capability_names(at: ObjectField) -> set[str]:
 
 def _translate_pod_network(pod: PodDraft, workload: WorkloadDraft) -> None:
     if pod.has_host_network:
-        workload.set("network", "host", pod.spec["hostNetwork"])
+        workload.set_value("network", "host", pod.spec["hostNetwork"])
     for alias in pod.spec["hostAliases"].items():
         for name in alias["hostnames"].texts():
             workload.set_entry("hosts", name, alias["ip"].text(), alias)
@@ -147,7 +147,7 @@ def _translate_pod_network(pod: PodDraft, workload: WorkloadDraft) -> None:
         return
     hostname = pod.spec["hostname"]
     if hostname.text() and "hostname" not in workload.table:
-        workload.set("hostname", hostname.text(), hostname)
+        workload.set_value("hostname", hostname.text(), hostname)
     for sysctl in pod.spec["securityContext"]["sysctls"].items():
         workload.set_entry("sysctls", sysctl["name"].text(), sysctl["value"].text(), sysctl)
 

@@ -21,7 +21,7 @@ _ZONE_PREFIX = re.compile(r"(?:CRON_)?TZ=(\S+)\s+")
 
 def translate_controller(deployment: DeploymentDraft, pod: PodDraft) -> None:
     for workload in pod.workloads:
-        workload.set("every", "*" if pod.is_per_device else "site", pod.owner.root)
+        workload.set_value("every", "*" if pod.is_per_device else "site", pod.owner.root)
     if pod.is_job:
         _translate_job(deployment, pod)
     else:
@@ -42,14 +42,14 @@ def _translate_service(deployment: DeploymentDraft, pod: PodDraft) -> None:
         deployment.report.unresolved(spec["replicas"], f"{problem}: {advice}")
         pod.replicas = 1
     if pod.replicas != 1:
-        pod.main.set("replicas", pod.replicas, spec["replicas"])
+        pod.main.set_value("replicas", pod.replicas, spec["replicas"])
     if pod.owner.kind == "Deployment" and spec["strategy"]["type"].text() == "Recreate":
         for workload in (pod.main, *pod.sidecars):
-            workload.set("order", "stop-first", spec["strategy"])
+            workload.set_value("order", "stop-first", spec["strategy"])
     hostname = pod.spec["hostname"]
     if is_stateful and not pod.has_host_network:
         hostname.mark_handled()
-        pod.main.set("hostname", pod.pod_name, pod.owner.root)
+        pod.main.set_value("hostname", pod.pod_name, pod.owner.root)
 
 
 def _translate_job(deployment: DeploymentDraft, pod: PodDraft) -> None:
@@ -65,9 +65,9 @@ def _translate_job(deployment: DeploymentDraft, pod: PodDraft) -> None:
     limits["timeout"] = format_exact_duration(deadline) if has_limit else "none"
     first, *later = (*pod.init_jobs, pod.main)
     at = pod.owner.spec["schedule"] if is_scheduled else spec
-    first.set("run", _trigger(pod, first) | limits, at)
+    first.set_value("run", _trigger(pod, first) | limits, at)
     for workload in (*later, *pod.sidecars):
-        workload.set("run", dict(limits), spec)
+        workload.set_value("run", dict(limits), spec)
     if first.table["run"].keys().isdisjoint({"at", "called"}):
         first.comment("run", "Unlike a Kubernetes Job, this runs again at each revision.")
         deployment.report.note(f"{pod.name} runs again at each revision")
@@ -99,12 +99,13 @@ def _chain_init_jobs(deployment: DeploymentDraft, pod: PodDraft) -> None:
     for earlier, later in itertools.pairwise((*pod.init_jobs, pod.main)):
         later.append("needs", earlier.name, at)
     if not pod.is_job:
-        restart = f"edgectl restart {deployment.name}/{pod.name}"
         for job in pod.init_jobs:
-            job.set("run", {"retries": INIT_RETRIES}, at)
+            job.set_value("run", {"retries": INIT_RETRIES}, at)
         first = pod.init_jobs[0]
         first.comment("run", "Runs once for each revision, with its own IP address.")
-        first.comment("run", f"After you edit this table, deploy and run `{restart}`.")
+        first.comment(
+            "run", "After you deploy an edit of such a job, `edgectl restart` its service."
+        )
     if (pod.is_job or len(pod.init_jobs) > 1) and not pod.is_per_device:
         deployment.together_reasons.append(f"the jobs of {pod.name} run in order")
 
@@ -118,8 +119,8 @@ def _attach_sidecars(deployment: DeploymentDraft, pod: PodDraft) -> None:
             problem = f"{sidecar.name} is a second container of a job, and cannot share its network"
             deployment.report.unresolved(at, f"{problem}: check that it ends, or remove it")
         elif not pod.has_host_network:
-            sidecar.set("network", "none", at)
-            sidecar.set("network_from", pod.name, at)
+            sidecar.set_value("network", "none", at)
+            sidecar.set_value("network_from", pod.name, at)
         if at.path[-2] == "initContainers":
             deployment.report.note(f"{sidecar.name} no longer starts before {pod.name}")
     if pod.sidecars and not (pod.is_per_device and pod.has_host_network):

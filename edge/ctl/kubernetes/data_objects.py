@@ -13,10 +13,13 @@ from edge.ctl.kubernetes.objects import KubernetesObject
 
 SECRET_TEMPLATE_KINDS = frozenset({"SealedSecret", "ExternalSecret", "Certificate"})
 """The kinds that name a Secret's keys, but not its values."""
+MAX_KEYS = 5000
 REDACTED = "<secret>"
 _KEY = re.compile(r"(?!\.\.|\.$)[-._a-zA-Z0-9]{1,253}")
 _ORDINARY_WORD = re.compile(r"[a-z]{1,11}")
 """A password such as ``postgres`` also occurs as a user, a host and a program."""
+
+_TOKEN = re.compile(r"[A-Za-z0-9+=_]{12,}")
 
 
 class DataEntry(Struct, frozen=True):
@@ -49,9 +52,14 @@ class DataObjects:
 
     def __init__(self, objects: Iterable[KubernetesObject]) -> None:
         self._by_name: dict[tuple[str, str], DataObject] = {}
+        keys = 0
         for item in objects:
             if item.kind in {"ConfigMap", "Secret"}:
                 self._by_name[item.kind, item.name] = DataObject(item, _read_entries(item))
+                keys += len(self._by_name[item.kind, item.name].entries)
+                if keys > MAX_KEYS:
+                    problem = f"cannot import more than {MAX_KEYS} keys of ConfigMaps and Secrets"
+                    raise item.root.error(f"{problem}: leave out those that you do not need")
             elif item.kind in SECRET_TEMPLATE_KINDS:
                 name, data = _read_secret_template(item)
                 self._by_name.setdefault(("Secret", name), data)
@@ -76,8 +84,18 @@ class DataObjects:
             text = (entry.value or b"").decode(errors="replace").strip()
             if len(text) < credentials.MIN_SECRET_CHARS or _ORDINARY_WORD.fullmatch(text):
                 continue
-            if credentials.is_credential(key, text) or credentials.contains_credential(text):
+            is_token = _TOKEN.fullmatch(text) and not text.isalpha()
+            if (
+                is_token
+                or credentials.is_credential(key, text)
+                or credentials.contains_credential(text)
+            ):
                 yield text
+
+
+def without_content_hash(name: str) -> str:
+    """Remove the suffix of a Kustomize generator, which would change with every edit."""
+    return re.sub(r"-[bcdfghkmt2456789]{10}$", "", name)
 
 
 def _read_entries(item: KubernetesObject) -> dict[str, DataEntry]:

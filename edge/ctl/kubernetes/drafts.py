@@ -36,11 +36,12 @@ class WorkloadDraft:
         """The container's origin, for the comment above the table."""
         self.table: dict[str, Any] = {}
         self.origins: dict[KeyPath, ObjectField] = {}
+        self._listed: set[tuple[str, object]] = set()
         self.comments: dict[str, list[str]] = defaultdict(list)
         self.variables: dict[str, str | None] = {}
         """The values that ``$(NAME)`` stands for; None for a secret or an unknown value."""
 
-    def set(self, key: str, value: object, at: ObjectField) -> None:
+    def set_value(self, key: str, value: object, at: ObjectField) -> None:
         self.table[key] = value
         self.origins[key,] = at
 
@@ -51,7 +52,8 @@ class WorkloadDraft:
     def append(self, key: str, value: object, at: ObjectField) -> None:
         """Add a value to a list, unless the list has it."""
         values = self.table.setdefault(key, [])
-        if value not in values:
+        if (key, value) not in self._listed:
+            self._listed.add((key, value))
             self.origins[key, len(values)] = at
             values.append(value)
 
@@ -69,6 +71,8 @@ class PodDraft(Struct, kw_only=True, eq=False):
     """The container that owns the pod's network."""
     sidecars: list[WorkloadDraft]
     init_jobs: list[WorkloadDraft]
+    served_ports: dict[tuple[int, str], int] = {}
+    """A port of `serves` and its protocol → the container's port."""
 
     @property
     def name(self) -> str:
@@ -147,6 +151,9 @@ class DeploymentDraft:
         self.report = report
         self.objects = list(objects)
         self._by_name = {(each.kind, each.name): each for each in self.objects}
+        self._by_kind: dict[str, list[KubernetesObject]] = defaultdict(list)
+        for item in self.objects:
+            self._by_kind[item.kind].append(item)
         self.data = DataObjects(self.objects)
         self.pods: list[PodDraft] = []
         self.stopped_labels: list[dict[str, str]] = []
@@ -169,7 +176,7 @@ class DeploymentDraft:
         return [workload for pod in self.pods for workload in pod.workloads]
 
     def of_kind(self, *kinds: str) -> list[KubernetesObject]:
-        return [each for each in self.objects if each.kind in kinds]
+        return [each for kind in kinds for each in self._by_kind[kind]]
 
     def find(self, kind: str, name: str) -> KubernetesObject | None:
         return self._by_name.get((kind, name))

@@ -18,7 +18,7 @@ from edge.text_utils import join_truncated
 NODE_NAME = "\0node\0"
 """Stands for the device's name until the rest of a value is escaped. No variable has a NUL."""
 MAX_EXPANDED_CHARS = 16 * MAX_TEXT_CHARS  # variables can double each other's length
-_REFERENCE = re.compile(r"\$\$|\$\(([^()]*)\)")
+_REFERENCE = re.compile(r"\$\$|\$\(([^)]*)\)")
 _METADATA_ENTRY = re.compile(r"metadata\.(labels|annotations)\['(.+)'\]")
 _UNSUBSTITUTED = re.compile(r"\$\{[A-Z][A-Z0-9_]*(?::?=[^{}]*)?\}")
 
@@ -52,7 +52,7 @@ def translate_environment(
     for key, source_key in (("entrypoint", "command"), ("command", "args")):
         at = workload.container[source_key]
         if arguments := expand_arguments(deployment, workload, at):
-            workload.set(key, arguments, at)
+            workload.set_value(key, arguments, at)
 
 
 def expand_arguments(
@@ -109,7 +109,9 @@ def _expand(
             )
         return value
 
-    return _REFERENCE.sub(replace, at.text())
+    # Splitting keeps the search linear if a reference is never closed.
+    head, bracket, tail = at.text().rpartition(")")
+    return _REFERENCE.sub(replace, head + bracket) + tail.replace("$$", "$")
 
 
 def _read_env_from(

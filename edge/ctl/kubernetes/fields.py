@@ -17,6 +17,8 @@ from edge.errors import ManifestError
 from edge.manifest.fields import format_path
 from edge.manifest.line_numbers import KeyPath
 
+MAX_LIST_ITEMS = 512  # twice the longest list of a manifest
+MAX_PATH_CHARS = 1024
 RENDER_ADVICE = "render it first, as in `helm template NAME CHART | edgectl import - …`"
 _HELM_TEMPLATE = re.compile(r"\{\{-?\s*(?:\$?\.(?:Values|Release|Chart)\.|include \")")
 _OCTAL = re.compile(r"0o?([0-7]{1,12})")
@@ -87,12 +89,14 @@ class ObjectField(Struct, frozen=True):
         """Return a mapping's entries, sorted by key as an API server returns them."""
         return {key: self[key] for key in sorted(self._mapping())}
 
-    def items(self) -> list["ObjectField"]:
+    def items(self, at_most: int = MAX_LIST_ITEMS) -> list["ObjectField"]:
         self.usage.visited.add(self.path)
         if not self:
             return []
         if not isinstance(self.node, ListNode):
             raise self.error("cannot read this: write a list")
+        if len(self.node.items) > at_most:
+            raise self.error(f"cannot import a list of over {at_most} items: remove some")
         numbered = enumerate(self.node.items)
         return [ObjectField(node, (*self.path, index), self.usage) for index, node in numbered]
 
@@ -156,6 +160,8 @@ class ObjectField(Struct, frozen=True):
         text = self.text()
         if text.startswith("/") or ".." in re.split(r"[/\\]", text) or not text.isprintable():
             raise self.error("cannot use this path: write a relative one without `..`")
+        if len(text) > MAX_PATH_CHARS:
+            raise self.error(f"cannot use a path of over {MAX_PATH_CHARS} characters: shorten it")
         path = posixpath.normpath(text)
         return "" if path == "." else path
 

@@ -33,7 +33,7 @@ def translate_host_path(deployment: DeploymentDraft, mount: VolumeMount, at: Obj
         advice = "list character devices in `devices`, and mount disks on the device"
         deployment.report.unresolved(at, f"{problem}: {advice}")
     elif source == mount.target == LOCAL_TIME:
-        workload.set("timezone", "local", at)
+        workload.set_value("timezone", "local", at)
     elif _is_within(source, ("/dev",)) and not _is_within(source, (SHM_PATH,)):
         suffix = "" if source == mount.target else f":{mount.target}"
         workload.append("devices", source + suffix, at)
@@ -58,7 +58,7 @@ def _mount_folder(
     if is_system or pod.is_per_device:
         return
     for workload in pod.workloads:
-        workload.set("failover", "none", mount.at)
+        workload.set_value("failover", "none", mount.at)
     if pod.init_jobs and mount.workload in pod.init_jobs:
         deployment.together_reasons.append(f"{mount.workload.name} prepares a host folder")
     if "require" not in pod.main.table:

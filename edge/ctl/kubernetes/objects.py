@@ -13,6 +13,7 @@ from edge.errors import ManifestError
 from edge.names import is_name
 from edge.text_utils import join_truncated
 
+MAX_OBJECTS = 5000
 DEFAULT_NAMESPACE = "default"
 WORKLOAD_KINDS = (
     *("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "ReplicationController"),
@@ -66,6 +67,9 @@ def parse_objects(files: Iterable[InputFile], report: ImportReport) -> list[Kube
             continue
         for document in documents:
             objects += _read_objects(document, "")
+            if len(objects) > MAX_OBJECTS:
+                problem = f"cannot import more than {MAX_OBJECTS} objects"
+                raise objects[-1].root.error(f"{problem}: import one application at a time")
     for location in reader.duplicate_keys:
         report.warn(f"{location}: this key is repeated, and only its last value is used")
     return sorted(objects, key=lambda each: (each.kind, each.name))
@@ -102,7 +106,7 @@ def _read_objects(node: YamlNode, default_kind: str) -> Iterator[KubernetesObjec
     kind = default_kind if default_kind and not root["kind"] else root["kind"].required_text()
     version = root["apiVersion"].text("v1")
     if kind.endswith("List") and "items" in node.entries:
-        for entry in root["items"].items():
+        for entry in root["items"].items(MAX_OBJECTS):
             yield from _read_objects(entry.node, kind.removesuffix("List"))
         return
     if version.startswith("kustomize.config.k8s.io/"):

@@ -17,10 +17,7 @@ REPLICATED_KINDS = frozenset({"Deployment", "StatefulSet", "ReplicaSet", "Replic
 
 def add_pods(deployment: DeploymentDraft) -> None:
     """Add a `PodDraft` for each workload object that would run."""
-    owners = sorted(
-        deployment.of_kind(*WORKLOAD_KINDS), key=lambda each: WORKLOAD_KINDS.index(each.kind)
-    )
-    for owner in owners:
+    for owner in deployment.of_kind(*WORKLOAD_KINDS):
         if _is_owned(deployment, owner) or _is_skipped_hook(deployment, owner):
             continue
         template = _pod_template(owner)

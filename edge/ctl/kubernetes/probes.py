@@ -1,5 +1,6 @@
 """Merges a container's readiness, liveness and startup probes into one health check."""
 
+import itertools
 from urllib.parse import quote
 
 from edge.ctl.kubernetes import environment
@@ -9,6 +10,10 @@ from edge.model import Health
 from edge.units import format_exact_duration
 
 PROBE_KEYS = ("readinessProbe", "livenessProbe", "startupProbe")
+MERGED_KEYS = (
+    *("exec", "httpGet", "tcpSocket", "grpc"),
+    *("initialDelaySeconds", "periodSeconds", "timeoutSeconds", "failureThreshold"),
+)
 DEFAULT_PERIOD_SECONDS = 10
 DEFAULT_FAILURES = 3
 URL_CHARACTERS = "/?&=%:@+,;!$'()*"
@@ -18,21 +23,21 @@ Check = dict[str, object]
 def translate_probes(deployment: DeploymentDraft, pod: PodDraft, workload: WorkloadDraft) -> None:
     probes = {key: workload.container[key] for key in PROBE_KEYS}
     probes = {key: probe for key, probe in probes.items() if probe.has_content}
-    if "run" in workload.table:
-        for probe in probes.values():
-            probe.mark_handled()
-            deployment.report.ignore("probes of jobs")
+    for probe, setting in itertools.product(probes.values(), MERGED_KEYS):
+        probe[setting].mark_handled()
+    if probes and "run" in workload.table:
+        deployment.report.ignore("probes of jobs")
         return
     checks = {key: _read_check(deployment, pod, workload, probe) for key, probe in probes.items()}
     usable = [key for key in probes if checks[key]]
     restarts = "livenessProbe" in usable and checks["livenessProbe"] == checks[usable[0]]
     # A check that restarts the container must be as patient as the liveness probe was.
     chosen = "livenessProbe" if restarts else next(iter(usable), "")
-    for key, probe in probes.items():
-        if key != chosen:
-            probe.mark_handled()
     if not chosen:
         return
+    for key in usable:
+        if checks[key] != checks[chosen]:
+            deployment.report.note_about(workload.name, f"the check of the {key} is left out")
     probe = probes[chosen]
     health = checks[chosen] | _timing(probe, workload.container["startupProbe"])
     if not restarts:
@@ -40,12 +45,11 @@ def translate_probes(deployment: DeploymentDraft, pod: PodDraft, workload: Workl
     if "livenessProbe" in usable and not restarts:
         text = "This is the readiness probe. The liveness probe made another check."
         workload.comment("health", text)
-        deployment.report.ignore(f"livenessProbe of {workload.name}")
     if "tcp" in health and not probe["tcpSocket"]:
-        reason = "HTTPS, gRPC or headers"
+        reason = "HTTPS, gRPC, headers or a secret"
         workload.comment("health", f"The probe used {reason}; this only opens a connection.")
-        deployment.report.note(f"{workload.name} has a TCP check instead of a probe with {reason}")
-    workload.set("health", health, probe)
+        deployment.report.note_about(workload.name, f"a TCP check replaces the probe with {reason}")
+    workload.set_value("health", health, probe)
 
 
 def _read_check(
@@ -57,9 +61,8 @@ def _read_check(
             "command": environment.expand_arguments(deployment, workload, probe["exec"]["command"])
         }
     action = probe["httpGet"] or probe["tcpSocket"] or probe["grpc"]
-    action.mark_handled()
     if "network_from" in workload.table:
-        deployment.report.note(f"{workload.name} has no network probe, because it is a sidecar")
+        deployment.report.note_about(workload.name, "the network probes of a sidecar are left out")
         return {}
     port = pod.resolve_port(action["port"]) if action["port"] else 0
     if not port:
@@ -68,7 +71,7 @@ def _read_check(
         return {}
     address = f"{action['host'].text()}:{port}"
     is_plain = action["scheme"].text("HTTP") == "HTTP" and not action["httpHeaders"].has_content
-    if probe["httpGet"] and is_plain:
+    if probe["httpGet"] and is_plain and not deployment.data.has_password(action["path"].text()):
         path = quote(action["path"].text().removeprefix("/"), URL_CHARACTERS, errors="replace")
         return {"http": f"http://{address}/{path}"}
     return {"tcp": address}

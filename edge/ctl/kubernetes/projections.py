@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from edge.ctl.compose import credentials
 from edge.ctl.kubernetes import secrets
-from edge.ctl.kubernetes.data_objects import DataEntry, SecretKey
+from edge.ctl.kubernetes.data_objects import DataEntry, SecretKey, without_content_hash
 from edge.ctl.kubernetes.drafts import (
     DeploymentDraft,
     MountedFile,
@@ -138,7 +138,9 @@ class ProjectionTranslator:
         identity = tuple((path, file.key, _is_executable(file)) for path, file in plain.items())
         if identity not in self._folders:
             owner = next(iter(plain.values())).key.owner
-            self._folders[identity] = unique_name(owner, set(self._folders.values()))
+            self._folders[identity] = unique_name(
+                without_content_hash(owner), set(self._folders.values())
+            )
         return f"{self._deployment.name}/{self._folders[identity]}"
 
     def _add_file(self, workload: WorkloadDraft, path: str, file: _ProjectedFile) -> None:

@@ -1,6 +1,9 @@
 """Collects what an import reports to the user."""
 
+from collections import defaultdict
+
 from edge.ctl.kubernetes.fields import ObjectField
+from edge.text_utils import join_truncated
 
 
 class ImportReport:
@@ -10,6 +13,7 @@ class ImportReport:
         self._unresolved: dict[str, tuple[str, int]] = {}
         self._warnings: dict[str, None] = {}
         self._notes: dict[str, None] = {}
+        self._subjects: dict[str, dict[str, None]] = defaultdict(dict)
         self._ignored: set[str] = set()
 
     def unresolved(self, at: ObjectField, text: str) -> None:
@@ -21,6 +25,10 @@ class ImportReport:
 
     def note(self, text: str) -> None:
         self._notes[text] = None
+
+    def note_about(self, workload: str, text: str) -> None:
+        """Add a note that is printed once for all workloads that it applies to."""
+        self._subjects[text][workload] = None
 
     def ignore(self, name: str) -> None:
         """Name a field or object that has no effect on the manifest."""
@@ -35,6 +43,7 @@ class ImportReport:
         ignored = ", ".join(sorted(self._ignored, key=lambda name: (name.lower(), name)))
         return [
             *(f"note: {text}" for text in self._notes),
+            *(f"note: {join_truncated(names)}: {text}" for text, names in self._subjects.items()),
             *([f"note: ignored: {ignored}"] if ignored else []),
             *(f"warning: {text}" for text in self._warnings),
         ]

@@ -89,7 +89,7 @@ def _find_obstacle(route: _Route, target: ServiceTarget | None) -> str:
         return "an invalid host name"
     if not _PLAIN_PATH.fullmatch(route.path):
         return "a path with a pattern"
-    if target is None or route.port not in target.ports:
+    if target is None or not target.ports.get(route.port):
         return f"port {route.port} of Service {route.service}, which is not imported"
     if target.pod.has_host_network:
         return f"{target.pod.name}, which has only its device's address"

@@ -104,7 +104,7 @@ def finish_placement(deployment: DeploymentDraft) -> None:
                 workload.table["every"] = "site"
     if any("failover" in each.table for each in deployment.workloads):
         for workload in deployment.workloads:
-            workload.set("failover", "none", workload.container)
+            workload.set_value("failover", "none", workload.container)
     if len(deployment.pods) > 1:
         names = join_truncated(pod.name for pod in deployment.pods)
         deployment.report.note(f"{names} share one device at each site, because {reason}")

@@ -2,7 +2,8 @@
 
 import itertools
 
-from edge.ctl.kubernetes.data_objects import DataEntry, SecretKey
+from edge.ctl.compose.service.syntax import to_manifest_name
+from edge.ctl.kubernetes.data_objects import DataEntry, SecretKey, without_content_hash
 from edge.ctl.kubernetes.drafts import DeploymentDraft, ScannedText, WorkloadDraft, unique_name
 from edge.model import FILE_MAX
 from edge.names import LABEL_MAX
@@ -11,11 +12,14 @@ from edge.secret_files import WORLD_READABLE_PREFIX
 
 def _stem(key: SecretKey) -> str:
     """Return the text that names a secret. If it is too long, the object's name is shortened."""
+    owner = without_content_hash(key.owner).removesuffix("-secrets").removesuffix("-secret")
     prefix = WORLD_READABLE_PREFIX if key.is_readable else ""
     if f"{key.owner}-".startswith(WORLD_READABLE_PREFIX) and not key.is_readable:
         prefix = "secret-"
+    if to_manifest_name(key.key).startswith(f"{owner}-"):
+        return f"{prefix}{key.key}"
     room = max(LABEL_MAX - len(prefix) - len(key.key) - 1, 0)
-    return f"{prefix}{key.owner[:room]}-{key.key}"
+    return f"{prefix}{owner[:room]}-{key.key}"
 
 
 def add_secret(

@@ -11,6 +11,8 @@ from edge.ctl.kubernetes.objects import KubernetesObject
 from edge.manifest.converters import HOST_NAME_MAX
 
 FIRST_NODE_PORT = 30_000
+INGRESS_PORTS = frozenset({80, 443})
+MAX_SERVICE_PORTS = 1024
 API_SERVICE = "kubernetes"
 ADDRESS_ANNOTATIONS = ("loadbalancerips", "/ips")
 """The endings of the annotations with which MetalLB, kube-vip and Cilium assign an address."""
@@ -34,7 +36,12 @@ def translate_services(deployment: DeploymentDraft) -> dict[str, ServiceTarget]:
     for pod in deployment.pods:
         _translate_host_ports(pod)
     targets = {}
+    ports = 0
     for service in deployment.of_kind("Service"):
+        ports += len(service.spec["ports"].items())
+        if ports > MAX_SERVICE_PORTS:
+            problem = f"cannot import Services with more than {MAX_SERVICE_PORTS} ports"
+            raise service.root.error(f"{problem}: import one application at a time")
         if service.name == API_SERVICE and not service.spec["selector"]:
             continue
         if pod := _select_pod(deployment, service):
@@ -99,12 +106,12 @@ def _translate_service(
             deployment.report.ignore(f"port {number} of {service}, which no container has")
             continue
         outer = target if is_headless else number  # a headless Service does not map ports
+        if not pod.has_host_network:
+            outer = _serve(deployment, pod, port, outer, target)
         served |= {str(number): outer, port["name"].text(): outer}
         _publish(deployment, service, pod, port, target)
         if pod.has_host_network:
             port.mark_handled()
-        else:
-            pod.main.append("serves", _format_port(outer, target, port["protocol"]), port)
     if pod.has_host_network:
         deployment.report.note(f"{pod.name} is on the host's network, so {service} has no DNS name")
         return served
@@ -114,13 +121,28 @@ def _translate_service(
     return served
 
 
+def _serve(
+    deployment: DeploymentDraft, pod: PodDraft, port: ObjectField, outer: int, target: int
+) -> int:
+    """Add a port to `serves` and return it, or 0. All names of a workload share its ports."""
+    protocol = port["protocol"]
+    for number in (outer, target):
+        if pod.served_ports.setdefault((number, protocol.text("TCP")), target) == target:
+            pod.main.append("serves", _format_port(number, target, protocol), port)
+            return number
+        problem = f"the Services of {pod.name} send port {outer} to different container ports"
+        advice = f"give container port {target} its own in `serves`, and adjust its clients"
+        deployment.report.unresolved(port, f"{problem}: {advice}")
+    return 0
+
+
 def _serve_declared_ports(
     deployment: DeploymentDraft, service: KubernetesObject, pod: PodDraft
 ) -> None:
     """Serve the containers' other ports too, because a headless Service gives the pod's address."""
     for port in pod.declared_ports:
         number = port["containerPort"].integer()
-        pod.main.append("serves", _format_port(number, number, port["protocol"]), port)
+        _serve(deployment, pod, port, number, number)
     if pod.replicas > 1 or pod.is_per_device:
         deployment.report.note(f"the headless {service} now has one address for all replicas")
 
@@ -162,8 +184,15 @@ def _publish(
     if not outer:
         outer = _free_node_port(deployment)
         deployment.report.note(f"{service} names no node port, so {pod.name} gets {outer}")
+    if "ports" in pod.main.table and "publish" not in pod.main.table:
+        deployment.report.note_about(
+            pod.name, "host ports are now open on every device of the site"
+        )
     pod.main.append("ports", _format_port(outer, target, port["protocol"]), port)
-    pod.main.set("publish", "site", spec["type"])
+    if outer in INGRESS_PORTS and deployment.of_kind("Ingress", "HTTPRoute"):
+        problem = f"{pod.name} publishes port {outer}, which an ingress needs too"
+        deployment.report.warn(f"{port.location}: {problem}; change it in `ports`")
+    pod.main.set_value("publish", "site", spec["type"])
     has_annotation = any(key.lower().endswith(ADDRESS_ANNOTATIONS) for key in service.annotations)
     if spec["loadBalancerIP"].text() or spec["externalIPs"].has_content or has_annotation:
         advice = "a site has one floating address, which `edgectl site address` sets"

@@ -1,7 +1,7 @@
 """Translates volume mounts: claims and ``emptyDir`` here, and the other types in their modules."""
 
 import re
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 
 from edge.ctl.kubernetes import containers, environment, host_paths, pods, projections, scheduling
@@ -14,10 +14,12 @@ from edge.text_utils import join_truncated
 
 TOKEN_VOLUME_PREFIX = "kube-api-access-"  # noqa: S105 - the API server adds it to every pod
 PROVISIONER_ANNOTATION = "pv.kubernetes.io/provisioned-by"
+STATIC_CLASSES = frozenset({"", "manual", "local-storage"})
+"""The storage classes that, by convention, have no provisioner."""
 SHARE_ADVICE = "mount the share on the device, and add it to `volumes`"
-MAX_MOUNTS_PER_CONTAINER = 256
 _TEMPORARY_FOLDER = re.compile(r"/tmp|/run(?:/.*)?|/var/run/.*")  # noqa: S108 - in a container
 _FILE_NAME = re.compile(r".*\.(?:cfg|conf|db|env|ini|json|log|sqlite3?|toml|txt|xml|ya?ml)")
+_PROVISIONED_NAME = re.compile(r"pvc-[0-9a-f]{8}-[0-9a-f-]+")
 _SHARE_DRIVER = re.compile(r"nfs|smb|cifs|cephfs|s3|rclone|juicefs")
 
 
@@ -59,12 +61,7 @@ def _read_mounts(deployment: DeploymentDraft, pod: PodDraft) -> Iterator[VolumeM
         volumes |= {each["metadata"]["name"].required_text(): each for each in templates}
     unused = dict(volumes)
     for workload in pod.workloads:
-        entries = workload.container["volumeMounts"]
-        if len(entries.items()) > MAX_MOUNTS_PER_CONTAINER:
-            raise entries.error(
-                f"cannot import over {MAX_MOUNTS_PER_CONTAINER} mounts: remove some"
-            )
-        for at in entries.items():
+        for at in workload.container["volumeMounts"].items():
             name = at["name"].required_text()
             unused.pop(name, None)
             if name not in volumes:
@@ -143,7 +140,7 @@ def _translate_claim(
         problem = f"{first.workload.name} mounts the claim {name}, which is not in the input"
         advice = "accept a new volume, or write the host folder in `volumes`"
         deployment.report.unresolved(first.volume, f"{problem}: {advice}")
-    deployment.report.ignore("the size, class and access modes of claims")
+    deployment.report.ignore("the sizes and classes of claims")
     if claim:
         deployment.mark_translated(claim)
     if spec["dataSource"].has_content or spec["dataSourceRef"].has_content:
@@ -163,20 +160,25 @@ def _find_static_volume(
     volumes = deployment.of_kind("PersistentVolume")
     if name := spec["volumeName"].text():
         matches = [each for each in volumes if each.name == name]
-        if not matches and not name.startswith("pvc-"):
-            problem = (
-                f"the claim {claim} binds to PersistentVolume {name}, which is not in the input"
-            )
-            advice = "accept a new volume, or write the host folder in `volumes`"
-            deployment.report.unresolved(spec["volumeName"], f"{problem}: {advice}")
+        is_static = not _PROVISIONED_NAME.fullmatch(name)
     else:
         reserved = [each for each in volumes if _is_reserved_for(each, claim, deployment.namespace)]
         matches = reserved or _free_volumes(deployment, claim, spec)
+        storage_class = spec["storageClassName"]
+        has_static_class = bool(storage_class) and storage_class.text() in STATIC_CLASSES
+        is_static = has_static_class or spec["selector"].has_content
     if not matches:
+        if is_static:
+            problem = f"the claim {claim} binds to a PersistentVolume that is not in the input"
+            advice = "accept a new volume, or write the host folder in `volumes`"
+            deployment.report.unresolved(spec, f"{problem}: {advice}")
         return None
-    deployment.mark_translated(matches[0])
-    matches[0].spec.mark_handled()
-    return None if PROVISIONER_ANNOTATION in matches[0].annotations else matches[0]
+    volume = matches[0]
+    deployment.mark_translated(volume)
+    volume.spec.mark_handled()
+    # People also write the annotation by hand, but do not choose such a name.
+    is_provisioned = PROVISIONER_ANNOTATION in volume.annotations and volume.name.startswith("pvc-")
+    return None if is_provisioned else volume
 
 
 def _is_reserved_for(volume: KubernetesObject, claim: str, namespace: str) -> bool:
@@ -233,11 +235,17 @@ def _keep_with_data(deployment: DeploymentDraft, claim: str, mounts: list[Volume
         if pod.is_per_device:
             continue
         for workload in pod.workloads:
-            workload.set("failover", "none", mounts[0].at)
-        if not pod.is_job:
+            workload.set_value("failover", "none", mounts[0].at)
+        if not (pod.is_job or _writes_to_host(pod)):
             deployment.report.note(f"{pod.name} needs `replicate` to fail over")
             text = "To fail over with the data, remove `failover` and write `replicate = true`."
             pod.main.comment("failover", text)
+
+
+def _writes_to_host(pod: PodDraft) -> bool:
+    """Return whether a pod has a writable host folder, which rules out `replicate`."""
+    entries = (entry for each in pod.workloads for entry in each.table.get("volumes", ()))
+    return any(entry.startswith("/") and ":ro" not in entry for entry in entries)
 
 
 def _add_volumes(
@@ -258,7 +266,7 @@ def _add_volumes(
         workloads = list(dict.fromkeys(mount.workload.name for mount in users))
         if len(workloads) > 1 and not all(mount.pod.is_per_device for mount in users):
             deployment.together_reasons.append(f"{join_truncated(workloads)} share a volume")
-        if any(other != sub_path and _is_inside(sub_path, other) for other in by_sub_path):
+        if any(parent in by_sub_path for parent in _parents(sub_path)):
             problem = f"{stem} is mounted both with and above a subPath, now as separate volumes"
             advice = "mount one volume in all of them, and adjust the programs' paths"
             deployment.report.unresolved(users[0].at, f"{problem}: {advice}")
@@ -267,8 +275,20 @@ def _add_volumes(
             deployment.report.unresolved(users[0].at, f"{problem}: mount its folder instead")
 
 
-def _is_inside(sub_path: str, folder: str) -> bool:
-    return not folder or f"{sub_path}/".startswith(f"{folder}/")
+def _parents(sub_path: str) -> list[str]:
+    """Return the folders above a path in a volume; "" is the volume itself."""
+    steps = sub_path.split("/") if sub_path else []
+    return ["/".join(steps[:count]) for count in range(len(steps))]
+
+
+def _shared_sub_paths(mounts: list[VolumeMount]) -> set[str]:
+    """Return the paths of a volume whose files are visible in more than one mount."""
+    counts = Counter(mount.sub_path for mount in mounts)
+    shared = {path for path, count in counts.items() if count > 1}
+    for path in counts:
+        if outer := counts.keys() & _parents(path):
+            shared |= {path, *outer}
+    return shared
 
 
 def _translate_empty_dir(
@@ -279,16 +299,12 @@ def _translate_empty_dir(
     volume["ephemeral"].mark_handled()
     is_memory = volume["emptyDir"]["medium"].text() == "Memory"
     on_disk = []
+    shared = _shared_sub_paths(mounts)
     for mount in mounts:
-        sharing = [
-            other
-            for other in mounts
-            if _is_inside(mount.sub_path, other.sub_path)
-            or _is_inside(other.sub_path, mount.sub_path)
-        ]
+        is_shared = mount.sub_path in shared
         if mount.target == SHM_PATH:
-            _set_shared_memory(deployment, mount, is_shared=len(sharing) > 1)
-        elif len(sharing) == 1 and (is_memory or _TEMPORARY_FOLDER.fullmatch(mount.target)):
+            _set_shared_memory(deployment, mount, is_shared=is_shared)
+        elif not is_shared and (is_memory or _TEMPORARY_FOLDER.fullmatch(mount.target)):
             limit = volume["emptyDir"]["sizeLimit"]
             size = (
                 f"size={containers.format_size(limit)}," if is_memory and limit.quantity() else ""
@@ -297,7 +313,7 @@ def _translate_empty_dir(
         else:
             on_disk.append(mount)
             mount.workload.comment("volumes", "A volume that was an emptyDir is never emptied.")
-            if len(sharing) > 1 and mount.workload in pod.init_jobs and not mount.is_read_only:
+            if is_shared and mount.workload in pod.init_jobs and not mount.is_read_only:
                 problem = f"{mount.workload.name} writes to an emptyDir, which is no longer emptied"
                 advice = "check that it can run again over its earlier files"
                 deployment.report.unresolved(mount.at, f"{problem}: {advice}")
@@ -316,7 +332,7 @@ def _set_shared_memory(deployment: DeploymentDraft, mount: VolumeMount, *, is_sh
     limit = mount.volume["emptyDir"]["sizeLimit"]
     limit = limit or mount.workload.container["resources"]["limits"]["memory"]
     if limit.quantity():
-        mount.workload.set("shm_size", containers.format_size(limit), limit)
+        mount.workload.set_value("shm_size", containers.format_size(limit), limit)
     else:
         deployment.report.note(f"{name} has 64 MiB in {SHM_PATH}; for more, write `shm_size`")
     if is_shared:

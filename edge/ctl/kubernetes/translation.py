@@ -113,7 +113,11 @@ def _no_workload_error(
         return others[0].root.error(f"{problem}: pass --namespace {others[0].namespace}")
     if charts:
         return charts[0].root.error(f"cannot import {charts[0]}: {classification.CHART_ADVICE}")
+    stopped = [each for each in parsed if each.spec["replicas"].peek() == "0"]
+    if stopped:
+        problem = f"cannot import {stopped[0]}, which has no replicas"
+        return stopped[0].spec["replicas"].error(f"{problem}: scale it to at least one")
     problem = "cannot find a workload to run: add a Deployment, StatefulSet, DaemonSet, Job or Pod"
     if parsed:
-        return parsed[0].root.error(f"{problem} with at least one replica")
+        return parsed[0].root.error(problem)
     return ManifestError(problem, file=files[0].name if files else "")

@@ -9,7 +9,7 @@ from edge.ctl import main
 
 COMPOSE = "name: shop\nservices:\n  web:\n    image: registry.example/web:1\n"
 POD = "apiVersion: v1\nkind: Pod\nmetadata:\n  name: web\n"
-GLOSSARY = "docs/concepts/glossary.md"
+IMPORT = "edgectl import"
 
 
 @pytest.fixture
@@ -94,19 +94,19 @@ def test_validate_reports_missing_invalid_and_oversized_files(edgectl):
     ],
 )
 @pytest.mark.parametrize("command", ["validate", "convert"])
-def test_kubernetes_files_point_to_the_glossary(edgectl, command, name, text):
+def test_kubernetes_files_point_to_import(edgectl, command, name, text):
     Path(name).write_text(text)
-    assert GLOSSARY in edgectl(command, name, code=1).err
+    assert IMPORT in edgectl(command, name, code=1).err
 
 
-def test_a_folder_of_kubernetes_files_points_to_the_glossary(edgectl):
+def test_a_folder_of_kubernetes_files_points_to_import(edgectl):
     Path("all.yaml").write_text(f"{POD}---\n{POD}")
-    assert GLOSSARY in edgectl("validate", ".", code=1).err
+    assert IMPORT in edgectl("validate", ".", code=1).err
 
 
 def test_an_embedded_kubernetes_object_does_not_hide_the_real_error(edgectl):
     Path("a.toml").write_text(f'name = "a"\n[workload.a]\nenv.A = """\n{POD}"""\n')
-    assert GLOSSARY not in edgectl("validate", "a.toml", code=1).err
+    assert IMPORT not in edgectl("validate", "a.toml", code=1).err
 
 
 def test_schema_prints_json(edgectl):
