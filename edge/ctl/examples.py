@@ -27,8 +27,8 @@ EXAMPLES = {
     "run": {"shop/report": "on one device", "shop/report --all": "every replica"},
     "rollout undo": {"shop": "the previous revision", "shop --to 4": "a particular one"},
     "import": {
-        "k8s/ --site berlin": "a folder of YAML files",
-        "- --site 'shop-*' --secrets-into ../secrets": "from kubectl or helm",
+        "k8s/ --site berlin": "a folder",
+        "- --site berlin --secrets-into ../secrets": "from a pipe",
     },
     "secret set": {
         "shop/token --from-file token.txt": "for all sites",

@@ -17,7 +17,7 @@ from edge.ctl.commands.plan import EXIT_CODE_OPTION, errors_exit_as_failure, exi
 from edge.ctl.commands.shared import confirmation
 from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.deploy import submission
-from edge.ctl.deploy.loading import deployed_reading, local_folders
+from edge.ctl.deploy.loading import deployed_reading, local_folders, manifests
 from edge.ctl.deploy.previews import data_warnings, evictions
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.deploy.revisions import overrides
@@ -38,12 +38,23 @@ from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.waiting import watch
 from edge.ctl.waiting.operation import DEFAULT_TIMEOUT
-from edge.errors import ConfigError
+from edge.errors import ConfigError, ManifestError
 from edge.text_utils import join_truncated, pluralise
 
 
+def _check_folder(_ctx: click.Context, _param: click.Parameter, path: Path) -> Path:
+    """Reject a file, and name `edgectl import` if it is one for `kubectl apply`."""
+    if path.is_dir():
+        return path
+    try:
+        manifests.refuse_kubernetes(path)
+    except ManifestError as error:
+        raise click.BadParameter(str(error)) from error
+    raise click.BadParameter(f"{path} is a file; name its folder, or use `edgectl deploy`")
+
+
 @click.command()
-@click.argument("folder", type=click.Path(path_type=Path, exists=True, file_okay=False))
+@click.argument("folder", type=click.Path(path_type=Path, exists=True), callback=_check_folder)
 @click.option("--prune", is_flag=True, help="Delete deployments not in FOLDER.")
 @click.option("--adopt", is_flag=True, help="Take over deployments applied from another folder.")
 @click.option("--timeout", type=DURATION_PARAM, help="How long to wait for each deployment.")

@@ -6,7 +6,7 @@ name a field by the end of its path, without list indexes.
 
 from collections.abc import Iterator
 
-from edge.ctl.compose.document.nodes import ListNode
+from edge.ctl.compose.document.nodes import ListNode, MapNode
 from edge.ctl.kubernetes import access, routes
 from edge.ctl.kubernetes.data_objects import SECRET_TEMPLATE_KINDS
 from edge.ctl.kubernetes.drafts import DeploymentDraft
@@ -68,6 +68,7 @@ DEFAULTS = {
     "hostIPC": "false",
     "hostPID": "false",
     "hostUsers": "true",
+    "imagePullPolicy": "IfNotPresent",
     "internalTrafficPolicy": "Cluster",
     "ipFamilyPolicy": "SingleStack",
     "minReadySeconds": "0",
@@ -82,6 +83,9 @@ DEFAULTS = {
     "publishNotReadyAddresses": "false",
     "restartPolicy": "Always",
     "revisionHistoryLimit": "10",
+    "rollingUpdate.maxSurge": "25% 0",
+    "rollingUpdate.maxUnavailable": "25% 1",
+    "rollingUpdate.partition": "0",
     "runAsNonRoot": "false",
     "schedulerName": "default-scheduler",
     "sessionAffinity": "None",
@@ -94,6 +98,9 @@ DEFAULTS = {
     "terminationMessagePath": "/dev/termination-log",
     "terminationMessagePolicy": "File",
     "tty": "false",
+    "updateStrategy.type": "RollingUpdate",
+    "whenDeleted": "Retain",
+    "whenScaled": "Retain",
 }
 """The values that need no translation; an API server fills in most of them."""
 _IGNORED = """
@@ -169,7 +176,7 @@ def _classify_fields(deployment: DeploymentDraft, item: KubernetesObject) -> Non
         item.root["type"].mark_handled()
     for field in _unused_fields(item.root):
         keys = _table_keys(field)
-        if any(field.peek() in DEFAULTS.get(key, "").split() for key in keys):
+        if _is_default(field):
             continue
         if name := next((IGNORED[key] for key in keys if key in IGNORED), ""):
             deployment.report.ignore(name)
@@ -180,6 +187,13 @@ def _classify_fields(deployment: DeploymentDraft, item: KubernetesObject) -> Non
             name = "an unknown field"  # a typo can turn a value into a key
         problem = f"{item} has {name}, which is not translated"
         deployment.report.unresolved(field, f"{problem}: {remedy or DEFAULT_REMEDY}")
+
+
+def _is_default(field: ObjectField) -> bool:
+    if isinstance(field.node, MapNode):
+        entries = field.entries().values()
+        return bool(entries) and all(map(_is_default, entries))
+    return any(field.peek() in DEFAULTS.get(key, "").split() for key in _table_keys(field))
 
 
 def _table_keys(field: ObjectField) -> list[str]:

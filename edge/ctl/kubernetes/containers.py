@@ -106,6 +106,10 @@ def _translate_security(
     added = _capability_names(context["capabilities"]["add"])
     dropped = _capability_names(context["capabilities"]["drop"])
     for_root = set() if "ALL" in dropped else set(ROOT_CAPABILITIES) - dropped
+    can_escalate = context["allowPrivilegeEscalation"].boolean(default=True)
+    if not can_escalate and _security_field(pod, workload, "runAsUser").integer():
+        # No process can become root, but a program with this file capability needs it to start.
+        for_root &= {"NET_BIND_SERVICE"}
     for_root |= added.intersection(ROOT_CAPABILITIES)
     for_all = added.difference(ROOT_CAPABILITIES)
     if for_all:
@@ -115,7 +119,7 @@ def _translate_security(
         workload.comment(
             "security", "Kubernetes allowed this; remove what the image does not need."
         )
-    if context["allowPrivilegeEscalation"].boolean(default=True) and (for_root or for_all):
+    if can_escalate and (for_root or for_all):
         workload.set_entry("security", "privileges", value=True, at=context)
     if context["readOnlyRootFilesystem"].boolean():
         workload.set_entry("security", "read_only", value=True, at=context)

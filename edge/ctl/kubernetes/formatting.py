@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from edge.ctl.kubernetes.drafts import DeploymentDraft, WorkloadDraft
 from edge.ctl.output import toml
+from edge.model import CAPABILITIES
 from edge.text_utils import escape_unprintable
 
 _KEY_ORDER = """
@@ -69,7 +70,7 @@ def _setting_lines(key: str, value: object, indent: str) -> Iterator[str]:
         yield f"{indent}}}{end}"
     elif isinstance(value, list):
         items = [f"{_format_scalar(item)}," for item in value]
-        if key in PACKED_LISTS:
+        if key in PACKED_LISTS and set(value) <= set(CAPABILITIES):
             items = textwrap.wrap(" ".join(items), toml.LINE_WIDTH - len(inner))
         yield from (f"{start}[", *(inner + item for item in items), f"{indent}]{end}")
     else:

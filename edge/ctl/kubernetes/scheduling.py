@@ -6,7 +6,6 @@ from edge.ctl.kubernetes import pods
 from edge.ctl.kubernetes.drafts import DeploymentDraft, PodDraft
 from edge.ctl.kubernetes.fields import ObjectField
 from edge.substitution import NODE_LABEL
-from edge.text_utils import join_truncated
 
 HOST_NAME_LABELS = frozenset({"kubernetes.io/hostname", "k3s.io/hostname", "metadata.name"})
 PLATFORM_LABELS = frozenset(
@@ -106,5 +105,4 @@ def finish_placement(deployment: DeploymentDraft) -> None:
         for workload in deployment.workloads:
             workload.set_value("failover", "none", workload.container)
     if len(deployment.pods) > 1:
-        names = join_truncated(pod.name for pod in deployment.pods)
-        deployment.report.note(f"{names} share one device at each site, because {reason}")
+        deployment.report.note(f"all workloads share one device at each site, because {reason}")

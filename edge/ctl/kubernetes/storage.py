@@ -10,7 +10,6 @@ from edge.ctl.kubernetes.fields import ObjectField
 from edge.ctl.kubernetes.objects import KubernetesObject
 from edge.ctl.kubernetes.projections import ProjectionTranslator, VolumeMount
 from edge.manifest.mounts import SHM_PATH
-from edge.text_utils import join_truncated
 
 TOKEN_VOLUME_PREFIX = "kube-api-access-"  # noqa: S105 - the API server adds it to every pod
 PROVISIONER_ANNOTATION = "pv.kubernetes.io/provisioned-by"
@@ -265,7 +264,7 @@ def _add_volumes(
             mount.workload.comment("seeds", "An empty seed makes a new volume writable.")
         workloads = list(dict.fromkeys(mount.workload.name for mount in users))
         if len(workloads) > 1 and not all(mount.pod.is_per_device for mount in users):
-            deployment.together_reasons.append(f"{join_truncated(workloads)} share a volume")
+            deployment.together_reasons.append(f"{workloads[0]} and {workloads[1]} share a volume")
         if any(parent in by_sub_path for parent in _parents(sub_path)):
             problem = f"{stem} is mounted both with and above a subPath, now as separate volumes"
             advice = "mount one volume in all of them, and adjust the programs' paths"

@@ -3,7 +3,7 @@
 import re
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -19,8 +19,9 @@ from edge.ctl.deploy.loading.project_folder import (
     ProjectFolder,
 )
 from edge.ctl.home import contexts
-from edge.errors import ManifestError
+from edge.errors import ConfigError, ManifestError
 from edge.manifest import Manifest, builds, folder_archives, values
+from edge.text_utils import UTF_16_BOMS
 from edge.units import KIB
 
 if TYPE_CHECKING:
@@ -111,6 +112,29 @@ def _text(path: Path) -> tuple[str, str]:
     if str(path) == "-":
         content = sys.stdin.buffer.read(MAX_PROJECT_FILE_BYTES + 1)
         if len(content) > MAX_PROJECT_FILE_BYTES:
+            if kubernetes.is_kubernetes(content.decode(errors="replace")):
+                raise kubernetes.refusal(STDIN_NAME)
             raise ManifestError(f"cannot read it: {FILE_TOO_LARGE_MESSAGE}", file=STDIN_NAME)
         return contexts.decode_text(content, STDIN_NAME, ManifestError), STDIN_NAME
-    return contexts.read_text(path, MAX_PROJECT_FILE_BYTES, ManifestError), str(path)
+    try:
+        return contexts.read_text(path, MAX_PROJECT_FILE_BYTES, ManifestError), str(path)
+    except ConfigError:  # such as a folder, or a large export
+        refuse_kubernetes(path)
+        raise
+
+
+def refuse_kubernetes(path: Path) -> None:
+    """Raise if a file begins with a Kubernetes object, or a folder has only such YAML files."""
+    with suppress(OSError):
+        paths = [path]
+        if path.is_dir():
+            paths = [each for each in path.iterdir() if each.suffix in {".toml", *YAML_SUFFIXES}]
+        if paths and all(each.is_file() and _begins_like_kubernetes(each) for each in paths):
+            raise kubernetes.refusal(str(path))
+
+
+def _begins_like_kubernetes(path: Path) -> bool:
+    with path.open("rb") as file:
+        start = file.read(MAX_PROJECT_FILE_BYTES)
+    encoding = "utf-16" if start.startswith(UTF_16_BOMS) else "utf-8-sig"
+    return kubernetes.is_kubernetes(start.decode(encoding, errors="replace"))

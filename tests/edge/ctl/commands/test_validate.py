@@ -104,6 +104,19 @@ def test_a_folder_of_kubernetes_files_points_to_import(edgectl):
     assert IMPORT in edgectl("validate", ".", code=1).err
 
 
+def test_apply_of_a_kubernetes_file_points_to_import(edgectl):
+    Path("pod.yaml").write_text(POD)
+    Path("compose.yaml").write_text(COMPOSE)
+    assert IMPORT in edgectl("apply", "pod.yaml", code=2).err
+    assert IMPORT not in edgectl("apply", "compose.yaml", code=2).err
+
+
+def test_a_large_export_or_its_folder_points_to_import(edgectl):
+    Path("all.yaml").write_text(POD + "#" * 2**20)
+    assert IMPORT in edgectl("validate", "all.yaml", code=1).err
+    assert IMPORT in edgectl("convert", ".", code=1).err
+
+
 def test_an_embedded_kubernetes_object_does_not_hide_the_real_error(edgectl):
     Path("a.toml").write_text(f'name = "a"\n[workload.a]\nenv.A = """\n{POD}"""\n')
     assert IMPORT not in edgectl("validate", "a.toml", code=1).err
