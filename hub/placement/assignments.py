@@ -345,6 +345,9 @@ def _drop_renamed(desired: DesiredPlacement, places: dict[Slot, NodeName]) -> di
 
 def _is_new_writer(desired: DesiredPlacement, slot: Slot, source: str, old: Deployment) -> bool:
     """Return whether a replica takes a volume over from the workloads of revision ``old``."""
+    assigned = target_spec(desired, slot)
+    if assigned and source not in volumes.writable_mount_sources(assigned[1]):
+        return False  # the rollout has not reached it
     before = _same_workload(slot, old)
     if before is None:
         return True
