@@ -317,7 +317,7 @@ def _volume_causes(
         or _was_displaced_before_start(facts, slot, allowed)
     ):
         yield Cause.NO_DATA
-    if not holders and workload.failover == "none" and facts.lost and _has_copy(facts, revision):
+    if not holders and workload.failover == "none" and facts.lost and has_copy(facts, revision):
         yield Cause.NO_DATA  # the copy is from before `replicate` was removed
     if not any(each.replicate for each in group) and _has_outdated_original(facts, slot, holders):
         yield Cause.NO_DATA
@@ -350,10 +350,10 @@ def suitable_devices(facts: Facts, revision: Deployment, slot: str) -> set[str]:
 
 def _has_lost_original(facts: Facts, revision: Deployment, workload: Workload) -> bool:
     """Return whether a lost device may have had data that no copy replaces by itself."""
-    return bool(facts.lost) and (workload.failover == "none" or not _has_copy(facts, revision))
+    return bool(facts.lost) and (workload.failover == "none" or not has_copy(facts, revision))
 
 
-def _has_copy(facts: Facts, revision: Deployment) -> bool:
+def has_copy(facts: Facts, revision: Deployment) -> bool:
     disks = (node.storage for node in facts.simulation.nodes.values())
     copies = (each.snapshot for disk in disks for each in disk.copies.values())
     return any(each and each.unit.deployment == revision.name for each in copies)
@@ -463,4 +463,10 @@ def _devices_with_busy_port(facts: Facts, revision: Deployment, slot: str) -> se
         if name in wanted and "@" in name
         if any(each.name == workload_of(slot) for each in with_dependencies(revision, workload))
     }
-    return reserved | {run.node for name, run in last_runs.items() if name in wanted}
+    takeovers = {e.slot: e for e in facts.simulation.trace.lines if e.kind == "takeover"}
+    for name in wanted & last_runs.keys():
+        run = last_runs[name]
+        taken = takeovers.get(name)
+        is_moved = taken and run.exit_code == 0 and run.attempt and taken.at > run.began_at
+        reserved.add(taken.node if is_moved else run.node)  # a finished job starts no container
+    return reserved
