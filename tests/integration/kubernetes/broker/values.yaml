@@ -1,0 +1,4 @@
+image: mosquitto:1
+port: 1883
+config: |
+  allow_anonymous false
