@@ -16,6 +16,11 @@ MERGED_KEYS = (
 )
 DEFAULT_PERIOD_SECONDS = 10
 DEFAULT_FAILURES = 3
+READINESS_START_SECONDS = 300
+"""Kubernetes keeps waiting for a pod that is not ready, but an unhealthy replica fails a deploy.
+
+This is half of the default `progress_deadline`. The first successful check ends the wait.
+"""
 URL_CHARACTERS = "/?&=%:@+,;!$'()*"
 Check = dict[str, object]
 
@@ -39,7 +44,8 @@ def translate_probes(deployment: DeploymentDraft, pod: PodDraft, workload: Workl
         if checks[key] != checks[chosen]:
             deployment.report.note_about(workload.name, f"the check of the {key} is left out")
     probe = probes[chosen]
-    health = checks[chosen] | _timing(probe, workload.container["startupProbe"])
+    min_start_period = 0 if restarts else READINESS_START_SECONDS
+    health = checks[chosen] | _timing(probe, workload.container["startupProbe"], min_start_period)
     if not restarts:
         health["restart"] = False
     if "livenessProbe" in usable and not restarts:
@@ -77,7 +83,7 @@ def _read_check(
     return {"tcp": address}
 
 
-def _timing(probe: ObjectField, startup: ObjectField) -> Check:
+def _timing(probe: ObjectField, startup: ObjectField, min_start_period: int) -> Check:
     default = Health()
     timing: Check = {}
     period = _period(probe)
@@ -86,7 +92,7 @@ def _timing(probe: ObjectField, startup: ObjectField) -> Check:
     timeout = probe["timeoutSeconds"].integer()
     if timeout > default.timeout:
         timing["timeout"] = format_exact_duration(timeout)
-    allowance = probe["initialDelaySeconds"].integer()
+    allowance = max(probe["initialDelaySeconds"].integer(), min_start_period)
     if startup.has_content:
         startup_delay = startup["initialDelaySeconds"].integer()
         allowance = max(allowance, startup_delay + _period(startup) * _failures(startup))

@@ -17,6 +17,8 @@ spec:
       containers:
         - name: nginx
           image: nginx
+          # Slower than three failed readiness checks, which Kubernetes tolerates.
+          command: [sh, -c, "sleep 25; exec nginx -e stderr -g 'daemon off;'"]
           readinessProbe:
             httpGet:
               port: 8080
