@@ -3,8 +3,10 @@
 from edge.ctl.kubernetes.drafts import DeploymentDraft, PodDraft
 from edge.ctl.kubernetes.fields import ObjectField
 from edge.ctl.kubernetes.objects import KubernetesObject
+from edge.text_utils import join_truncated
 
 BINDING_KINDS = ("RoleBinding", "ClusterRoleBinding")
+POLICY_ADVICE = "restrict the workloads with `networks`, `internal` and `accepts`"
 ADMISSION_RESOURCES = frozenset({"podsecuritypolicies", "securitycontextconstraints"})
 """A role for only these lets a pod start, and gives it no use of the API."""
 
@@ -26,13 +28,19 @@ def check_access(deployment: DeploymentDraft) -> None:
             problem = f"{pod.name} has access to the Kubernetes API, which Tutti lacks"
             advice = "turn off what uses the API, or remove the workload"
             deployment.report.unresolved(binding.root, f"{problem}: {advice}")
-    for policy in deployment.of_kind("NetworkPolicy"):
-        if _allows_all_peers(policy):
-            deployment.report.ignore("network policies that allow all peers")
-        else:
-            problem = f"{policy} is not applied, and workloads can call each other's `serves`"
-            advice = "restrict them with `networks`, `internal` and `accepts`"
-            deployment.report.unresolved(policy.root, f"{problem}: {advice}")
+    _check_network_policies(deployment)
+
+
+def _check_network_policies(deployment: DeploymentDraft) -> None:
+    """Report all policies as one item, because they add up to one set of rules."""
+    policies = deployment.of_kind("NetworkPolicy")
+    restrictive = [each for each in policies if not _allows_all_peers(each)]
+    if len(restrictive) < len(policies):
+        deployment.report.ignore("network policies that allow all peers")
+    if restrictive:
+        names = join_truncated(each.name for each in restrictive)
+        problem = f"without NetworkPolicy {names}, workloads can call each other and the internet"
+        deployment.report.unresolved(restrictive[0].root, f"{problem}: {POLICY_ADVICE}")
 
 
 def _token_account(deployment: DeploymentDraft, pod: PodDraft) -> str:

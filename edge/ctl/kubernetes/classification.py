@@ -40,6 +40,7 @@ KIND_ADVICE = {
         ("IngressRouteTCP", "IngressRouteUDP", "TCPRoute", "UDPRoute", "TLSRoute"),
         'publish the port with `ports` and publish = "site"',
     ),
+    **dict.fromkeys(("CiliumNetworkPolicy", "GlobalNetworkPolicy"), access.POLICY_ADVICE),
     "CustomResourceDefinition": "an operator needs the Kubernetes API, so leave it out",
     "Cluster": "for a database, add a workload with a volume and `replicate`",
     **dict.fromkeys(("ReplicationSource", "ReplicationDestination"), "add a `backup` table"),

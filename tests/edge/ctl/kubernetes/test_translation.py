@@ -23,6 +23,7 @@ USES_CLAIM = {"persistentVolumeClaim": {"claimName": "data"}}
 EMPTY_DIR = {"emptyDir": {}}
 MOUNT = [{"name": "v", "mountPath": "/data"}]
 HTTP = {"httpGet": {"port": 80, "path": "/up"}}
+READINESS_ONLY = {"restart": False, "start_period": "5m"}
 REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 
 
@@ -301,8 +302,12 @@ def test_a_host_port_stays_on_its_device():
     ("probes", "expected"),
     [
         ({"livenessProbe": HTTP}, {}),
-        ({"readinessProbe": HTTP}, {"restart": False}),
-        ({"readinessProbe": HTTP, "livenessProbe": {"tcpSocket": {"port": 1}}}, {"restart": False}),
+        ({"readinessProbe": HTTP}, READINESS_ONLY),
+        ({"readinessProbe": HTTP, "livenessProbe": {"tcpSocket": {"port": 1}}}, READINESS_ONLY),
+        (
+            {"readinessProbe": HTTP | {"initialDelaySeconds": 420}},
+            READINESS_ONLY | {"start_period": "7m"},
+        ),
         (
             {"readinessProbe": HTTP, "livenessProbe": HTTP | {"failureThreshold": 9}},
             {"fail_after": 9},
@@ -428,7 +433,11 @@ UNRESOLVED = {
         workload(pod={"affinity": {"podAffinity": {REQUIRED: [{"topologyKey": "x"}]}}})
     ],
     "Kubernetes API": [workload(), binding("default")],
-    "NetworkPolicy": [workload(), item("NetworkPolicy", "deny", spec={"podSelector": {}})],
+    "NetworkPolicy": [
+        workload(),
+        *(item("NetworkPolicy", name, spec={"podSelector": {}}) for name in ("deny", "dns")),
+    ],
+    "`networks`": [workload(), item("CiliumNetworkPolicy", "deny")],
     "Widget": [workload(), item("Widget", "w")],
     "Service other": [workload(), service("other", app="other")],
     "selects": [workload(), workload() | {"metadata": {"name": "canary"}}, service()],
