@@ -104,10 +104,10 @@ def curl(lab: Lab, *arguments: str) -> str:
     return lab.run("c1", f"curl --silent --fail --max-time 10 {shlex.join(arguments)} || true")
 
 
-def wait_for_shop(lab: Lab, path: str, expected: str) -> None:
+def wait_for_shop(lab: Lab, path: str, expected: str, *options: str) -> None:
     """Wait for a response over HTTPS, verified with the ingress's CA."""
     resolve = f"shop.example:443:{lab.layout.floating_address}"
-    request = ("--cacert", f"{lab.folder}/ca.crt", "--resolve", resolve)
+    request = ("--cacert", f"{lab.folder}/ca.crt", "--resolve", resolve, *options)
     url = f"https://shop.example{path}"
     wait(lambda: curl(lab, *request, url) == expected, url, within=TIMEOUT, every=2)
 
@@ -242,6 +242,10 @@ def deploy_ingress(shop: Application) -> None:
 def test_a_client_reads_the_old_rows_through_the_generated_route(shop: Application):
     wait_for_shop(shop.lab, "/orders", OLD_ROWS)
     assert shop.device_of("db") == "n2"
+
+
+def test_the_route_refuses_a_path_that_the_ingress_did_not_list(shop: Application):
+    wait_for_shop(shop.lab, "/healthz", "404", "--write-out", "%{http_code}")
 
 
 def test_an_edit_of_its_configuration_reaches_postgresql(shop: Application):

@@ -114,10 +114,17 @@ spec:
     - host: shop.example
       http:
         paths:
-          - path: /
+          - path: /orders
             pathType: Prefix
             backend:
               service:
                 name: web
                 port:
                   name: http
+          - path: /max-connections
+            pathType: Exact
+            backend:
+              service:
+                name: web
+                port:
+                  number: 80
