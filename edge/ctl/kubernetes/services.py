@@ -44,9 +44,10 @@ def translate_services(deployment: DeploymentDraft) -> dict[str, ServiceTarget]:
             raise service.root.error(f"{problem}: import one application at a time")
         if service.name == API_SERVICE and not service.spec["selector"]:
             continue
-        if pod := _select_pod(deployment, service):
+        if selected := _select_pod(deployment, service):
             deployment.mark_translated(service)
-            targets[service.name] = ServiceTarget(pod, _translate_service(deployment, service, pod))
+            served = _translate_service(deployment, service, selected)
+            targets[service.name] = ServiceTarget(selected, served)
     _check_port_clashes(deployment)
     return targets
 
@@ -96,7 +97,7 @@ def _translate_service(
     deployment: DeploymentDraft, service: KubernetesObject, pod: PodDraft
 ) -> dict[str, int]:
     is_headless = service.spec["clusterIP"].text() == "None"
-    served = {}
+    served: dict[str, int] = {}
     for port in service.spec["ports"].items():
         port["port"].required_text()
         number = port["port"].integer()
