@@ -194,6 +194,12 @@ EXHAUSTIVE_PARTS = {
         integration("compose_privileges compose_readings swarm_stack"),
         ("edge/ctl/compose", "edge/ctl/deploy/fitting"),
     ),
+    "kubernetes": Part(
+        10,
+        "imports from Helm, Kustomize and a real API server, and their applications in a lab",
+        integration("kubernetes_export kubernetes_lab"),
+        ("edge/ctl/kubernetes", "docs/guides/kubernetes.md", "docs/examples/entrance.toml"),
+    ),
     "cdi": Part(
         5,
         "GPUs, with made-up CDI specs",

@@ -61,6 +61,7 @@ RELEASE_PARTS = {
         20,
         "functions, autoscaling, VMs, GPUs, builds, image sharing and alerts",
         on_labs(
+            "kubernetes_lab::a_client_reads_the_old_rows_through_the_generated_route",
             "alerts::lost_device_alerts_once_by_edgectl_mqtt_and_webhook",
             "virtual_machines::a_guest_boots_answers_at_its_console_and_powers_off",
             "scaling",
