@@ -359,7 +359,7 @@ class ServiceRegistry:
         daemon = self._daemon
         factory = SubscriptionFactory(daemon.agent, daemon.reconciler.core.runs, daemon.network)
         values = self.readings.load().collected
-        collector = ReadingCollector(factory, values.record, daemon.clock, values.record_retained)
+        collector = ReadingCollector(factory, values, daemon.clock)
         daemon.network.before_routing = collector.hold_clients
         return collector
 

@@ -24,6 +24,8 @@ DEFAULT_SETTINGS_FILE = Path("/etc/tutti/node.toml")
 UPDATER_FOLDER = "tutti-upgrade"
 """The updater's state folder, beside the daemon's. The daemon's sandbox cannot write to it."""
 ENV_PREFIX = "EDGE_NODE_"
+SERIES_MAX_RANGE = (128, 1024)
+"""As in `edge.telemetry.series`, which an idle daemon does not import."""
 UplinkType = Literal["lan", "wan", "metered"]
 LeaseGuardMode = Literal["process", "unit"]
 
@@ -140,6 +142,11 @@ class Settings:
     With 0, the ``uplink`` setting determines the daily limit, but there is no limit if
     ``telemetry_every`` is set.
     """
+    series_max: int = SERIES_MAX_RANGE[0]
+    """The most series of application metrics that the device records, from 128 to 1,024.
+
+    ``edgectl doctor`` reports the ``telemetry_budget`` that they need.
+    """
     resync_every: float = 300.0
     """Seconds between an idle device's checks that its containers match the desired state.
 
@@ -197,7 +204,9 @@ def _parse_setting(key: str, value: object, source: str) -> object:
     if key == "telemetry_budget":
         return _parse_amount(key, value, source, "bytes")
     if key == "mesh_port":
-        return _parse_port(key, value, source)
+        return _parse_integer(key, value, source, 1, PORT_MAX)
+    if key == "series_max":
+        return _parse_integer(key, value, source, *SERIES_MAX_RANGE)
     choices = {"uplink": tuple(UPLINK_PROFILES), "guard": get_args(LeaseGuardMode)}.get(key)
     if choices and value not in choices:
         raise ConfigError(f"cannot use {key} {value!r} in {source}: use {' or '.join(choices)}")
@@ -206,10 +215,10 @@ def _parse_setting(key: str, value: object, source: str) -> object:
     return value
 
 
-def _parse_port(key: str, value: object, source: str) -> int:
+def _parse_integer(key: str, value: object, source: str, low: int, high: int) -> int:
     text = str(value)
-    if not text.isascii() or not text.isdigit() or not 0 < int(text[:6]) <= PORT_MAX:
-        raise invalid_setting_error(key, value, source, f"give 1 to {PORT_MAX}")
+    if not text.isascii() or not text.isdigit() or not low <= int(text[:6]) <= high:
+        raise invalid_setting_error(key, value, source, f"give {low} to {high}")
     return int(text)
 
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 
-from edge.manifest import converters, fields, scalars, sections, subtables
+from edge.manifest import converters, fields, rollout, scalars, sections, subtables
 from edge.manifest.declarations import (
     DURATION,
     PLACEHOLDER_PATTERN,
@@ -19,6 +19,8 @@ from edge.text_utils import join_truncated
 from edge.units import DAY, MINUTE, format_exact_duration
 
 MAX_VALUES = 32  # `Collect.values`
+MAX_NAME_PARTS = 8  # `Collect.sensor`
+MAX_WORDS = 64  # `Collect.words`
 MAX_RULES = 64  # `Workload.alerts`
 MAX_DURATION = 7 * DAY
 MAX_LIMIT = 2.0**53  # the largest value of a metric
@@ -33,6 +35,24 @@ COLLECT = {
     "values": Field(
         {**map_of(TEXT), "minProperties": 1},
         'The metrics, as name = "path.of.field", or name = "." for the whole payload.',
+        bundle={"*": "value"},
+    ),
+    "each": Field(
+        TEXT, 'The items of a list or object to read one by one: "tags.*".', bundle="value"
+    ),
+    "sensor": Field(
+        {"type": ["string", "array"], "items": TEXT},
+        'The fields that name the sensor: "id", or ["model", "id"].',
+        bundle="value",
+    ),
+    "only": Field(
+        list_of(TEXT), 'The sensors to record, such as "freezer-*". Default: all.', bundle="value"
+    ),
+    "time": Field(TEXT, "The field with the time of the reading.", bundle="value"),
+    "zone": Field(TEXT, 'The time zone of times without one: "Europe/Berlin".', bundle="value"),
+    "words": Field(
+        map_of({"type": "number"}),
+        "The numbers for words: { clear = 0, heavy = 2 }.",
         bundle={"*": "value"},
     ),
     **{key: subtables.RUN[key] for key in ("username", "password_secret", "ca_file")},
@@ -53,7 +73,13 @@ ALERT = {
     "duration": Field(bundle="value"),
 }
 CONDITION_KEYS = ("above", "below", "missing_for")
-COLLECT_KEYS = dict.fromkeys(COLLECT, "") | {"password": sections.JOB_KEY_HINTS["password"]}
+COLLECT_KEYS = dict.fromkeys(COLLECT, "") | {
+    "password": sections.JOB_KEY_HINTS["password"],
+    "name": "write `sensor`",
+    "sensors": "write `sensor` for the field with the name, or `only` to choose sensors",
+    "timestamp": "write `time`",
+    "timezone": "write `zone`",
+}
 ALERT_KEYS = dict.fromkeys(ALERT, "") | {
     "duration": "write `for`",
     "max": "write `above`",
@@ -85,9 +111,45 @@ def _read_subscription(table: TomlTable) -> Collect:
         username=table.read("username", scalars.parse_text, ""),
         password_secret=table.read("password_secret", scalars.parse_text, ""),
         ca_file=table.read("ca_file", converters.parse_path, ""),
+        each=table.read("each", _parse_items_path, ""),
+        sensor=_read_name_parts(table),
+        only=table.read_list("only", _parse_sensor),
+        time=table.read("time", _parse_field_path, ""),
+        zone=table.read("zone", lambda value: rollout.parse_time_zone(_parse_literal(value)), ""),
+        words=_read_words(table),
     )
     sections.check_broker_options(table)
+    if "only" in table and not entry.only:
+        raise table.error("only", "cannot use an empty list: leave it out for all sensors")
+    if entry.zone and not entry.time:
+        raise table.error("zone", "cannot use `zone` without `time`: name the field with the time")
+    paths = (*entry.values.values(), *entry.sensor, entry.time)
+    if not entry.each and (path := next((e for e in paths if e == "*" or e[:2] == "$."), "")):
+        key = "time" if path == entry.time else "sensor" if path in entry.sensor else "values"
+        advice = 'write a path such as "ENERGY.Power", or add `each`'
+        raise table.error(key, f'cannot use "{path}" in an entry without `each`: {advice}')
     return entry
+
+
+def _read_name_parts(table: TomlTable) -> tuple[str, ...]:
+    if not isinstance(table.content.get("sensor"), list):
+        return table.read("sensor", lambda value: (_parse_name_part(value),), ())
+    parts = table.read_list("sensor", _parse_name_part)
+    if not 0 < len(parts) <= MAX_NAME_PARTS:
+        problem = f"cannot name a sensor by {len(parts)} fields"
+        raise table.error("sensor", f"{problem}: list 1 to {MAX_NAME_PARTS}")
+    return parts
+
+
+def _read_words(table: TomlTable) -> dict[str, float]:
+    parse_number = scalars.number_parser(-MAX_LIMIT, MAX_LIMIT)
+    words: dict[str, float] = {}
+    for written, number, place in table.read_entries("words", MAX_WORDS):
+        word = fields.convert_or_raise_at(written, _parse_word, place)
+        if word in words:
+            raise place.error(f"cannot have the word {word} twice: case is ignored")
+        words[word] = fields.convert_or_raise_at(number, parse_number, place)
+    return words
 
 
 def read_alerts(workload: TomlTable) -> dict[str, AlertRule]:
@@ -199,10 +261,34 @@ def _parse_sensor(value: object) -> str:
 
 def _parse_field_path(value: object) -> str:
     path = scalars.parse_text(_parse_literal(value), scalars.MAX_SHORT_TEXT_CHARS)
-    if path != "." and ({"", "$", "*"} & set(path.split(".")) or "[" in path):
+    keys = path.removeprefix("$.").split(".")
+    if "*" in keys:
+        raise scalars.invalid_value_error(path, 'write the part up to * in `each`, as in "tags.*"')
+    if path != "." and ({"", "$"} & set(keys) or "[" in path):
         advice = 'write a path such as "ENERGY.Power" or "probes.0", or "." for the whole payload'
         raise scalars.invalid_value_error(path, advice)
     return path
+
+
+def _parse_items_path(value: object) -> str:
+    path = scalars.parse_text(_parse_literal(value), scalars.MAX_SHORT_TEXT_CHARS)
+    keys = path.split(".")
+    has_partial_wildcard = path.count("*") != keys.count("*")
+    if "*" not in keys or has_partial_wildcard or {"", "$"} & set(keys) or "[" in path:
+        advice = 'write a path in which * stands for each item, such as "tags.*", or "*" alone'
+        raise scalars.invalid_value_error(path, advice)
+    return path
+
+
+def _parse_name_part(value: object) -> str:
+    return "*" if value == "*" else _parse_field_path(value)
+
+
+def _parse_word(value: object) -> str:
+    word = scalars.parse_text(_parse_literal(value).strip().lower(), scalars.MAX_SHORT_TEXT_CHARS)
+    if not any(map(str.isalpha, word)):
+        raise scalars.invalid_value_error(word, "a word needs a letter; numbers stay as they are")
+    return word
 
 
 def _parse_literal(value: object) -> str:

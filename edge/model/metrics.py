@@ -20,6 +20,20 @@ class Collect(Value, frozen=True):
     username: Short = ""
     password_secret: Short = ""
     ca_file: Text = ""
+    each: Annotated[Short, Since(13, called="`each` in collect")] = ""
+    """A path with ``*``. The other paths then start at each of its items, or after ``$.``."""
+    sensor: Annotated[
+        tuple[Short, ...], Meta(max_length=8), Since(13, called="`sensor` in collect")
+    ] = ()
+    """The parts of the sensor's name: paths, ``+`` for the topic's, or ``*`` for the item's."""
+    only: Annotated[
+        tuple[Short, ...], Meta(max_length=128), Since(13, called="`only` in collect")
+    ] = ()
+    time: Annotated[Short, Since(13, called="`time` in collect")] = ""
+    zone: Annotated[Short, Since(13, called="`zone` in collect")] = ""
+    words: Annotated[
+        dict[Short, float], Meta(max_length=64), Since(13, called="`words` in collect")
+    ] = {}
 
     def __post_init__(self) -> None:
         """Reject a malformed URL while decoding, so that no daemon fails on it later."""

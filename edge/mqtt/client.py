@@ -107,6 +107,7 @@ class MqttClient:
         if not isinstance(event, tuple):
             return event
         self._queued -= 1
+        event[0].waiting_messages = self._queued
         self._queued_bytes -= len(event[1].message.payload)
         if not self._queued:
             self._drained.set()
@@ -271,6 +272,7 @@ class MqttClient:
             self.counters["overflow"] += 1
             return received.qos == 0
         self._queued += 1
+        connection.waiting_messages = self._queued
         self._queued_bytes += size
         self._drained.clear()
         self._events.put_nowait((connection, received))

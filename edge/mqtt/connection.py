@@ -1,4 +1,4 @@
-"""A single MQTT 5 connection; the only module that imports paho.
+"""A single MQTT connection; the only module that imports paho.
 
 paho only implements the protocol here: sockets come from `edge.mqtt.dial`, and the
 event loop calls paho when they are readable or writable.
@@ -122,8 +122,12 @@ class MqttSettings(Struct, frozen=True, kw_only=True):
     response_timeout: float = 15.0
     """Seconds without progress after which the broker counts as unreachable, while
     connecting or waiting for an acknowledgement."""
+    is_mqtt5: bool = True
+    """False for MQTT 3.1.1, with a clean session and without the options of MQTT 5."""
+    announces_packet_max: bool = True
+    """Whether the broker is to discard larger messages. If not, `filter_socket` must."""
     filter_socket: "Callable[[socket.socket], FilteredSocket] | None" = None
-    """Wraps the socket of a subscriber that must withstand floods. Its consumer may not block."""
+    """Wraps the socket of a subscriber that must withstand floods."""
 
 
 class ReceivedPacket(Struct, frozen=True, kw_only=True):
@@ -151,10 +155,13 @@ class MqttConnection:
         self.ended: asyncio.Future[Disconnected] = self._loop.create_future()
         self.refused_subscriptions = 0
         self.session_present = False
+        self.waiting_messages = 0
+        """The messages that the consumer has not taken. A filtered socket waits for it."""
         self.local_address = dial.local_address(sock)
         self._settings = settings
         self._receive = receive
         self._messages = 0
+        self._is_answered = False
         self._connack: asyncio.Future[bool | None] = self._loop.create_future()
         self._pending_acks: dict[int, asyncio.Future[int | None]] = {}
         self._slots = asyncio.Semaphore(settings.in_flight)
@@ -169,12 +176,16 @@ class MqttConnection:
     async def connect(self) -> bool | None:
         """Send CONNECT; return whether the broker kept the session, None on failure."""
         settings = self._settings
+        debug("mqtt", "CONNECT %s:%s as %s", settings.host, settings.port, settings.client_id)
+        if not settings.is_mqtt5:
+            self._client.connect(settings.host, settings.port, settings.keepalive)
+            return await self._wait(self._connack)
         properties = Properties(PacketTypes.CONNECT)  # type: ignore[no-untyped-call]
         properties.SessionExpiryInterval = settings.session_for
         # Beyond this number, a broker queues only a few messages of a burst and drops the rest.
         properties.ReceiveMaximum = RECEIVE_MAXIMUM_MAX if self._filtered else settings.queue_max
-        properties.MaximumPacketSize = settings.packet_max
-        debug("mqtt", "CONNECT %s:%s as %s", settings.host, settings.port, settings.client_id)
+        if settings.announces_packet_max:
+            properties.MaximumPacketSize = settings.packet_max
         self._client.connect(
             settings.host,
             settings.port,
@@ -209,8 +220,9 @@ class MqttConnection:
         debug("mqtt", "SUBSCRIBE %s", " ".join(topics))
         handling = SEND_RETAINED if self._settings.receives_retained else SKIP_RETAINED
         filters = [(topic, SubscribeOptions(qos=qos, retainHandling=handling)) for topic in topics]
+        plain = [(topic, qos) for topic in topics]
         try:
-            code, packet = self._client.subscribe(filters)
+            code, packet = self._client.subscribe(filters if self._settings.is_mqtt5 else plain)
         except ValueError as error:
             raise WireError(f"cannot subscribe to {topics}: {error}") from error
         return _result(await self._wait_for_ack(code, packet or 0))
@@ -251,6 +263,7 @@ class MqttConnection:
             reason=reason,
             is_refusal=is_refusal,
             lacks_mqtt5=code == UNSUPPORTED_VERSION_CODE,
+            is_unanswered=not (self._is_answered or is_refusal),
             is_client_id_refused=code == INVALID_CLIENT_ID_CODE,
         )
         self.ended.set_result(event)
@@ -316,6 +329,9 @@ class MqttConnection:
         if self.ended.done():
             return
         self._loop.remove_reader(self._descriptor)
+        if self.waiting_messages > SOCKET_READS_BEFORE_YIELD:
+            self._loop.call_later(FLOOD_POLL_INTERVAL, self._read_filtered, sock)
+            return
         has_more = sock.pending() or sock.fill(self._loop.time())
         for _ in range(SOCKET_READS_BEFORE_YIELD):
             if sock.pending() and not self._perform(self._client.loop_read):
@@ -366,6 +382,7 @@ class MqttConnection:
         code: ReasonCode,
         properties: object,
     ) -> None:
+        self._is_answered = True
         if code.is_failure or self._connack.done():
             reason = MQTT5_REQUIRED_MESSAGE if code.value == UNSUPPORTED_VERSION_CODE else code
             self.close_and_wake_waiters(f"cannot log in to the broker: {reason}", code.value)
@@ -448,7 +465,7 @@ class _Client(mqtt.Client):
         super().__init__(
             CallbackAPIVersion.VERSION2,
             client_id=settings.client_id,
-            protocol=mqtt.MQTTv5,
+            protocol=mqtt.MQTTv5 if settings.is_mqtt5 else mqtt.MQTTv311,
             manual_ack=True,
             reconnect_on_failure=False,
         )

@@ -31,6 +31,8 @@ class Disconnected(Struct, frozen=True, kw_only=True):
     """
     lacks_mqtt5: bool = False
     """Whether the broker rejected the protocol version."""
+    is_unanswered: bool = False
+    """Whether the connection ended without an answer to CONNECT."""
     is_client_id_refused: bool = False
     is_unreachable: bool = False
     """Whether the attempt failed before a connection was open."""

@@ -6,6 +6,8 @@ reads everything, and this filter discards the excess before paho, which is far 
 
 A QoS 1 message needs an acknowledgement, so it always passes. If there are too many, the subscriber
 must change to QoS 0.
+
+A message above the size limit is discarded as it arrives, and never held in memory.
 """
 
 from collections.abc import Callable
@@ -18,6 +20,7 @@ SHARED_BUDGET = 500
 MESSAGE_UNIT_BYTES = 4096
 """A larger message counts as several."""
 PROTECTED_TOPICS_MAX = 128
+PACKET_ID_BYTES = 2
 BACKLOG_BUDGET = 2000
 """The QoS 1 and retained messages that may arrive at once. Mosquitto queues 1,000 by default."""
 BACKLOG_REFILL = 200
@@ -27,6 +30,8 @@ PUBLISH = 0x30
 QOS_MASK = 0x06
 LENGTH_CONTINUES = 0x80
 LENGTH_BYTES_MAX = 4
+DISCARDED_TOPIC = "#"
+"""No real message has this topic."""
 
 
 class FloodFilter:
@@ -37,16 +42,20 @@ class FloodFilter:
         packet_max: int,
         on_flood: Callable[[str], None],
         on_overload: Callable[[], None] = lambda: None,
+        on_oversize: Callable[[str], None] = lambda _: None,
     ) -> None:
         """``on_flood`` gets a topic that exceeds its budget, at most once in a period.
 
-        ``on_overload`` is called for each QoS 1 message beyond the budget.
+        ``on_overload`` is called for each QoS 1 message beyond the budget, and ``on_oversize``
+        with the topic of each message above ``packet_max``.
         """
         self.is_limiting = False
         """Whether the current period has excess messages, so that `feed` must be called again."""
         self._packet_max = packet_max
         self._on_flood = on_flood
         self._on_overload = on_overload
+        self._on_oversize = on_oversize
+        self._to_discard = 0
         self._backlog_used = 0.0
         self._protected: dict[bytes, None] = {}
         self._incomplete = b""
@@ -55,30 +64,39 @@ class FloodFilter:
         self._shared_used = 0
         self._deferred: dict[bytes, bytes] = {}
 
-    def protect(self, topic: str) -> None:
+    def protect(self, topic: str, topics_max: int = PROTECTED_TOPICS_MAX) -> None:
         """Exempt a useful topic from the shared budget."""
         self._protected.pop(topic.encode(), None)
         self._protected[topic.encode()] = None
-        if len(self._protected) > PROTECTED_TOPICS_MAX:
+        if len(self._protected) > topics_max:
             del self._protected[next(iter(self._protected))]
 
-    def for_new_connection(self) -> "FloodFilter":
+    def for_new_connection(self, packet_max: int) -> "FloodFilter":
         """Return a filter that shares only the protected topics with this one."""
-        new = FloodFilter(self._packet_max, self._on_flood, self._on_overload)
+        new = FloodFilter(packet_max, self._on_flood, self._on_overload, self._on_oversize)
         new._protected = self._protected
         return new
 
     def feed(self, received: bytes, now: float) -> bytes:
-        """Return the packets that pass; raise ValueError for one that is too large."""
+        """Return the packets that pass; raise ValueError for a malformed length."""
         passed = self._start_period(now) if now >= self._period_ends_at else []
         data = self._incomplete + received
-        start = 0
+        start = self._to_discard
         while bounds := self._find_body(data, start):
             body, end = bounds
-            packet = data[start:end]
-            if data[start] & PACKET_TYPE_MASK != PUBLISH or self._admit(packet, body - start):
-                passed.append(packet)
+            if end - body > self._packet_max:
+                replacement = self._discard_message(data[start], data, body)
+                if replacement is None:
+                    break
+                passed.append(replacement)
+            elif end > len(data):
+                break
+            else:
+                packet = data[start:end]
+                if data[start] & PACKET_TYPE_MASK != PUBLISH or self._admit(packet, body - start):
+                    passed.append(packet)
             start = end
+        self._to_discard = max(0, start - len(data))
         self._incomplete = data[start:]
         return b"".join(passed)
 
@@ -94,18 +112,37 @@ class FloodFilter:
         return deferred
 
     def _find_body(self, data: bytes, start: int) -> tuple[int, int] | None:
-        """Return where the body of the packet at ``start`` begins and ends; None if incomplete."""
+        """Return where the body of the packet at ``start`` begins and ends, once that is known."""
         length = shift = 0
         body = start + 1
         for byte in data[body : body + LENGTH_BYTES_MAX]:
             length |= (byte & ~LENGTH_CONTINUES) << shift
             shift += 7
             body += 1
-            if byte < LENGTH_CONTINUES and length <= self._packet_max:
-                return (body, body + length) if body + length <= len(data) else None
-        if length > self._packet_max or body - start > LENGTH_BYTES_MAX:
-            raise ValueError(f"a packet exceeds the limit of {self._packet_max} bytes")
-        return None
+            if byte < LENGTH_CONTINUES:
+                if length <= self._packet_max or data[start] & PACKET_TYPE_MASK == PUBLISH:
+                    return body, body + length
+                break
+        else:
+            if body - start <= LENGTH_BYTES_MAX:
+                return None
+        raise ValueError(f"a packet exceeds the limit of {self._packet_max} bytes")
+
+    def _discard_message(self, header: int, data: bytes, body: int) -> bytes | None:
+        """Return what replaces a large message, or None until its topic and ID have arrived.
+
+        At QoS 1 that is a message on `DISCARDED_TOPIC`, which needs only an acknowledgement. Its
+        zero byte is the empty list of properties in MQTT 5, and the payload in MQTT 3.1.1.
+        """
+        topic_end = body + 2 + int.from_bytes(data[body : body + 2])
+        if len(data) < topic_end + PACKET_ID_BYTES:
+            return None
+        self._on_oversize(data[body + 2 : topic_end].decode(errors="replace"))
+        if not header & QOS_MASK:
+            return b""
+        topic = len(DISCARDED_TOPIC).to_bytes(2) + DISCARDED_TOPIC.encode()
+        content = topic + data[topic_end : topic_end + PACKET_ID_BYTES] + b"\0"
+        return bytes((header, len(content))) + content
 
     def _admit(self, packet: bytes, body: int) -> bool:
         topic = packet[body + 2 : body + 2 + int.from_bytes(packet[body : body + 2])]

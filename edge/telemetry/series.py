@@ -11,7 +11,9 @@ from msgspec import Meta, Struct
 from edge.text_utils import is_printable
 from edge.units import DAY, MINUTE
 
-SERIES_PER_DEVICE_MAX = 128
+DEFAULT_SERIES_MAX = 128
+HIGHEST_SERIES_MAX = 1024
+"""The range of the device setting ``series_max``."""
 SENSOR_NAME_MAX = 64
 BATCH_MAX_BYTES = 16 * 1024
 READING_AGE_MAX = 14 * DAY
@@ -86,7 +88,13 @@ class SeriesBatch(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Whether the device has more points that the hub has not stored."""
     until: int = 0
     """If set, the hub now has all of the device's windows that end by this time."""
+    series_max: int = DEFAULT_SERIES_MAX
+    """The device's limit on series, to which the hub scales its own limits."""
     series: tuple[BatchSeries, ...] = ()
+
+    @property
+    def allowed_series(self) -> int:
+        return min(max(self.series_max, DEFAULT_SERIES_MAX), HIGHEST_SERIES_MAX)
 
     @property
     def interval(self) -> int:

@@ -12,13 +12,17 @@ from edge.api.nodes import ReplicaRow
 from edge.errors import StoreError
 from edge.health import FleetRows
 from edge.health.rows import SeriesExcursion
+from edge.model import Workload
 from edge.telemetry import sources
+from edge.telemetry.series import hold_time
 from hub.alerts.silent_sensors import SilenceDetector, SilenceInput
 from hub.intake.writer import StateWriter
 from hub.series import excursion_tables
 from hub.series.alert_rules import RuleLookup, SeriesAlerts
 from hub.series.excursion_tables import ExcursionReview
+from hub.series.excursion_watch import DELIVERY_TIME
 from hub.series.problems import database_problems
+from hub.series.records import StoredSeries
 
 DATABASE_TIMEOUT = 10.0
 """A slow metrics database must not hold up the other alerts for longer."""
@@ -80,6 +84,10 @@ class SensorMonitor:
         excursions = await service.run_in_database(
             lambda db: review.run(db, database.series.values())
         )
+        excursions = [
+            _end_if_outdated(e, database.series.get(e.key), workloads.get(e.key.source), rows.now)
+            for e in excursions
+        ]
         inputs = SilenceInput(
             replicas={source: row for source, row in replicas.items() if _should_record(row)},
             workloads=workloads,
@@ -101,6 +109,26 @@ async def mark_notified(writer: StateWriter, rows: Sequence[SeriesExcursion]) ->
         mark = partial(excursion_tables.mark_notified, rows=rows)
         async with asyncio.timeout(DATABASE_TIMEOUT):
             await writer.series.run_in_database(mark)
+
+
+def _end_if_outdated(
+    row: SeriesExcursion, series: StoredSeries | None, workload: Workload | None, now: float
+) -> SeriesExcursion:
+    """Treat an excursion as past if its payloads' times were stale before it had an alert.
+
+    The stored excursion stays open, so a current reading beyond the limit still starts its alert.
+    """
+    excursion = row.excursion
+    if excursion.ended_at or row.has_alert or series is None or workload is None:
+        return row
+    if not any(entry.time and row.key.name in entry.values for entry in workload.collect):
+        return row
+    end = excursion.last_at + series.newest.seconds
+    stale_at = end + hold_time(workload.stale_after, series.newest.seconds)
+    if now <= stale_at + series.send_every + DELIVERY_TIME:
+        return row
+    # A sensor whose clock is hours behind must not send a notification with each reading.
+    return replace(row, excursion=replace(excursion, ended_at=row.notified_until or end))
 
 
 def _relies_on_history(writer: StateWriter) -> bool:

@@ -96,6 +96,7 @@ class BatchValidator(Struct, frozen=True, kw_only=True):
                     node=node,
                     site=site,
                     send_every=batch.interval,
+                    series_max=batch.allowed_series,
                     points=points,
                     retained=frozenset(batch.at + offset for offset in series.retained),
                     crossings=crossings.shift(series.crossings, origin),

@@ -3,7 +3,7 @@
 from collections import Counter, deque
 
 from edge.rate_limit import RateLimit, TokenBucket
-from edge.telemetry.series import BATCH_MAX_BYTES, READING_AGE_MAX, SERIES_PER_DEVICE_MAX
+from edge.telemetry.series import BATCH_MAX_BYTES, READING_AGE_MAX
 from edge.units import MIB, MINUTE
 
 QUEUE_MAX_BYTES = 32 * MIB
@@ -11,8 +11,9 @@ BATCHES_PER_DEVICE_MAX = 32
 COMMIT_BYTES = 16 * BATCH_MAX_BYTES
 """Limits how long the checks of one commit block the event loop."""
 POINT_BYTES = 50
-POINTS_PER_SECOND = 1.5 * SERIES_PER_DEVICE_MAX / MINUTE
-BACKLOG_POINTS_MAX = SERIES_PER_DEVICE_MAX * READING_AGE_MAX / MINUTE
+POINTS_PER_SECOND = 1.5 / MINUTE
+BACKLOG_POINTS_MAX = READING_AGE_MAX / MINUTE
+"""Both are for each series that a device may record."""
 
 
 class BatchQueue:
@@ -47,10 +48,10 @@ class BatchQueue:
             batches.append((node, payload))
         return batches
 
-    def charge(self, node: str, points: int, max_size: int, uptime: float) -> None:
+    def charge(self, node: str, points: int, series_max: int, max_size: int, uptime: float) -> None:
         """Count stored points, so that one device's burst fills at most a quarter of the file."""
-        if node not in self._budgets:
-            burst = min(BACKLOG_POINTS_MAX, max_size / POINT_BYTES / 4)
-            rate = RateLimit(burst=burst, per_second=POINTS_PER_SECOND)
-            self._budgets[node] = TokenBucket(rate, filled_at=uptime)
-        self._budgets[node].tokens -= points
+        burst = min(series_max * BACKLOG_POINTS_MAX, max_size / POINT_BYTES / 4)
+        rate = RateLimit(burst=burst, per_second=series_max * POINTS_PER_SECOND)
+        budget = self._budgets.setdefault(node, TokenBucket(rate, filled_at=uptime))
+        budget.rate = rate  # a new limit must not refill the bucket
+        budget.tokens -= points

@@ -16,7 +16,7 @@ from edge import files
 from edge.errors import StoreError
 from edge.telemetry import crossings
 from edge.telemetry.crossings import Crossings
-from edge.telemetry.series import READING_LEAD_MAX, SERIES_PER_DEVICE_MAX, SeriesKey, SeriesPoint
+from edge.telemetry.series import READING_LEAD_MAX, SeriesKey, SeriesPoint
 from edge.units import MIB
 from hub.series import site_history, tables
 from hub.series.records import CommitResult, ReceivedPoints, SeriesChange, StoredSeries
@@ -24,8 +24,8 @@ from hub.store.engines.sqlite import CORRUPTION_ERRORS, remove_database
 
 METRICS_FILE = "metrics.db"
 CORRUPT_FILE = "metrics.db.corrupt"
-STORED_SERIES_PER_DEVICE_MAX = 4 * SERIES_PER_DEVICE_MAX
-"""Leaves room for the history of renamed sensors and deleted deployments."""
+STORED_SERIES_FACTOR = 4
+"""Times ``series_max``; it leaves room for renamed sensors and deleted deployments."""
 DISK_RESERVE = 64 * MIB
 """Free space that is left to the hub's main database."""
 TRIM_POINTS = 20_000
@@ -188,7 +188,7 @@ def _create_series(
         return []
     counts = Counter(each.creator for each in series.values())
     for new in received:
-        if new.key not in series and counts[new.node] < STORED_SERIES_PER_DEVICE_MAX:
+        if new.key not in series and counts[new.node] < STORED_SERIES_FACTOR * new.series_max:
             counts[new.node] += 1
             number = tables.insert_series(connection, new.key, new.node)
             series[new.key] = StoredSeries(

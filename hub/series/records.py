@@ -10,7 +10,13 @@ from edge.api.series import SeriesRow
 from edge.model.metrics import DEFAULT_STALE_AFTER
 from edge.telemetry import sources
 from edge.telemetry.crossings import Crossings
-from edge.telemetry.series import READING_LEAD_MAX, SeriesKey, SeriesPoint, hold_time
+from edge.telemetry.series import (
+    DEFAULT_SERIES_MAX,
+    READING_LEAD_MAX,
+    SeriesKey,
+    SeriesPoint,
+    hold_time,
+)
 from hub.store.state import FleetView
 
 
@@ -27,6 +33,7 @@ class ReceivedPoints(Struct, frozen=True, kw_only=True, gc=False):
     crossings: Crossings = {}
     has_never_moved: bool = False
     """Whether the source is bound to a device whose name has only ever been at this site."""
+    series_max: int = DEFAULT_SERIES_MAX
 
 
 class StoredSeries(Struct, frozen=True, gc=False):

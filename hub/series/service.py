@@ -228,7 +228,7 @@ class SeriesService:
             self.incidents.drop(excess.node, "too-many-series", len(excess.points), now)
         for (node, batch), verdict in zip(batches, verdicts, strict=True):
             cost = result.inserted.pop(node, 0) + BACKLOG_BATCH_COST * batch.backlog
-            self._queue.charge(node, cost, self.max_size, self.uptime())
+            self._queue.charge(node, cost, batch.allowed_series, self.max_size, self.uptime())
             until = 0 if verdict.hold else min(batch.until, now + MINUTE)
             self.uploads[node] = DeviceUpload(now, batch.backlog, until, batch.interval)
             if verdict.hold:

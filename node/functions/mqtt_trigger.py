@@ -70,6 +70,8 @@ class MqttTrigger(Struct, kw_only=True):
     """Called when an attempt has reached the broker, whether it has subscribed or failed."""
     routes: BrokerRoutes | None = None
     """None if the broker's address is fixed."""
+    allows_mqtt311: bool = False
+    """Whether to fall back to MQTT 3.1.1. The sink must then expect retained messages."""
     is_refused: bool = False
     """Whether the broker refused the last attempt that has ended."""
     _subscribed: set[BrokerAddress] = set()
@@ -123,10 +125,12 @@ class MqttTrigger(Struct, kw_only=True):
     async def _log_in_and_listen(self, address: BrokerAddress) -> Disconnected:
         """Receive messages from the MQTT broker at ``address``; return why that ended."""
         for password in self.access.passwords():
-            settings = await self._prepare_session(address, password)
-            if isinstance(settings, Disconnected):
-                end = settings
-            else:
+            for is_mqtt5 in (True, False):
+                settings = await self._prepare_session(address, password)
+                if isinstance(settings, Disconnected):
+                    end = settings
+                    break
+                settings = replace(settings, is_mqtt5=is_mqtt5)
                 async with MqttClient(settings, rng=Random()) as broker:  # noqa: S311 - no secret
                     event = await anext(broker)
                     if not isinstance(event, Disconnected):
@@ -135,6 +139,9 @@ class MqttTrigger(Struct, kw_only=True):
                         is_resumed = isinstance(event, Connected) and event.session_present
                         return await self._listen(broker, address, is_resumed=is_resumed)
                 end = event
+                # Some older brokers close the connection instead of refusing the version.
+                if not (self.allows_mqtt311 and (end.lacks_mqtt5 or end.is_unanswered)):
+                    break
             if not end.is_refusal:
                 break
         return end

@@ -11,7 +11,7 @@ from edge.async_events import wait_for_event
 from edge.model import mqtt_trigger
 from edge.model.metrics import Collect
 from edge.services.egress import Endpoint
-from edge.telemetry import sources
+from edge.telemetry import collect_rules, sources
 from edge.telemetry.series import SkippedTopic
 from node.containers.network.veth import ContainerEndpoint
 from node.containers.replica import Container, Replica
@@ -22,8 +22,13 @@ from node.lazy_service import OptionalService
 from node.network import permissions
 from node.network.nft_table import TEST_CONNECTION_MARK
 from node.readings.broker_holds import BrokerHolds
-from node.readings.collect_sink import OLD_PASSWORD, PROBLEMS, CollectProblem, ReadingSink
-from node.readings.recorder import Reading
+from node.readings.collect_sink import (
+    OLD_PASSWORD,
+    PROBLEMS,
+    CollectProblem,
+    CollectRecorder,
+    ReadingSink,
+)
 
 HOLD_CHECK_INTERVAL = 1.0
 
@@ -37,6 +42,11 @@ class _SubscriptionKey(NamedTuple):
     access: AccessConfig
     process: str
     """The process key of the broker, if it is a container of the replica itself."""
+    packet_max: int
+
+    @property
+    def session(self) -> tuple[object, ...]:
+        return self.source, self.topic, self.login, self.process
 
 
 class _Target(NamedTuple):
@@ -58,9 +68,8 @@ class ReadingCollector(Struct, OptionalService):
     """The optional service for ``collect``."""
 
     factory: SubscriptionFactory
-    record: Callable[[Sequence[Reading]], str]
+    recorder: CollectRecorder
     clock: Callable[[], float]
-    record_retained: Callable[[Sequence[Reading]], str] | None = None
     _changed: asyncio.Event = field(default_factory=asyncio.Event)
     _subscriptions: dict[_SubscriptionKey, _Subscription] = field(default_factory=dict)
     _holds: BrokerHolds = field(default_factory=BrokerHolds)
@@ -90,11 +99,18 @@ class ReadingCollector(Struct, OptionalService):
             self.wake()
 
     def skipped_topics(self) -> list[SkippedTopic]:
-        """Return the topics from which no subscription of their source has had a reading."""
+        """Return the topics from which no subscription of their source has had a reading.
+
+        So that one sensor hides no other on its topic, a recent fault in a payload counts too.
+        """
         reasons: dict[tuple[str, str], list[str]] = {}
+        faults: dict[tuple[str, str], list[str]] = {}
         for key, subscription in self._subscriptions.items():
             for topic, reason in subscription.sink.topics.items():
                 reasons.setdefault((key.source, topic), []).append(reason)
+            for topic, reason in subscription.sink.partly_skipped_topics().items():
+                faults[key.source, topic] = [reason]
+        reasons |= faults
         return [SkippedTopic(*key, each[0]) for key, each in sorted(reasons.items()) if all(each)]
 
     async def _follow_containers(self) -> None:
@@ -116,7 +132,8 @@ class ReadingCollector(Struct, OptionalService):
             if key not in self._subscriptions:
                 self._subscriptions[key] = self._subscribe(key, target, group)
             self._subscriptions[key].replica = target.replica
-            self._subscriptions[key].sink.set_paths([entry.values for entry in target.entries])
+            self._subscriptions[key].sink.stale_after = target.replica.workload.stale_after
+            self._subscriptions[key].sink.set_entries(target.entries)
 
     def _release_clients(self) -> None:
         connecting = {key.process for key, e in self._subscriptions.items() if not e.has_answered}
@@ -126,9 +143,8 @@ class ReadingCollector(Struct, OptionalService):
     def _report_problems(self) -> None:
         summaries: dict[CollectProblem, set[str]] = {problem: set() for problem in PROBLEMS}
         for key, subscription in self._subscriptions.items():
-            stale_after = subscription.replica.workload.stale_after
             is_refused = subscription.trigger.is_refused
-            current = subscription.sink.current_problems(stale_after, is_refused=is_refused)
+            current = subscription.sink.current_problems(is_refused=is_refused)
             for problem, summary in current.items():
                 summaries[problem].add(summary)
             if (password := subscription.trigger.access.accepted) and password.warning:
@@ -145,14 +161,16 @@ class ReadingCollector(Struct, OptionalService):
         wanted: dict[_SubscriptionKey, _Target] = {}
         for replica in agent.replicas():
             for entry, container in _find_brokers(replica, agent.observed.containers):
+                same_topic = (e for e in replica.workload.collect if e.topic == entry.topic)
                 key = _SubscriptionKey(
                     sources.replica_source(replica.slot, replica.workload, agent.device.name),
                     entry.topic,
                     (entry.username, entry.password_secret, entry.ca_file),
                     self.factory.access_config(replica, entry),
                     container.process_key if container else "",
+                    collect_rules.packet_max(same_topic),
                 )
-                same_session = (e for e in wanted if e._replace(access=key.access) == key)
+                same_session = (e for e in wanted if e.session == key.session)
                 key = next(same_session, key)  # two connections would disconnect each other
                 entries = wanted.setdefault(key, _Target(replica, container, [])).entries
                 if entry not in entries:  # numbered replicas share their source
@@ -164,8 +182,9 @@ class ReadingCollector(Struct, OptionalService):
     ) -> _Subscription:
         agent = self.factory.agent
         replica, container, entries = target
-        sink = ReadingSink(key.source, entries[0], self.record, self.clock, self.record_retained)
+        sink = ReadingSink(key.source, entries[0], self.recorder, self.clock)
         trigger = self.factory.create(replica, entries[0], sink, sink.set_failure)
+        trigger.allows_mqtt311 = True
         # Without the device's name, so that a standby resumes the session after a failover.
         owner = replica.slot if container else key.source
         # Fleets with the same name may share an external broker. All of their keys can change.

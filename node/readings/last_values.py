@@ -4,11 +4,11 @@ The run folder has every change. The disk, which wears, is only for the time aft
 """
 
 import math
-from collections.abc import Sequence
 from contextlib import suppress
 
 from edge.errors import StoreError
-from edge.telemetry.series import SERIES_PER_DEVICE_MAX, SeriesKey
+from edge.telemetry.collect_rules import ReceiptTime
+from edge.telemetry.series import SeriesKey
 from edge.units import HOUR
 from node.device.state_files import RunFolder, StateFile, StateFolder
 from node.readings.recorder import Reading, Recorder
@@ -16,12 +16,12 @@ from node.readings.store import SPOOL_INTERVAL
 from node.settings import Settings
 
 STATE_FILE = StateFile("collected-values.json", list[tuple[SeriesKey, float]], on_damage="ignore")
-KNOWN_SERIES_MAX = 4 * SERIES_PER_DEVICE_MAX
+KNOWN_SERIES_FACTOR = 4
 """A sensor that reports only changes is known for longer than it counts against the limit."""
 
 
 class LastValues:
-    """Passes the readings of ``collect`` to the recorder. Its methods return any refusal."""
+    """Passes the readings of ``collect`` to the recorder."""
 
     def __init__(self, recorder: Recorder, settings: Settings) -> None:
         self._recorder = recorder
@@ -29,19 +29,32 @@ class LastValues:
         self._run = RunFolder(settings.run)
         self._disk = StateFolder(settings.state)
         self._values = dict(self._run.load(STATE_FILE) or self._disk.load(STATE_FILE) or ())
+        self._has_changes = False
         self._save_at = self._uptime() + SPOOL_INTERVAL
 
-    def record(self, readings: Sequence[Reading], *, is_retained: bool = False) -> str:
-        if refusal := self._recorder.record(readings, is_retained=is_retained):
-            return refusal
-        for reading in readings:
-            self._remember(reading)
-        return ""
+    @property
+    def series_max(self) -> int:
+        return self._recorder.series_max
 
-    def record_retained(self, readings: Sequence[Reading]) -> str:
-        """Record the readings that change a known series. The others may be of any age."""
-        changes = [e for e in readings if self._values.get(e.key, e.value) != e.value]
-        return self.record(changes, is_retained=True) if changes else ""
+    def receipt_time(self) -> ReceiptTime:
+        clock = self._recorder.clock
+        return ReceiptTime(clock.now(), clock.sources.wall(), clock.is_known)
+
+    def record(self, reading: Reading, *, is_retained: bool) -> str:
+        """Return any refusal. A retained reading counts only if it changes a known series."""
+        if is_retained and self._values.get(reading.key, reading.value) == reading.value:
+            return ""
+        refusal = self._recorder.record([reading], is_retained=is_retained)
+        if not refusal:
+            self._remember(reading)
+        return refusal
+
+    def flush(self) -> None:
+        """Write the changes of a message to the run folder."""
+        if self._has_changes:
+            self._has_changes = False
+            with suppress(StoreError):
+                self._run.save(STATE_FILE, list(self._values.items()))
 
     def save_if_due(self) -> None:
         if self._uptime() >= self._save_at:
@@ -59,10 +72,9 @@ class LastValues:
         self._values[reading.key] = reading.value
         if before == reading.value:
             return
-        if len(self._values) > KNOWN_SERIES_MAX:
+        if len(self._values) > KNOWN_SERIES_FACTOR * self.series_max:
             del self._values[next(iter(self._values))]
         # A measurement changes all the time, and its next message corrects an outdated copy.
         is_urgent = before is None or {before, reading.value} == {0, 1}
         self._save_at = min(self._save_at, self._uptime() + (SPOOL_INTERVAL if is_urgent else HOUR))
-        with suppress(StoreError):
-            self._run.save(STATE_FILE, list(self._values.items()))
+        self._has_changes = True

@@ -20,14 +20,14 @@ from edge.telemetry.excursions import (
     matching_limits,
     matching_rules,
 )
-from edge.telemetry.series import SERIES_PER_DEVICE_MAX, SeriesKey, SeriesPoint
+from edge.telemetry.series import SeriesKey, SeriesPoint
 from edge.units import MINUTE
 from node.readings import windows
 from node.readings.pipeline import ReadingPipeline
 from node.readings.recorder import Reading
 from node.readings.windows import SeriesWindow, WindowId
 
-WATCHED_SERIES_MAX = 2 * SERIES_PER_DEVICE_MAX
+WATCHED_SERIES_FACTOR = 2
 """Silence ends no excursion, so sensors with ever new names would otherwise fill the memory."""
 URGENT_CROSSINGS_MAX = 6
 FLAPPING_PAUSE = 5 * MINUTE
@@ -112,6 +112,7 @@ class LocalAlerts:
         self.emit_event = emit_event
         self._workloads: Mapping[str, Workload] = {}
         self._series: dict[SeriesKey, _WatchedSeries] = {}
+        self._watched_max = WATCHED_SERIES_FACTOR * pipeline.recorder.series_max
         self._booted_at = 0.0
         pipeline.recorder.mark_crossings = self._add_reading
         pipeline.recorder.listeners.append(self._report_readings)
@@ -122,7 +123,7 @@ class LocalAlerts:
         has_new_rules = workloads != self._workloads
         self._workloads = workloads
         if has_new_rules:  # a full device looks up all its series for each refused reading
-            self._pipeline.recorder.find_rule = lru_cache(WATCHED_SERIES_MAX)(self._find_rule)
+            self._pipeline.recorder.find_rule = lru_cache(self._watched_max)(self._find_rule)
             rules = (rule for each in workloads.values() for rule in each.alerts.values())
             self._pipeline.budget.has_timed_rules = any(rule.duration for rule in rules)
         until = self._pipeline.sender.closed_until()
@@ -190,7 +191,7 @@ class LocalAlerts:
             series = _WatchedSeries(closed_until=self._pipeline.sender.closed_until())
             series.apply_rules(self._workloads[key.source], key)
         self._series[key] = series
-        if len(self._series) > WATCHED_SERIES_MAX:
+        if len(self._series) > self._watched_max:
             del self._series[next(iter(self._series))]
         return series
 

@@ -5,8 +5,8 @@ from typing import Protocol
 
 from edge.mqtt.events import PublishResult
 from edge.telemetry.excursions import format_series
-from edge.telemetry.series import SeriesKey
-from edge.units import HOUR, MINUTE, format_exact_duration
+from edge.telemetry.series import DEFAULT_SERIES_MAX, SeriesKey
+from edge.units import DAY, HOUR, MINUTE, format_exact_duration
 from node.device.problems import DeviceProblems
 from node.readings.recorder import TOO_MANY_SERIES, Recorder
 from node.readings.schedule import SeriesBudget
@@ -18,6 +18,7 @@ PROBLEM_REPORTED_FOR = HOUR
 """How long a past loss or refusal stays in the status report."""
 CROSSING_DEBT_DAYS_MAX = 0.1
 """Leaves most of the budget for early messages to the alerts that have begun."""
+HUB_BYTES_PER_POINT = 51
 FAULT_KINDS = frozenset({"metrics-dropped", "metrics-spool", "metrics-rule-refused"})
 """The problems that raise an alert, unless the hub is too old to store the readings anyway."""
 
@@ -110,14 +111,10 @@ class ReadingPipeline:
         is_overdue = uptime > self._unanswered_since + UNANSWERED_NOTICE_DELAY
         self._set_problem("metrics-unsent", summary, advice, is_active=is_overdue)
 
-        window, every = map(format_exact_duration, self.budget.schedule)
-        summary = f"over budget: application metrics have {window} windows, sent every {every}"
-        advice = "record fewer series, or raise telemetry_budget in node.toml"
-        is_slowed = self.budget.schedule != self.budget.normal and self._uplink.accepts_series
-        self._set_problem("metrics-budget", summary, advice, is_active=is_slowed)
+        self._report_budget()
 
-        summary = f"readings are refused: {TOO_MANY_SERIES}"
-        advice = "record fewer sensors or metrics on this device"
+        summary = f"readings are refused: {TOO_MANY_SERIES} ({store.series_max})"
+        advice = "record fewer sensors or metrics on this device, or raise series_max in node.toml"
         refused_at = self.recorder.series_refused_at
         is_recent = refused_at is not None and uptime < refused_at + PROBLEM_REPORTED_FOR
         self._set_problem("metrics-series", summary, advice, is_active=is_recent)
@@ -126,6 +123,25 @@ class ReadingPipeline:
             rule = self.recorder.find_rule(key)
             summary = f"alert rule {rule} cannot check {format_series(key)}: {TOO_MANY_SERIES}"
         self._set_problem("metrics-rule-refused", summary, advice, is_active=key is not None)
+
+    def _report_budget(self) -> None:
+        budget = self.budget
+        window, every = map(format_exact_duration, budget.schedule)
+        summary = f"over budget: application metrics have {window} windows, sent every {every}"
+        advice = f"record fewer series, or {_budget_advice(budget.needed)}"
+        is_slowed = budget.schedule != budget.normal and self._uplink.accepts_series
+        self._set_problem("metrics-budget", summary, advice, is_active=is_slowed)
+
+        count = self.store.series_max
+        needed = budget.missing_budget(count) if count > DEFAULT_SERIES_MAX else 0.0
+        stored = count * HUB_BYTES_PER_POINT * DAY / budget.normal.window
+        summary = (
+            f"series_max = {count}: with {format_exact_duration(budget.normal.window)} windows,"
+            f" so many series cost up to {needed / 1e6:g} MB of traffic"
+            f" and {stored / 1e6:.2g} MB of the hub's metrics_max_size a day"
+        )
+        advice = f"{_budget_advice(needed)}, or the device will send less often and widen windows"
+        self._set_problem("metrics-cost", summary, advice, is_active=bool(needed))
 
     def _explain_missing_answer(self) -> tuple[str, str]:
         if not self._uplink.accepts_series:
@@ -141,3 +157,7 @@ class ReadingPipeline:
             self._problems.report(kind, summary, advice, is_limitation=not is_fault)
         else:
             self._problems.resolve(kind)
+
+
+def _budget_advice(needed: float) -> str:
+    return f"set telemetry_budget = {needed:_.0f} in node.toml"

@@ -5,11 +5,11 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from edge.telemetry.series import SENSOR_NAME_MAX, SERIES_PER_DEVICE_MAX, SeriesKey, is_sensor_name
+from edge.telemetry.series import SENSOR_NAME_MAX, SeriesKey, is_sensor_name
 from edge.units import DAY, HOUR, MINUTE
 from node.readings import schedule
 from node.readings.schedule import SeriesBudget, SeriesUsage
-from node.readings.store import BUFFER_WINDOWS_MAX, ReadingStore
+from node.readings.store import ReadingStore
 from node.readings.windows import SeriesWindow
 from node.telemetry import custom_metrics
 
@@ -21,9 +21,12 @@ After this many, flash wear matters more: an extreme may then appear one window 
 POINT_SIZE_SMOOTHING = 0.05
 ONE_OFF_KEPT_FOR = MINUTE
 """After this time, a new series can replace one that was seen only once."""
-EVICTION_PAUSE = HOUR / SERIES_PER_DEVICE_MAX
-"""Ever new names would otherwise use up the bandwidth budget and the hub's limit on series."""
-TOO_MANY_SERIES = f"too many series: a device records at most {SERIES_PER_DEVICE_MAX}"
+EVICTION_PERIOD = HOUR
+"""The shortest time in which all series can be replaced.
+
+Ever new names would otherwise use up the bandwidth budget and the hub's limit on series.
+"""
+TOO_MANY_SERIES = "too many series: the device has reached its setting series_max"
 TOO_MANY_BACKDATED = "too many backdated readings for the buffer or the bandwidth budget: try later"
 TIME_HINT = "give seconds since 1970, less than 14 days ago and less than 10 minutes ahead"
 
@@ -41,6 +44,7 @@ class Recorder:
 
     def __init__(self, store: ReadingStore, budget: SeriesBudget) -> None:
         self.clock = store.clock
+        self.series_max = store.series_max
         self.listeners: list[Callable[[Sequence[Reading]], None]] = []
         """Each is called with the accepted readings, whose ``at`` is by `clock`."""
         self.series_refused_at: float | None = None
@@ -104,18 +108,19 @@ class Recorder:
         """Only readings at arbitrary times can create windows faster than the schedule allows."""
         if abs(at - self.clock.now()) <= 2 * self._budget.schedule.window:
             return True
-        return len(self._store.buffer) < BUFFER_WINDOWS_MAX // 4 and self._budget.days_in_debt < 1
+        has_room = len(self._store.buffer) < self._store.buffer_max // 4
+        return has_room and self._budget.days_in_debt < 1
 
     def _admit_series(self, readings: Sequence[Reading]) -> bool:
         keys = {each.key for each in readings}
         has_new = not keys <= self._series.keys()
         with_rule = next(filter(self.find_rule, sorted(keys)), None)
-        if has_new and len(keys | self._series.keys()) > SERIES_PER_DEVICE_MAX:
+        if has_new and len(keys | self._series.keys()) > self.series_max:
             self._forget_series(silent_for=HOUR)
             self._evict_one_off_series(keys)
             if with_rule:
                 self._evict_series_without_rule(keys)
-            if len(keys | self._series.keys()) > SERIES_PER_DEVICE_MAX:
+            if len(keys | self._series.keys()) > self.series_max:
                 if with_rule:
                     self._note_refusal(with_rule)
                 return False
@@ -133,7 +138,7 @@ class Recorder:
 
     def _evict_one_off_series(self, needed: set[SeriesKey]) -> None:
         uptime = self.clock.sources.uptime()
-        excess = len(needed | self._series.keys()) - SERIES_PER_DEVICE_MAX
+        excess = len(needed | self._series.keys()) - self.series_max
         oldest = uptime - ONE_OFF_KEPT_FOR
         evictable = [
             key
@@ -141,13 +146,13 @@ class Recorder:
             if not usage.is_recurring and usage.used_at <= oldest and key not in needed
         ]
         if 0 < excess <= len(evictable) and uptime >= self._next_eviction_at:
-            self._next_eviction_at = uptime + excess * EVICTION_PAUSE
+            self._next_eviction_at = uptime + excess * EVICTION_PERIOD / self.series_max
             for key in evictable[:excess]:
                 del self._series[key]
 
     def _evict_series_without_rule(self, needed: set[SeriesKey]) -> None:
         """Make room at the cost of the newest series, which have the shortest history."""
-        excess = len(needed | self._series.keys()) - SERIES_PER_DEVICE_MAX
+        excess = len(needed | self._series.keys()) - self.series_max
         evictable = [
             key
             for key, usage in self._series.items()
@@ -158,7 +163,7 @@ class Recorder:
                 del self._series[key]
 
     def _note_refusal(self, key: SeriesKey) -> None:
-        if key in self.refused_with_rule or len(self.refused_with_rule) < SERIES_PER_DEVICE_MAX:
+        if key in self.refused_with_rule or len(self.refused_with_rule) < self.series_max:
             self.refused_with_rule[key] = self.clock.sources.uptime()
 
     def _track_series(self, key: SeriesKey, value: float) -> None:

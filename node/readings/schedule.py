@@ -3,6 +3,7 @@
 Points are charged when they are recorded, so a backlog is already paid for and drains at once.
 """
 
+import math
 from collections.abc import Collection, Iterator
 from typing import NamedTuple, Protocol
 
@@ -27,6 +28,8 @@ SERIES_SYNTAX_BYTES = 44
 POINT_SYNTAX_BYTES = 11
 MEAN_DIGITS = 19
 CROSSING_BYTES = 14
+TYPICAL_HEADER_BYTES = 84
+TYPICAL_POINT_BYTES = 26
 
 
 class MetricsProfile(Protocol):
@@ -78,6 +81,8 @@ class SeriesBudget:
         self.has_series = False
         self.has_timed_rules = False
         """Whether a rule has ``for``. The hub then needs empty batches even before a reading."""
+        self.needed = 0.0
+        """The ``telemetry_budget`` that would give the active series the normal schedule."""
         self._total = profile.telemetry_budget
         self._shared = shared
         self._debt = 0.0
@@ -87,7 +92,11 @@ class SeriesBudget:
     @property
     def allowance(self) -> float:
         """Return the most bytes a day that application metrics may use."""
-        return self._total * (FLAT_POSTS_BUDGET_SHARE if self.has_flat_posts else BUDGET_SHARE)
+        return self._total * self._share
+
+    @property
+    def _share(self) -> float:
+        return FLAT_POSTS_BUDGET_SHARE if self.has_flat_posts else BUDGET_SHARE
 
     @property
     def days_in_debt(self) -> float:
@@ -105,9 +114,9 @@ class SeriesBudget:
         active = [each for each in series if uptime - each.used_at < self._active_for(each)]
         headers = sum(each.header_bytes for each in active)
         points = sum(each.point_bytes for each in active)
+        self.needed = self._needed_budget(headers, points)
         for schedule in self._schedules():
-            size = headers + points * schedule.every / schedule.window
-            size += EXCHANGE_BYTES * max(self.has_series, -(-size // BATCH_MAX_BYTES))
+            size = self._upload_size(headers, points, schedule)
             daily = size * DAY / schedule.every
             if daily <= self.allowance * (SPEED_UP_MARGIN if schedule < self.schedule else 1.0):
                 break
@@ -115,6 +124,22 @@ class SeriesBudget:
         # Retries, alerts and backdated readings come on top of the schedule.
         extra = max(0.0, self._debt - size)
         self._daily = min(self.allowance, daily + extra * DAY / HOUR)
+
+    def missing_budget(self, count: int) -> float:
+        """Return the ``telemetry_budget`` that so many typical series need; 0 if it suffices."""
+        needed = self._needed_budget(count * TYPICAL_HEADER_BYTES, count * TYPICAL_POINT_BYTES)
+        return needed if needed > self._total else 0.0
+
+    def _needed_budget(self, headers: float, points: float) -> float:
+        """Round up to one digit, because each new number costs a status report."""
+        daily = self._upload_size(headers, points, self.normal) * DAY / self.normal.every
+        needed = max(1.0, daily / self._share / SPEED_UP_MARGIN)
+        step = 10.0 ** math.floor(math.log10(needed))
+        return math.ceil(needed / step) * step
+
+    def _upload_size(self, headers: float, points: float, schedule: SendSchedule) -> float:
+        size = headers + points * schedule.every / schedule.window
+        return size + EXCHANGE_BYTES * max(self.has_series, -(-size // BATCH_MAX_BYTES))
 
     def reserve(self, *, is_sending: bool) -> None:
         self._shared.reserved = self._daily if is_sending else 0.0

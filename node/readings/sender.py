@@ -279,6 +279,7 @@ class SeriesSender:
             every_s = every if every > batch.for_s else 0
             until = 0 if has_more or upload.is_probe else self.closed_until()
             named = replace(batch, id=batch_id, until=until, every_s=every_s, backlog=has_more)
+            named = replace(named, series_max=self._store.series_max)
             payloads.append(msgspec.json.encode(named))
             upload.sizes[batch_id] = len(payloads[-1])
         upload.timeout += sum(upload.sizes.values()) / SLOW_LINK_BYTES_PER_SECOND

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from edge import files
 from edge.errors import StoreError
 from edge.rate_limit import RateLimit, TokenBucket
-from edge.telemetry.series import SeriesKey
+from edge.telemetry.series import DEFAULT_SERIES_MAX, SeriesKey
 from edge.units import KIB, MIB, MINUTE
 from node.readings import records, windows
 from node.readings.clock import BootTime, ClockSources, ReadingClock, estimate_boot_time
@@ -27,6 +27,7 @@ SPOOL_INTERVAL = 5 * MINUTE
 PROTECTION_RATE_LIMIT = RateLimit(burst=12.0, per_second=1 / SPOOL_INTERVAL)
 """Keeps a value that hovers at its limit from wearing the flash."""
 BUFFER_WINDOWS_MAX = 16_384
+"""With the default ``series_max``; it grows with that setting."""
 LOG_GROWTH_MAX_BYTES = 256 * KIB
 LOG_MAX_BYTES = 16 * MIB
 SHUTDOWN_FILE = "buffer"
@@ -48,6 +49,7 @@ class ReadingStore:
     def __init__(self, settings: Settings, sources: ClockSources, boot_name: str) -> None:
         """``boot_name`` is random, and is used unless the daemon has already run in this boot."""
         self.buffer: dict[WindowId, SeriesWindow] = {}
+        self.series_max = settings.series_max
         self.write_error = ""
         self._log = settings.readings_log
         self._shutdown_file = settings.readings_folder / SHUTDOWN_FILE
@@ -77,6 +79,10 @@ class ReadingStore:
                 if not self._protected:
                     files.remove(self._shutdown_file)
                 files.remove_temporary_files(settings.readings_folder)
+
+    @property
+    def buffer_max(self) -> int:
+        return BUFFER_WINDOWS_MAX * self.series_max // DEFAULT_SERIES_MAX
 
     def add(self, added: Sequence[SeriesWindow]) -> None:
         windows.merge_into(self.buffer, added)
@@ -133,15 +139,15 @@ class ReadingStore:
         """Move closed windows, given oldest first, to the disk; and enforce the size limits."""
         uptime = self.clock.sources.uptime()
         is_old = bool(closed) and abs(self.clock.now() - closed[0].end) >= SPOOL_INTERVAL
-        is_crowded = len(closed) >= BUFFER_WINDOWS_MAX // 2 and not self.write_error
+        is_crowded = len(closed) >= self.buffer_max // 2 and not self.write_error
         if is_crowded or (is_old and uptime >= self._spooled_at + SPOOL_INTERVAL):
             self._spooled_at = uptime
             self._spool(closed, is_online=is_online)
         elif not is_old:
             self.write_error = ""
-        if len(self.buffer) > BUFFER_WINDOWS_MAX:
+        if len(self.buffer) > self.buffer_max:
             self.loss = "they could not be written to disk"
-            self.remove(closed[: len(self.buffer) - BUFFER_WINDOWS_MAX * 7 // 8])
+            self.remove(closed[: len(self.buffer) - self.buffer_max * 7 // 8])
         if self.spool.enforce_limits():
             self.loss = "the spool holds at most 14 days or 64 MiB"
             self.rewrite_log()

@@ -20,6 +20,7 @@ from node.readings import collect_sink
 from tests.integration.test_runs_messages import is_listening, mosquitto
 from tests.support import mqtt_packets, site_broker
 from tests.support.broker_site import HOST, eventually, free_port
+from tests.support.collecting_device import ListRecorder
 from tests.support.mqtt_packets import publish
 
 pytestmark = pytest.mark.long
@@ -38,14 +39,11 @@ async def collecting(port, url="mqtt://broker/z/+", **access):
     values = defaultdict(list)
     reports = []
 
-    def record(readings):
-        values[readings[0].key.sensor].append(readings[0].value)
-        return ""
-
+    recorder = ListRecorder(lambda reading: values[reading.key.sensor].append(reading.value))
     source = parse_trigger_url(url)
     trigger = MqttTrigger(
         client_id="collector",
-        sink=collect_sink.ReadingSink("a/b.1", Collect(url, {"t": "t"}), record, time.monotonic),
+        sink=collect_sink.ReadingSink("a/b.1", Collect(url, {"t": "t"}), recorder, time.monotonic),
         access=BrokerAccess(source=source, has_clock=lambda: True, floor=time.time, **access),
         locate_broker=lambda: BrokerAddress(HOST, port),
         route=EgressPolicy(has_host_access=True).permitted_endpoint,

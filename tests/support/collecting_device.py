@@ -8,12 +8,34 @@ from types import SimpleNamespace
 from unittest.mock import Mock
 
 from edge import envelope
+from edge.telemetry.collect_rules import ReceiptTime
 from node.services import ServiceRegistry
 from node.settings import Settings
 from node.telemetry.budget import BandwidthBudget
 from node.upgrade.exchange import Exchange
 from tests.node.desired.test_agent import agent, assigned
 from tests.support import builders as a
+
+
+class ListRecorder:
+    """A `CollectRecorder` that keeps the live readings."""
+
+    series_max = 128
+
+    def __init__(self, on_reading=None, refusal=""):
+        self.readings = []
+        self._on_reading = on_reading or self.readings.append
+        self._refusal = refusal
+
+    def receipt_time(self):
+        return ReceiptTime(time.time(), time.time())
+
+    def record(self, reading, *, is_retained):
+        if not is_retained:
+            self._on_reading(reading)
+        return self._refusal
+
+    def flush(self): ...
 
 
 def idle_network():
@@ -36,8 +58,8 @@ def deploy(device, version, **settings):
 class CollectingDevice:
     """One run of the daemon. ``values`` has what the recorder has accepted, by sensor."""
 
-    def __init__(self, folder):
-        settings = Settings(state=folder, run=folder / "run")
+    def __init__(self, folder, **options):
+        settings = Settings(state=folder, run=folder / "run", **options)
         settings.run.mkdir(exist_ok=True)
         self.agent = agent(folder)
         daemon = Mock(agent=self.agent, settings=settings, clock=time.monotonic)

@@ -9,6 +9,7 @@ import click
 
 from edge.api.series import SeriesRow
 from edge.ctl import options
+from edge.ctl.commands.metrics_dry_run import dry_run
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.hub.api import HubClient
 from edge.ctl.options import TIME_PARAM, DefaultCommandGroup, GlobalOptions, global_options
@@ -175,3 +176,6 @@ def forget(opts: GlobalOptions, /, yes: bool, **selection: str | None) -> None:
             filters = wanted.filters | {"source": source, "sensor": sensor}
             removed += fleet.hub.delete_series(filters)
     opts.print_result(removed, f"deleted {len(removed)} series")
+
+
+metrics.add_command(dry_run)

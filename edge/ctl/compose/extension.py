@@ -6,6 +6,8 @@ from edge.ctl.compose.service import syntax
 from edge.manifest.line_numbers import KeyPath
 
 KEY = "x-edge"
+EVERY_KEY = "every"
+"""At the top, it is the default of all services."""
 CONVERTER_KEYS = (readings.KEY, secret_rules.PUBLIC_KEY, secret_rules.SECRET_KEY)
 """The keys that control the conversion. Only the mappings under ``secret`` reach the manifest."""
 
@@ -15,7 +17,7 @@ def read_manifest_keys(top: YamlCursor) -> dict[str, object]:
     table = {
         key: each.to_python(_value_text) if key == "values" else each.to_python()
         for key, each in top.get_or_empty(KEY).mapping_entries().items()
-        if key not in CONVERTER_KEYS
+        if key not in {*CONVERTER_KEYS, EVERY_KEY}
     }
     if secrets := secret_declarations(top):
         table["secret"] = {name: each.to_python() for name, each in secrets.items()}

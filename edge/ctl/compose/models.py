@@ -172,6 +172,8 @@ class ComposeProject(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the file uses a Swarm-only key, and so behaves as under `docker stack deploy`."""
     extension: Mapping[str, object]
     """Manifest settings from the Compose file's top-level ``x-edge`` extension key."""
+    every: YamlCursor | None = None
+    """The ``every`` of the services that have none of their own."""
     node: str
     """The device chosen with ``--node``, "" for any."""
     variables: Mapping[str, str]

@@ -138,6 +138,7 @@ def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) 
         deployed_reading=request.options.deployed_reading,
         node=request.options.node,
         extension=extension.read_manifest_keys(top),
+        every=top.get(extension.KEY, extension.EVERY_KEY),
         placeholder_keys=placeholders.placeholder_keys(top),
         split_secrets=extension.secret_declarations(top),
         variables=loaded.variables,
@@ -253,7 +254,7 @@ def _convert_services(project: ComposeProject, loaded: loading.LoadedProject) ->
         head["together"] = replication.can_share_device(tables.values())
     head |= {**swarm.head, **project.extension}
     # Earlier releases refused `every` under `x-edge`, and ignored the order of separate services.
-    if not (head.get("together") or _services_with(project, "every")):
+    if not (head.get("together") or project.every or _services_with(project, "every")):
         for item in tables.values():
             item.pop("needs", None)
     notices = [*diagnostics.format_notices(tagged)]
@@ -290,7 +291,7 @@ def _services_with(project: ComposeProject, key: str) -> list[str]:
 
 
 def _split_notice(project: ComposeProject) -> str:
-    if _services_with(project, "every"):
+    if project.every or _services_with(project, "every"):
         return diagnostics.SPREAD_OVER_SITE_NOTICE
     return stack.INDEPENDENT_NOTICE if project.is_swarm else diagnostics.NOT_COLOCATED_NOTICE
 
@@ -335,6 +336,8 @@ def _translate_extension(service: ComposeService) -> Iterator[Translation]:
     yield ManifestField(("failover",), "none", service.at)
     if service.project.node:
         yield ManifestField(("require", NODE_LABEL), service.project.node, service.at)
+    if (every := service.project.every) and not service.get(extension.KEY, extension.EVERY_KEY):
+        yield ManifestField(("every",), every.to_python(), every)
     for key, value in service.at.get_or_empty(extension.KEY).mapping_entries().items():
         if key in {*extension.CONVERTER_KEYS, "values"}:
             raise value.error(f"cannot set `{key}` for one service: use the top-level `x-edge`")

@@ -79,10 +79,12 @@ class ColdRoom:
         )
         self.evaluator.load_stored_alerts()
 
-    async def deploy(self, *, is_running: bool = True, every: str = "site", **rule) -> None:
+    async def deploy(self, *, is_running=True, every="site", collect=(), **rule) -> None:
         self.version += 1
         alerts = {"warm": AlertRule(metric="temp_c", **rule)} if rule else {}
-        workload = builders.workload(every=every, telemetry=True, alerts=alerts, stale_after=3600.0)
+        workload = builders.workload(
+            every=every, telemetry=True, alerts=alerts, stale_after=3600.0, collect=collect
+        )
         document = builders.deployment(version=self.version, workloads=(workload,))
         await offline_hub.post(self.writer, signed(document))
         assert self.writer.state.ledger.deployments["web"].version == self.version
@@ -93,7 +95,7 @@ class ColdRoom:
         self.reports += 1
         replicas = (builders.status(SOURCE, self.version, healthy=healthy),) if self.version else ()
         offline_hub.report(
-            self.writer, N1, self.reports, replicas=replicas, schemas=("12",), **changes
+            self.writer, N1, self.reports, replicas=replicas, schemas=("12", "13"), **changes
         )
         await self.writer.flush()
 
@@ -723,3 +725,25 @@ async def test_a_collected_metric_has_time_for_its_first_reading(room):
         changes = {"series": {"web": room.rows()}, "now": document.issued_at + age}
         rows = msgspec.structs.replace(api_rows(room.writer.state), **changes)
         assert len(list(sensors.check_rules(rows))) == count
+
+
+TIMED = (Collect("mqtt://broker.lan/+", {"temp_c": "t"}, time="at"),)
+
+
+@pytest.mark.parametrize(("collect", "ended_at"), [(TIMED, at(-1859)), ((), 0)])
+async def test_old_payload_time_starts_no_alert_until_a_current_reading(room, collect, ended_at):
+    await room.deploy(above=-15.0, collect=collect)
+    await room.send({-1860: WARM})
+    await room.wait(5)
+    assert room.periods() == [(at(-1860), ended_at)]
+    await room.live({5: WARM, 6: WARM})
+    assert room.periods()[-1][1] == 0
+    assert [each.state for each in room.rows()] == ["above"]
+
+
+async def test_sensor_whose_clock_is_behind_notifies_once(room):
+    await room.deploy(above=-15.0, collect=TIMED)
+    for minute in range(1, 10):
+        await room.send({minute - 120: WARM})
+        await room.wait(minute)
+    assert room.periods() == [(at(-119), at(-118))]

@@ -11,7 +11,7 @@ from edge.mqtt.events import MqttMessage
 from edge.telemetry.series import SeriesPoint
 from edge.units import DAY, HOUR, MIB
 from hub.placement.inputs import ReplicaOwner
-from hub.series import batch_queue, database
+from hub.series import batch_queue
 from hub.series.service import STARTUP_GRACE, SeriesService
 from tests.support import builders as a
 from tests.support import offline_hub
@@ -253,9 +253,26 @@ async def test_one_device_fills_neither_the_queue_nor_the_list_of_series(hub):
     for number in range(100):
         hub.publish(encode_batch(sensors=[f"{number}-{n}" for n in range(20)]))
     assert await hub.send(node="n2")
-    limit = database.STORED_SERIES_PER_DEVICE_MAX
+    limit = 512
     assert len(hub.rows()) == limit + 1
     assert hub.dropped() == {"too-many-series": 20 * batch_queue.BATCHES_PER_DEVICE_MAX - limit}
+
+
+@pytest.mark.parametrize(("series_max", "limit"), [(256, 1024), (10**9, 4096), (-1, 512)])
+async def test_a_devices_series_max_raises_its_limit_within_bounds(hub, series_max, limit):
+    for number in range(limit // 150 + 1):
+        await hub.send(sensors=[f"{number}-{n}" for n in range(150)], series_max=series_max)
+    assert len(hub.rows()) == limit
+
+
+@pytest.mark.parametrize(("series_max", "keeps_up"), [(128, False), (1024, True)])
+def test_a_devices_rate_limit_follows_its_series_max(series_max, keeps_up):
+    queue = batch_queue.BatchQueue()
+    for minute in range(60):
+        is_accepted = queue.add("n1", b"{}", minute * 60)
+        queue.take()
+        queue.charge("n1", 1024 * is_accepted, series_max, MIB, minute * 60)
+    assert queue.add("n1", b"{}", 3600) == keeps_up
 
 
 async def test_a_failed_hook_undoes_the_commit(hub):

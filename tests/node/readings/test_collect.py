@@ -16,7 +16,7 @@ from tests.integration.test_collect_messages import send
 from tests.integration.test_runs_messages import is_listening, mosquitto
 from tests.node.desired.test_agent import agent, folder
 from tests.support.broker_site import HOST, eventually, free_port
-from tests.support.collecting_device import deploy, idle_network
+from tests.support.collecting_device import ListRecorder, deploy, idle_network
 from tests.support.mqtt_packets import publish
 
 __all__ = ["folder"]
@@ -41,7 +41,7 @@ async def test_subscription_connects_with_the_rights_of_the_current_revision(fol
     network = idle_network()
     factory = SubscriptionFactory(device, SimpleNamespace(floor=time.time), network)
     readings = []
-    collector = ReadingCollector(factory, lambda new: readings.extend(new) or "", time.monotonic)
+    collector = ReadingCollector(factory, ListRecorder(readings.append), time.monotonic)
     deploy(device, 1, collect=collect)
     with mosquitto(tmp_path, "allow_anonymous true", port):
         await eventually(lambda: is_listening(port))

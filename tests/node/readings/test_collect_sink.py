@@ -1,12 +1,19 @@
 """From the messages of common sensors to readings."""
 
+import asyncio
+import itertools
+import json
+import time
+
 import pytest
 
 from edge.model.metrics import Collect
 from edge.mqtt.events import MqttMessage
+from edge.telemetry.collect_rules import VALUES_MAX
 from edge.telemetry.series import is_sensor_name
-from node.readings import collect_payloads, collect_sink
+from node.readings import collect_sink
 from node.readings.collect_sink import ReadingSink
+from tests.support.collecting_device import ListRecorder
 
 TASMOTA = b"""{"Time":"2027-01-01T10:00:00","DS18B20-1":{"Id":"0A","Temperature":-18.5},
 "PMS5003":{"PM2.5":7},"ENERGY":{"Power":[10,20]},"TempUnit":"C"}"""
@@ -16,23 +23,19 @@ STALE_AFTER = 900
 
 
 class Subscriber:
-    def __init__(self, topic="z/+", path="temperature", refusal=""):
+    def __init__(self, topic="z/+", path="temperature", refusal="", **keys):
         self.now = 0.0
-        self.readings = []
-        entry = Collect(f"mqtt://mqtt/{topic}", {"value": path})
-        self.sink = ReadingSink(
-            "cold/mqtt~north",
-            entry,
-            lambda readings: self.readings.extend(readings) or refusal,
-            lambda: self.now,
-        )
+        recorder = ListRecorder(refusal=refusal)
+        self.readings = recorder.readings
+        entry = Collect(f"mqtt://mqtt/{topic}", {"value": path}, **keys)
+        self.sink = ReadingSink("cold/mqtt~north", entry, recorder, lambda: self.now)
 
     async def receive(self, topic, payload):
         await self.sink.put(MqttMessage(topic=topic, payload=payload, retain=False))
 
     def problems(self, after=0):
         self.now += after
-        return self.sink.current_problems(STALE_AFTER)
+        return self.sink.current_problems()
 
 
 @pytest.mark.parametrize(
@@ -79,8 +82,11 @@ async def test_wildcards_name_the_sensor(pattern, topic, sensor):
         pytest.param(b"[" * 60_000, ".", None, id="nested"),
     ],
 )
-def test_field_is_a_number_or_unreadable(payload, path, value):
-    assert collect_payloads.extract_values(payload, {"v": path}) == {"v": value}
+async def test_field_is_a_number_or_unreadable(payload, path, value):
+    subscriber = Subscriber(path=path)
+    await subscriber.receive("z/a", payload)
+    assert [each.value for each in subscriber.readings] == [value] * (value is not None)
+    assert subscriber.problems().keys() == ({collect_sink.UNREADABLE} if value is None else set())
 
 
 async def test_absent_field_is_a_notice_only_if_no_sensor_has_it():
@@ -142,3 +148,63 @@ async def test_one_matching_sensor_hides_no_skipped_topic():
     for topic in ("z/fridge", "z/lamp"):
         await subscriber.receive(topic, LAMP)
     assert [topic for topic, reason in subscriber.sink.topics.items() if reason] == ["z/lamp"]
+
+
+def tag_list():
+    return Subscriber(path="v", each="*", sensor=("id",), time="t")
+
+
+async def test_bad_items_are_counted_and_cost_no_other_reading():
+    subscriber = tag_list()
+    now = time.time()
+    tags = [
+        {"v": 1, "t": now},
+        {"id": "future", "v": 2, "t": now + 86400},
+        {"id": "past", "v": 3, "t": 0},
+        {"id": "broken", "v": [], "t": now},
+        None,
+        {"id": "good", "v": 4, "t": now},
+    ]
+    await subscriber.receive("z/tags", json.dumps(tags).encode())
+    assert [(each.key.sensor, each.value) for each in subscriber.readings] == [("good", 4)]
+    kinds = {collect_sink.UNNAMED, collect_sink.MISTIMED, collect_sink.UNREADABLE}
+    assert subscriber.problems().keys() == kinds
+    assert "4" in subscriber.sink.partly_skipped_topics()["z/tags"]
+    assert not subscriber.problems(STALE_AFTER)
+    assert not subscriber.sink.partly_skipped_topics()
+
+
+async def test_repeated_part_of_a_batch_is_not_recorded_again():
+    subscriber = tag_list()
+    start = time.time() - 50
+    for values in ((2, 1), (2, 1), (3, 2, 1)):
+        batch = [{"id": "a", "v": each, "t": start + each} for each in values]
+        await subscriber.receive("z/tags", json.dumps(batch).encode())
+    assert [each.value for each in subscriber.readings] == [1, 2, 3]
+
+
+async def test_stale_reading_is_recorded_at_its_time_and_reported():
+    subscriber = tag_list()
+    at = int(time.time()) - 3600
+    await subscriber.receive("z/tags", json.dumps([{"id": "a", "v": 1, "t": at}]).encode())
+    assert [each.at for each in subscriber.readings] == [at]
+    assert subscriber.problems().keys() == {collect_sink.MISTIMED}
+
+
+async def test_huge_list_lets_other_tasks_run_and_its_repetition_is_limited():
+    subscriber = Subscriber(path=".", each="*")
+    payload = json.dumps([1] * 50_000).encode()
+    counts = []
+    async with asyncio.TaskGroup() as group:
+        task = group.create_task(subscriber.receive("z/list", payload))
+        while not task.done():
+            counts.append(len(subscriber.readings))
+            await asyncio.sleep(0)
+    assert max(b - a for a, b in itertools.pairwise(counts)) <= collect_sink.STEPS_BEFORE_YIELD
+    assert len(subscriber.readings) == VALUES_MAX
+    assert subscriber.problems().keys() == {collect_sink.OVERSIZED}
+    for _ in range(5):
+        await subscriber.receive("z/list", payload)
+    await subscriber.receive("z/small", b"[7]")
+    assert len(subscriber.readings) == 2 * VALUES_MAX + 1
+    assert collect_sink.FLOODED in subscriber.problems()

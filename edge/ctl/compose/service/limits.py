@@ -76,7 +76,7 @@ def _resources(service: ComposeService) -> Iterator[Translation]:
 def _replicas(service: ComposeService) -> Iterator[Translation]:
     at = service.get("deploy", "replicas") or service.get("scale")
     count = 1 if at is None else at.as_int()
-    if count != 1 or service.get("x-edge", "every") is None:
+    if count != 1 or (service.get("x-edge", "every") or service.project.every) is None:
         yield ManifestField(("replicas",), count, at or service.at)
 
 

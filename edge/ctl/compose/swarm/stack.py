@@ -51,6 +51,7 @@ class _Service(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     at: YamlCursor
     table: Table
+    has_default_every: bool
     notices: list[Notice] = []
 
     @property
@@ -62,6 +63,8 @@ class _Service(msgspec.Struct, frozen=True, kw_only=True):
 
     def overrides(self, *keys: str) -> bool:
         """Return whether ``x-edge`` sets one of these manifest keys."""
+        if self.has_default_every and "every" in keys:
+            return True
         return any(find(self.at, EXTENSION, key) is not None for key in keys)
 
     def notify(self, text: str, at: YamlCursor | None) -> None:
@@ -72,7 +75,10 @@ def translate_stack(project: ComposeProject, tables: Mapping[str, Table]) -> Sta
     """Return the workload tables with the Swarm keys of their services applied."""
     services = {
         project.workloads[name]: _Service(
-            name=name, at=at, table=dict(tables[project.workloads[name]])
+            name=name,
+            at=at,
+            table=dict(tables[project.workloads[name]]),
+            has_default_every=project.every is not None,
         )
         for name, at in project.services.items()
     }
