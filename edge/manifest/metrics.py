@@ -123,12 +123,18 @@ def _read_subscription(table: TomlTable) -> Collect:
         raise table.error("only", "cannot use an empty list: leave it out for all sensors")
     if entry.zone and not entry.time:
         raise table.error("zone", "cannot use `zone` without `time`: name the field with the time")
-    paths = (*entry.values.values(), *entry.sensor, entry.time)
-    if not entry.each and (path := next((e for e in paths if e == "*" or e[:2] == "$."), "")):
-        key = "time" if path == entry.time else "sensor" if path in entry.sensor else "values"
-        advice = 'write a path such as "ENERGY.Power", or add `each`'
-        raise table.error(key, f'cannot use "{path}" in an entry without `each`: {advice}')
+    if not entry.each:
+        _check_needs_no_items(entry, table)
     return entry
+
+
+def _check_needs_no_items(entry: Collect, table: TomlTable) -> None:
+    paths = [(table.place.at("values", name), path) for name, path in entry.values.items()]
+    paths += [(table.place.at("sensor"), path) for path in entry.sensor]
+    for place, path in (*paths, (table.place.at("time"), entry.time)):
+        if path == "*" or path.startswith("$."):
+            advice = 'write a path such as "ENERGY.Power", or add `each`'
+            raise place.error(f'cannot use "{path}" in an entry without `each`: {advice}')
 
 
 def _read_name_parts(table: TomlTable) -> tuple[str, ...]:

@@ -61,6 +61,26 @@ def test_manifest_export_and_compose_agree():
         assert workload.stale_after == 3600
 
 
+def test_payload_keys_survive_an_export_and_need_upgraded_devices():
+    text = COLLECT + (
+        'each = "a.*"\nsensor = ["+", "id"]\nonly = ["x*"]\ntime = "$.ts"\nzone = "Asia/Tokyo"\n'
+        "words = { On = 0, heavy = 2.5 }"
+    )
+    keys = (
+        'each: a.*, sensor: ["+", id], only: [x*], time: $$.ts, zone: Asia/Tokyo,'
+        " words: { On: 0, heavy: 2.5 }, values:"
+    )
+    exported = manifest.parse(export.export_manifest(revision(text)).text)
+    converted = compose_files.parse(compose_files.converted(COMPOSE.replace("values:", keys)))
+    (entry,) = revision(text).workloads[0].collect
+    assert (entry.sensor, entry.words) == (("+", "id"), {"on": 0, "heavy": 2.5})
+    assert [e.workloads[0].template.collect for e in (exported, converted)] == [(entry,)] * 2
+    assert schemas.required_schema(revision(text))[0] == 13
+    jsonschema.validate(tomllib.loads(HEAD + text), json_schema.manifest_schema())
+    (section,) = revision_diff.diff_revisions(revision(COLLECT), revision(text))
+    assert len(section.fields) == 7
+
+
 def test_json_schema_requires_a_condition():
     validator = jsonschema.Draft7Validator(json_schema.manifest_schema())
     assert validator.is_valid(tomllib.loads(HEAD + FULL))
@@ -113,6 +133,16 @@ def test_only_the_new_keys_need_upgraded_devices(text, key):
         (COLLECT.replace("temp_c", "t_max"), "collect[0].values.t_max"),
         (COLLECT.replace('"t"', '"$.t"'), "collect[0].values.temp_c"),
         (COLLECT + 'username = "u"\npassword_secret = "pw"', "collect[0].password_secret"),
+        (COLLECT.replace('"t"', '"tags.*.v"'), "collect[0].values.temp_c"),
+        (COLLECT + 'each = "tags"', "collect[0].each"),
+        (COLLECT + 'each = "*.probe*"', "collect[0].each"),
+        (COLLECT + 'sensor = "*"', "collect[0].sensor"),
+        (COLLECT + "sensor = []", "collect[0].sensor"),
+        (COLLECT + "only = []", "collect[0].only"),
+        (COLLECT + 'zone = "UTC"', "collect[0].zone"),
+        (COLLECT + 'time = "t"\nzone = "Mars/Olympus"', "collect[0].zone"),
+        (COLLECT + 'words = { low = "1" }', "collect[0].words.low"),
+        (COLLECT + "words = { low = 1, LOW = 2 }", "collect[0].words.LOW"),
         (COLLECT + 'ca_file = "/ca.pem"', "collect[0].ca_file"),
     ],
 )

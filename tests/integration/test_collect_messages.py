@@ -1,10 +1,13 @@
 """The subscription of ``collect``, with a real Mosquitto and misbehaving sensors."""
 
 import asyncio
+import json
+import shutil
 import socket
+import subprocess
 import time
 from collections import defaultdict
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing, contextmanager
 from pathlib import Path
 
 import pytest
@@ -34,7 +37,7 @@ FLOODS = {
 
 
 @asynccontextmanager
-async def collecting(port, url="mqtt://broker/z/+", **access):
+async def collecting(port, url="mqtt://broker/z/+", each="", **access):
     """Yield the values by sensor, and the trigger's reports."""
     values = defaultdict(list)
     reports = []
@@ -43,11 +46,14 @@ async def collecting(port, url="mqtt://broker/z/+", **access):
     source = parse_trigger_url(url)
     trigger = MqttTrigger(
         client_id="collector",
-        sink=collect_sink.ReadingSink("a/b.1", Collect(url, {"t": "t"}), recorder, time.monotonic),
+        sink=collect_sink.ReadingSink(
+            "a/b.1", Collect(url, {"t": "t"}, each=each), recorder, time.monotonic
+        ),
         access=BrokerAccess(source=source, has_clock=lambda: True, floor=time.time, **access),
         locate_broker=lambda: BrokerAddress(HOST, port),
         route=EgressPolicy(has_host_access=True).permitted_endpoint,
         on_problem=reports.append,
+        allows_mqtt311=True,
     )
     async with asyncio.TaskGroup() as group:
         task = group.create_task(trigger.run())
@@ -119,3 +125,69 @@ async def test_subscription_returns_after_a_broker_restart(tmp_path):
                 send(port, publish(f"z/{sensor}", b'{"t":1}'))
                 await eventually(lambda sensor=sensor: sensor in values)
             await eventually(lambda: bool(reports[-1]))
+
+
+@contextmanager
+def nats(folder):
+    """Run NATS, which speaks only MQTT 3.1.1, and yield its port."""
+    port = free_port()
+    (folder / "nats.conf").write_text(
+        f'server_name: old, listen: "{HOST}:{free_port()}", max_payload: 8MB\n'
+        f'jetstream {{store_dir: "{folder}"}}\nmqtt {{listen: "{HOST}:{port}"}}\n'
+    )
+    program = shutil.which("nats-server") or "/usr/sbin/nats-server"
+    with subprocess.Popen((program, "-c", folder / "nats.conf")) as broker:
+        try:
+            yield port
+        finally:
+            broker.kill()
+
+
+@pytest.mark.parametrize("qos", ["0", "1"])
+@pytest.mark.parametrize("broker", [nats, lambda at: mosquitto(at, "allow_anonymous true")])
+async def test_oversized_list_costs_no_other_message_in_either_version(tmp_path, broker, qos):
+    def publish_list(topic, count):
+        command = ("mosquitto_pub", "-h", HOST, "-p", str(port), "-q", qos, "-t", topic, "-s")
+        subprocess.run(command, input=json.dumps([{"t": 1}] * count).encode(), check=True)
+
+    with broker(tmp_path) as port:
+        await eventually(lambda: is_listening(port))
+        async with collecting(port, each="*") as (values, reports):
+            for topic, count in (("z/first", 1), ("z/huge", 200_000), ("z/last", 1)):
+                await asyncio.to_thread(publish_list, topic, count)
+            await eventually(lambda: "last/0" in values)
+            assert (values.keys(), reports) == ({"first/0", "last/0"}, [""])
+
+
+async def test_burst_behind_a_long_list_is_not_lost(tmp_path):
+    with mosquitto(tmp_path, "allow_anonymous true") as port:
+        await eventually(lambda: is_listening(port))
+        async with collecting(port, each="*") as (values, _):
+            long_list = publish("z/list", json.dumps([{"t": 1}] * 4000).encode())
+            send(port, long_list, *(publish(f"z/{n}", b'[{"t":1}]') for n in range(400)))
+            await eventually(lambda: len(values) == 4400)
+
+
+async def test_broker_that_closes_the_connection_on_mqtt_5_gets_the_older_version(tmp_path):
+    async def relay(reader, writer):
+        with closing(writer):
+            while data := await reader.read(4096):
+                writer.write(data)
+
+    async def serve(reader, writer):
+        connect = await reader.read(4096)
+        if b"MQTT\x05" in connect:
+            writer.close()
+            return
+        upstream_reader, upstream = await asyncio.open_connection(HOST, port)
+        upstream.write(connect)
+        await asyncio.gather(relay(reader, upstream), relay(upstream_reader, writer))
+
+    with mosquitto(tmp_path, "allow_anonymous true") as port:
+        await eventually(lambda: is_listening(port))
+        async with (
+            await asyncio.start_server(serve, HOST) as front,
+            collecting(front.sockets[0].getsockname()[1]) as (values, _),
+        ):
+            send(port, publish("z/fridge", b'{"t":4}'))
+            await eventually(lambda: values == {"fridge": [4]})

@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from edge.errors import ConfigError
+from edge.telemetry.series import DEFAULT_SERIES_MAX, HIGHEST_SERIES_MAX
 from node import settings
 
 
@@ -61,3 +62,11 @@ def test_mesh_port_has_a_default_and_can_be_set(tmp_path):
     file = tmp_path / "node.toml"
     file.write_text("mesh_port = 9000\n")
     assert settings.load(file, {}, {}).mesh_port == 9000
+
+
+def test_series_max_has_the_range_that_the_hub_accepts():
+    for count in (DEFAULT_SERIES_MAX, HIGHEST_SERIES_MAX):
+        assert settings.load(None, {"EDGE_NODE_SERIES_MAX": str(count)}, {}).series_max == count
+    for count in (DEFAULT_SERIES_MAX - 1, HIGHEST_SERIES_MAX + 1):
+        with pytest.raises(ConfigError, match="series_max"):
+            settings.load(None, {"EDGE_NODE_SERIES_MAX": str(count)}, {})

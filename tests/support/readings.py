@@ -92,9 +92,13 @@ class ModelHub:
 class SensorDevice:
     """``expected`` has the points that the hub should end up with, in the normal windows."""
 
-    def __init__(self, folder: Path, uplink: UplinkType = "lan", *, has_ntp: bool = True) -> None:
+    def __init__(
+        self, folder: Path, uplink: UplinkType = "lan", *, has_ntp: bool = True, **options
+    ) -> None:
         """Without NTP, the wall clock starts at 1970 in each boot."""
-        self.settings = Settings(state=folder / "state", run=folder / "run", uplink=uplink)
+        self.settings = Settings(
+            state=folder / "state", run=folder / "run", uplink=uplink, **options
+        )
         self.settings.state.mkdir(exist_ok=True)
         self.settings.run.mkdir(exist_ok=True)
         self.has_ntp = has_ntp
@@ -148,6 +152,9 @@ class SensorDevice:
     @property
     def problems(self) -> set[str]:
         return {each.kind for each in self._problems.current()}
+
+    def advice(self, kind: str) -> str:
+        return next(each.advice for each in self._problems.current() if each.kind == kind)
 
     @property
     def has_fault(self) -> bool:

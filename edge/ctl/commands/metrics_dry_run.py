@@ -1,6 +1,7 @@
 """`edgectl metrics dry-run`: applies a manifest's ``collect`` to a sample message, offline."""
 
 import os
+import sys
 import time
 from pathlib import Path
 
@@ -39,7 +40,7 @@ def dry_run(
         raise not_found(f"no workload in {parsed.file} has `collect`")
     payload = os.fsencode(message)
     if message == "-":
-        payload = click.get_binary_stream("stdin").read(collect_rules.ITEMS_PACKET_MAX + 1)
+        payload = sys.stdin.buffer.read(collect_rules.ITEMS_PACKET_MAX + 1)
     result = collect_dry_run.run_rules(workloads, topic, payload, time.time())
     rows = [
         (

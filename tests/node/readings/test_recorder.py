@@ -1,6 +1,11 @@
 """Which readings a device accepts, and how it aggregates them."""
 
+import json
 import math
+import re
+import tomllib
+from pathlib import Path
+from tempfile import mkdtemp
 
 import pytest
 
@@ -89,3 +94,24 @@ async def test_hub_learns_which_points_are_only_retained_messages(tmp_path):
     await device.run(180)
     sent = {each.key: each.retained for batch in device.hub.received for each in batch.series}
     assert sent == {KEY: (), series_key(1): (0,)}
+
+
+def test_series_max_raises_the_limit_and_the_advised_budget_suffices(tmp_path):
+    readings = [Reading(series_key(number), 21.5) for number in range(1025)]
+
+    def fill(**options):
+        device = SensorDevice(Path(mkdtemp(dir=tmp_path)), series_max=1024, **options)
+        for _ in range(2):
+            assert device.record(readings[:1024]) == ""
+            device.now += 10
+        device.pipeline.maintain()
+        assert device.record(readings[1024:]) == TOO_MANY_SERIES
+        return device
+
+    device = fill()
+    assert not device.has_fault
+    for kind in ("metrics-cost", "metrics-budget"):
+        advised = re.search(r"telemetry_budget = \S+", device.advice(kind))
+        assert kind not in fill(**tomllib.loads(advised[0])).problems
+    (probe,) = device.pipeline.sender.next_messages()
+    assert json.loads(probe)["series_max"] == 1024

@@ -88,6 +88,18 @@ def test_depends_on_crosses_devices_only_with_every(db, web, needs, site_needs):
     assert (revision.workloads[1].needs, revision.workloads[1].site_needs) == (needs, site_needs)
 
 
+@pytest.mark.parametrize("settings", ["", "deploy: { mode: global }", "scale: 2"])
+@pytest.mark.parametrize("own", ["", "every: site, sites: [shop-7]"])
+def test_every_at_the_top_is_the_default_of_each_service(settings, own):
+    once = deployment(top="every: site", web=own, settings=settings)
+    assert once == deployment(db="every: site", web=own or "every: site", settings=settings)
+
+
+def test_a_service_keeps_its_own_every():
+    revision = deployment(top="every: site", web="every: '*'")
+    assert [each.every for each in revision.workloads] == ["site", "*"]
+
+
 @pytest.mark.parametrize("replicate", ["true", "false"])
 @pytest.mark.parametrize(
     ("top", "web"), [("together: true", ""), ("", "failover: strict, lease: 20")]
@@ -152,6 +164,7 @@ def test_warns_of_a_value_in_a_mounted_file():
         ({"top": "values: { k: 1 }, secret: [A]", "settings": "environment: ['A=@{k}']"}, 4),
         ({"top": "together: true", "db": "failover: strict", "web": "failover: none"}, 4),
         ({"web": "values: { k: 1 }"}, 4),
+        ({"top": "every: [site]"}, 1),
         ({"web": "every: site"}, 4),
         ({"db": "every: site", "web": "every: '*'", "settings": "scale: 2"}, 4),
     ],
