@@ -8,6 +8,7 @@ from edge.model.value import Since, Value
 from edge.names import Seconds, Short, Text
 
 DEFAULT_STALE_AFTER = 900.0
+_PAYLOAD_KEY = Since(13, called="each, sensor, only, time or words in collect")
 
 
 class Collect(Value, frozen=True):
@@ -20,20 +21,14 @@ class Collect(Value, frozen=True):
     username: Short = ""
     password_secret: Short = ""
     ca_file: Text = ""
-    each: Annotated[Short, Since(13, called="`each` in collect")] = ""
+    each: Annotated[Short, _PAYLOAD_KEY] = ""
     """A path with ``*``. The other paths then start at each of its items, or after ``$.``."""
-    sensor: Annotated[
-        tuple[Short, ...], Meta(max_length=8), Since(13, called="`sensor` in collect")
-    ] = ()
+    sensor: Annotated[tuple[Short, ...], Meta(max_length=8), _PAYLOAD_KEY] = ()
     """The parts of the sensor's name: paths, ``+`` for the topic's, or ``*`` for the item's."""
-    only: Annotated[
-        tuple[Short, ...], Meta(max_length=128), Since(13, called="`only` in collect")
-    ] = ()
-    time: Annotated[Short, Since(13, called="`time` in collect")] = ""
-    zone: Annotated[Short, Since(13, called="`zone` in collect")] = ""
-    words: Annotated[
-        dict[Short, float], Meta(max_length=64), Since(13, called="`words` in collect")
-    ] = {}
+    only: Annotated[tuple[Short, ...], Meta(max_length=128), _PAYLOAD_KEY] = ()
+    time: Annotated[Short, _PAYLOAD_KEY] = ""
+    zone: Annotated[Short, _PAYLOAD_KEY] = ""
+    words: Annotated[dict[Short, float], Meta(max_length=64), _PAYLOAD_KEY] = {}
 
     def __post_init__(self) -> None:
         """Reject a malformed URL while decoding, so that no daemon fails on it later."""

@@ -26,6 +26,8 @@ EVICTION_PERIOD = HOUR
 
 Ever new names would otherwise use up the bandwidth budget and the hub's limit on series.
 """
+ROOM_SEARCH_PAUSE = 1.0
+"""A search for room visits every series, and one message can have thousands of new names."""
 TOO_MANY_SERIES = "too many series: the device has reached its setting series_max"
 TOO_MANY_BACKDATED = "too many backdated readings for the buffer or the bandwidth budget: try later"
 TIME_HINT = "give seconds since 1970, less than 14 days ago and less than 10 minutes ahead"
@@ -60,6 +62,7 @@ class Recorder:
         self._series: dict[SeriesKey, SeriesUsage] = {}
         self._one_second_windows = 0
         self._next_eviction_at = 0.0
+        self._full_until = 0.0
         for window in store.buffer.values():
             self._track_series(window.key, window.last)
             self._track_window(window)
@@ -115,6 +118,9 @@ class Recorder:
         keys = {each.key for each in readings}
         has_new = not keys <= self._series.keys()
         with_rule = next(filter(self.find_rule, sorted(keys)), None)
+        is_full = len(self._series) >= self.series_max
+        if has_new and is_full and not with_rule and self.clock.sources.uptime() < self._full_until:
+            return False
         if has_new and len(keys | self._series.keys()) > self.series_max:
             self._forget_series(silent_for=HOUR)
             self._evict_one_off_series(keys)
@@ -123,6 +129,8 @@ class Recorder:
             if len(keys | self._series.keys()) > self.series_max:
                 if with_rule:
                     self._note_refusal(with_rule)
+                elif len(keys) == 1:
+                    self._full_until = self.clock.sources.uptime() + ROOM_SEARCH_PAUSE
                 return False
         for reading in readings:
             self._track_series(reading.key, float(reading.value))

@@ -9,6 +9,7 @@ from datetime import datetime
 import pytest
 
 from edge.units import DAY, HOUR
+from node.readings import collect_sink
 from tests.support import labs, manual, receivers, sensor_messages
 from tests.support.cold_rooms import IMAGE, PATIENCE
 from tests.support.labs import wait
@@ -99,9 +100,9 @@ def test_each_format_gives_its_own_series_and_alert(lab):
     assert past
     assert all(each["began_at"] < each["ended_at"] < start - DAY for each in past)
 
-    (node,) = lab.rows("get", "nodes")
-    kinds = {each["kind"] for each in node["problems"]}
-    assert kinds >= {"collect-unnamed", "collect-time", "collect-oversized"}
+    findings = lab.edgectl("doctor", code=None).stdout
+    print(findings, lab.edgectl("metrics", "sensors").stdout)
+    for problem in (collect_sink.UNNAMED, collect_sink.MISTIMED, collect_sink.OVERSIZED):
+        assert problem.advice in findings
     skipped = {each["topic"] for each in lab.rows("metrics", "sensors", "--skipped")}
     assert skipped == {"iotgateway", "loggers/huge", "zigbee2mqtt/yesterday"}
-    print(lab.edgectl("doctor", code=None).stdout, lab.edgectl("metrics", "sensors").stdout)

@@ -38,7 +38,7 @@ def deploy(lab):
     done = programs.run(
         programs.EDGECTL,
         ("deploy", "--yes", "--timeout=15m"),
-        environment={**lab.environment, "EDGE_BUILDER": str(lab.folder / "builder")},
+        environment={**lab.environment, "EDGE_BUILDER": str(lab.folder / "podman")},
         folder=lab.folder / "project",
     )
     print(done.stderr, done.stdout)
@@ -62,15 +62,15 @@ def lab(tmp_path_factory):
         with backups:
             project = shutil.copytree(gateways.EXAMPLE, lab.folder / "project")
             (project / ".env").write_text(f"BACKUP_SERVER=http://{backups.host}:{backups.port}\n")
-            (lab.folder / "builder").symlink_to(builder)
+            (lab.folder / "podman").symlink_to(builder)
             deploy(lab)
             yield lab
 
 
 def ask_node_red(lab, site, path, body=None):
     def ask():
-        request = Request(f"{url}{path}", body, {"Content-Type": "application/json"})
-        with suppress(OSError), urlopen(request, timeout=60) as response:
+        request = Request(f"{url}{path}", body, {"Content-Type": "application/json"})  # noqa: S310
+        with suppress(OSError), urlopen(request, timeout=60) as response:  # noqa: S310 - HTTP
             return response.read() or (body and b"{}")
 
     with forwarded(lab, f"energy/nodered~{site}", "0:1880") as url:
