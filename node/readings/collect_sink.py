@@ -250,7 +250,7 @@ class ReadingSink:
         key = SeriesKey(self._source, value.sensor, value.metric)
         reading = Reading(key, value.value, value.at)
         if refusal := self._recorder.record(reading, is_retained=message.retain):
-            self._skip(message, REFUSED, refusal)
+            self._skip(message, REFUSED, f"a reading is refused: {refusal}")
             return
         self._filter.protect(message.topic, self._recorder.series_max)
         self._note_topic(message.topic, "")
@@ -260,8 +260,7 @@ class ReadingSink:
     def _skip(self, message: MqttMessage, problem: CollectProblem, reason: str) -> None:
         self._note_topic(message.topic, reason)
         if problem is REFUSED or not message.retain:  # its sensor may be long gone
-            verb = "cannot trust" if problem is MISTIMED else "cannot record"
-            self._note(problem, f"{verb} {message.topic:.100}: {reason}")
+            self._note(problem, f"in a message of {message.topic:.100}, {reason}")
             if any(entry.each or entry.sensor or entry.time for entry in self._entries):
                 topic = message.topic[:TOPIC_LENGTH_MAX]
                 times = self._topic_incidents.get(topic, _NO_INCIDENT).times + 1
@@ -318,7 +317,7 @@ class ReadingSink:
         summaries = {problem: each.example for problem, each in self._incidents.items()}
         for problem in self._incidents.keys() & PROBLEM_BY_FAULT.values():
             magnitude = 10 ** (len(str(self._incidents[problem].times)) - 1)
-            summaries[problem] += f" ({magnitude} or more such faults)"
+            summaries[problem] += f" ({magnitude} or more times)"
         if self._failure and (is_refused or now - self._failed_at >= CONNECTION_GRACE):
             summaries[DISCONNECTED] = f"cannot collect {self._topic}: {self._failure}"
         elif self._unmatched and now - self._listening_since >= self.stale_after:

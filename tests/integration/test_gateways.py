@@ -105,6 +105,10 @@ def test_replaced_device_gets_its_customers_flows_from_the_backup(lab):
         listed = (lab.rows_or_none("volumes") or {}).get("backups", ())
         return [each["time"] for each in listed if each["node"] == "n2"]
 
+    def hotel_device():
+        rows = (each for each in lab.rows("get", "nodes") if each["state"] != "revoked")
+        return next((each for each in rows if each["name"] == "n2"), {})
+
     def saved_flows():
         password = (lab.folder / "passwords/hotel").read_text()
         words = ("dump", "--no-lock", "latest", "/data/flows/flows.json")
@@ -119,11 +123,14 @@ def test_replaced_device_gets_its_customers_flows_from_the_backup(lab):
     deploy(lab)
     wait(lambda: EDITED_LABEL in saved_flows(), "the edit's backup", within=PATIENCE, every=5)
 
+    old_id = hotel_device()["id"]
+    lab.lab("kill", "n2")
+    wait(lambda: hotel_device()["state"] != "ready", "the loss", within=PATIENCE, every=2)
     join = str(lab.folder / "join.toml")
     lab.edgectl("node", "replace", "n2", "--yes", "--powered-off", "--file", join, "--no-wait")
     lab.lab("wipe", "n2", "--join", join)
-    (new,) = (e for e in lab.rows("get", "nodes") if e["name"] == "n2" and e["state"] != "revoked")
-    lab.edgectl("node", "replace", "n2", "--new-id", new["id"], "--timeout=10m")
+    wait(lambda: hotel_device().get("id", old_id) != old_id, "the new device", within=PATIENCE)
+    lab.edgectl("node", "replace", "n2", "--new-id", hotel_device()["id"], "--timeout=10m")
     wait(lambda: all(e["healthy"] for e in lab.rows("ps")), "the restore", within=PATIENCE, every=5)
     assert ask_node_red(lab, "hotel", "/flows")[0]["label"] == EDITED_LABEL
     assert ask_node_red(lab, "hotel", "/reading")["power"] == gateways.WATTS
