@@ -220,8 +220,8 @@ async def test_failing_external_broker_is_tried_less_and_less(folder, answer):
     async with refusing_broker(answer) as (port, attempts):
         collect_from(folder, port)
         async with CollectingDevice(folder).running():
-            await eventually(lambda: len(attempts) >= 3)
-    assert attempts[2][0] - attempts[1][0] >= 2
+            await eventually(lambda: len(attempts) >= 5)
+    assert attempts[4][0] - attempts[3][0] >= 2  # each attempt tries MQTT 5, and then 3.1.1
 
 
 @pytest.mark.parametrize("subscriber", ["collect", "function"])
