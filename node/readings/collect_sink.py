@@ -195,7 +195,7 @@ class ReadingSink:
         self._steps = 0
         time = self._recorder.receipt_time()
         values = await self._extract_values(message, document, time)
-        for value in collect_rules.in_time_order(values, time.now):
+        for value in values:
             self._record_value(message, value)
             await self._count_step()
         self._recorder.flush()
@@ -216,10 +216,12 @@ class ReadingSink:
                     else:
                         values.append(result)
                 await self._count_step()
+        if all(each.stated_at is None for each in values):
+            return values
         values = self._without_repeats(values)
         for reason in collect_rules.describe_stale_sensors(values, time.now, self.stale_after):
             self._skip(message, MISTIMED, reason)
-        return values
+        return collect_rules.in_time_order(values, time.now)
 
     async def _count_step(self) -> None:
         self._steps += 1
