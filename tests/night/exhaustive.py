@@ -311,6 +311,12 @@ EXHAUSTIVE_PARTS = {
         integration("collect_losses"),
         ("hub/series", "node/readings", "node/functions", "edge/mqtt"),
     ),
+    "collect-formats": Part(
+        10,
+        "the manual's rules for common sensors, from a broker to series and alerts",
+        integration("collect_formats"),
+        ("edge/telemetry", "node/readings", "hub/alerts"),
+    ),
     "jobs": Part(
         15,
         "jobs and functions",
@@ -551,6 +557,12 @@ EXHAUSTIVE_PARTS = {
         "the example cold rooms, through outages of the uplink and the hub",
         integration("cold_rooms"),
         ("docs/examples/cold-rooms", "node/readings", "hub/series", "hub/alerts"),
+    ),
+    "gateways": Part(
+        20,
+        "the example gateways with Node-RED and a Modbus meter, through a device's replacement",
+        integration("gateways"),
+        ("docs/examples/gateways", "edge/ctl/compose", "node/readings", "node/backup"),
     ),
     "shop": Part(
         20,
