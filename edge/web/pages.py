@@ -8,8 +8,17 @@ that no one else can read the pages and that no foreign script runs in them.
 import re
 from collections.abc import Mapping
 
-DASHBOARD_SECTIONS = ("sites", "nodes", "deployments", "events", "enrol", "wall")
-"""The first path segment of every page except the fleet overview at ``/``."""
+DASHBOARD_SECTIONS = (
+    "sites",
+    "nodes",
+    "deployments",
+    "series",
+    "charts",
+    "events",
+    "enrol",
+    "wall",
+)
+"""The first path segment of every page except the fleet overview. ``/metrics`` is Prometheus's."""
 STATIC_PREFIX = "/static"  # of the dashboard's static files
 LIVE_PREFIX = "/live"  # of its live page updates
 CONSOLE_PATH = "/do"

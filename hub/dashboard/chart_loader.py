@@ -1,31 +1,39 @@
-"""Loads a page's charts from the metrics history, and caches them for up to a minute.
+"""Loads a page's application metrics, and caches its charts for up to a minute.
 
-Charts are not live parts, because a slow query must not delay the other updates. The browser
-polls for them.
+They are not live parts, because they depend on the viewer, and because a slow query must not delay
+the other updates. The browser polls for them.
 """
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from functools import cache, partial
+from http import HTTPStatus
+from typing import TypeVar
 
 from msgspec.structs import replace
 
-from edge.api.series import SeriesRow
-from edge.errors import StoreError
+from edge.api.series import SeriesRow, TotalRow
+from edge.errors import RequestError, StoreError
+from edge.metric_units import is_counter
+from edge.telemetry import export
 from edge.telemetry.series import SeriesKey, SeriesPoint
 from edge.units import MINUTE
 from hub.api.permissions import may_read_series
 from hub.dashboard.model.snapshot import DashboardSnapshot
-from hub.dashboard.pages import filters, metrics
+from hub.dashboard.pages import filters, metrics, series_table
 from hub.dashboard.pages.metrics import MetricsSelection
 from hub.dashboard.parts.device_charts import draw_device_charts
+from hub.dashboard.parts.series import sort_by_name
 from hub.dashboard.parts.times import TimeFormatter
 from hub.intake.writer import StateWriter
 from hub.keys import links
 from hub.series import site_history
+from hub.series.records import StoredSeries
 
 CACHED_SECTIONS_MAX = 16
 LOAD_TIMEOUT = 10.0
 """Seconds after which a page is served without its charts."""
+ItemT = TypeVar("ItemT")
 
 
 class ChartLoader:
@@ -36,24 +44,14 @@ class ChartLoader:
         self._lock = asyncio.Lock()
         self._sections: dict[tuple[MetricsSelection, float], str] = {}
 
-    async def load(
-        self,
-        path: str,
-        query: str,
-        snapshot: DashboardSnapshot,
-        operator: str,
-        series: Sequence[str],
-    ) -> str:
-        """Return the HTML of a page's metrics section, with the series that the viewer may see."""
-        now = self._writer.clock()
-        clock = TimeFormatter(now=now, zone=snapshot.extras.zone)
-        ledger = self._writer.state.ledger
-        rows = self._writer.series.rows(snapshot.rollouts.fleet, now)
-        rows = [e for e in rows if may_read_series(operator, e.source, e.node, ledger)]
-        rows = [e for e in rows if links.matches_series(series, e.deployment, e.metric)]
-        page_filters = filters.parse_page_filters(query)
-        selection = metrics.select_metrics(path, page_filters, rows, ledger, now)
-        return await self.load_selection(selection, clock)
+    def fleet_rows(
+        self, snapshot: DashboardSnapshot, operator: str, patterns: Sequence[str]
+    ) -> list[SeriesRow]:
+        """Return the series that an operator, or the holder of a link with patterns, may see."""
+        may_read = cache(partial(may_read_series, operator, ledger=self._writer.state.ledger))
+        is_shared = cache(partial(links.matches_series, patterns))
+        rows = self._writer.series.rows(snapshot.rollouts.fleet, self._writer.clock())
+        return [e for e in rows if may_read(e.source, e.node) and is_shared(e.deployment, e.metric)]
 
     def site_rows(
         self, site: str, snapshot: DashboardSnapshot, series: Sequence[str]
@@ -66,31 +64,95 @@ class ChartLoader:
                 rows.append(replace(row, since=row.since and max(row.since, since)))
         return rows
 
+    def select(self, path: str, query: str, rows: Sequence[SeriesRow]) -> MetricsSelection:
+        page_filters = filters.parse_page_filters(query)
+        zone_of = self._writer.series.zone
+        return metrics.select_metrics(path, page_filters, rows, zone_of, self._writer.clock())
+
+    async def load(
+        self, path: str, query: str, snapshot: DashboardSnapshot, rows: Sequence[SeriesRow]
+    ) -> str:
+        """Return the HTML of a page's metrics section, given the series that the viewer may see."""
+        clock = TimeFormatter(now=self._writer.clock(), zone=snapshot.extras.zone)
+        if path == series_table.TABLE_PATH:
+            page_filters = filters.parse_page_filters(query)
+            table = series_table.build_table(rows, page_filters, clock, self._newest_value)
+            return series_table.render_table(table)
+        if path.startswith("/deployments/"):
+            name = path.removeprefix("/deployments/")
+            return series_table.render_deployment_summary(name, rows, self._writer.state.ledger)
+        selection = self.select(path, query, rows)
+        return await self._load_charts(selection, metrics.in_zone(clock, selection.zone))
+
     async def read_site_points(
         self, row: SeriesRow, since: int, until: int, limit: int
     ) -> list[SeriesPoint]:
         """Return unmerged points of a series from `site_rows`, in turn with the charts."""
+        read = partial(self._writer.series.points, row.id, until=until, limit=limit)
         async with self._lock:
-            return await self._read_own_points(row, since, until, 0, limit)
+            return await self._read_own(row, since, read)
 
-    async def _read_own_points(
-        self, row: SeriesRow, since: int, until: int, step: int, limit: int = -1
-    ) -> list[SeriesPoint]:
-        """Return only points of the row's site, even if the series moves during the query."""
+    def export_totals(self, path: str, query: str, rows: Sequence[SeriesRow]) -> AsyncIterator[str]:
+        """Return the CSV of the bars of all counters that a query selects, on any page."""
+        selection = self.select(path, query, rows)
+        counters = selection.filters.select_series(e for e in rows if is_counter(e.metric))
+        if not selection.fits_csv(len(counters)):
+            problem = (
+                f"the file would have more than {metrics.CSV_TOTALS_MAX} rows; "
+                "choose fewer series or a shorter range"
+            )
+            raise RequestError(HTTPStatus.BAD_REQUEST, "too-large", problem)
+        return self._format_totals(sort_by_name(counters), selection)
+
+    async def _format_totals(
+        self, rows: Sequence[SeriesRow], selection: MetricsSelection
+    ) -> AsyncIterator[str]:
+        """A database error breaks the connection, so that no partial file looks complete."""
+        yield export.format_csv([export.TOTAL_COLUMNS])
+        for row in rows:
+            async with self._lock:
+                totals = await self._read_totals(row, selection)
+            yield export.format_csv(export.total_record(row, each).values() for each in totals)
+
+    async def _read_totals(self, row: SeriesRow, selection: MetricsSelection) -> list[TotalRow]:
+        times = selection.bar_times
+        since = max(times.since, 1)  # 0 would start at the first reading
+        read = partial(self._writer.series.totals, row.id, selection.per, until=times.until)
+        return await (self._read_own(row, since, read) if selection.site else read(since))
+
+    async def _read_points(self, row: SeriesRow, selection: MetricsSelection) -> list[SeriesPoint]:
+        times = selection.times
+        step = times.range.step
+        since = times.since - times.since % max(step, int(row.window))
+        read = partial(self._writer.series.points, row.id, until=times.until, step=step)
+        return await (self._read_own(row, since, read) if selection.site else read(since))
+
+    async def _read_own(
+        self, row: SeriesRow, since: int, read: Callable[[int], Awaitable[list[ItemT]]]
+    ) -> list[ItemT]:
+        """Read only the history of the row's site, even if the series moves during the query."""
         while (start := self._readable_since(row)) is not None:
-            points = await self._writer.series.points(row.id, max(since, start), until, step, limit)
+            items = await read(max(since, start))
             if self._readable_since(row) == start:
-                return points
+                return items
         return []
 
-    def _readable_since(self, row: SeriesRow) -> int | None:
-        stored = self._writer.series.database.series
-        key = SeriesKey(row.source, row.sensor, row.metric)
-        return site_history.readable_since(stored.get(key), row.site)
+    def _stored(self, row: SeriesRow) -> StoredSeries | None:
+        return self._writer.series.database.series.get(
+            SeriesKey(row.source, row.sensor, row.metric)
+        )
 
-    async def load_selection(self, selection: MetricsSelection, clock: TimeFormatter) -> str:
-        """Return the HTML of a metrics section."""
-        if not selection.rows:
+    def _readable_since(self, row: SeriesRow) -> int | None:
+        return site_history.readable_since(self._stored(row), row.site)
+
+    def _newest_value(self, row: SeriesRow) -> float | None:
+        if row.value is not None:
+            return row.value
+        stored = self._stored(row)
+        return stored.newest.last if stored and stored.newest.at == row.at else None
+
+    async def _load_charts(self, selection: MetricsSelection, clock: TimeFormatter) -> str:
+        if not selection.charts:
             return await self._render(selection, clock)
         key = (selection, clock.now // MINUTE)
         if key in self._sections:
@@ -104,22 +166,21 @@ class ChartLoader:
                 return self._sections[key]
         except (TimeoutError, StoreError) as error:
             problem = "they are unavailable" if selection.site else str(error)
-            return metrics.render_metrics(selection, (), clock, problem or "the hub is busy")
+            return metrics.render_metrics(selection, (), (), clock, problem or "the hub is busy")
 
     async def _render(self, selection: MetricsSelection, clock: TimeFormatter) -> str:
-        times = selection.times
-        step = times.range.step
         points: dict[int, list[SeriesPoint]] = {}
-        for row in selection.rows:
-            since = times.since - times.since % max(step, int(row.window))
-            if selection.site:
-                points[row.id] = await self._read_own_points(row, since, times.until, step)
+        totals: dict[int, list[TotalRow]] = {}
+        for row in (row for chart in selection.charts for row in chart.rows):
+            if is_counter(row.metric):
+                totals[row.id] = await self._read_totals(row, selection)
             else:
-                points[row.id] = await self._writer.series.points(row.id, since, times.until, step)
-        own = list(draw_device_charts(self._writer.history, selection.node, times, clock.now))
+                points[row.id] = await self._read_points(row, selection)
+        history = self._writer.history
+        own = list(draw_device_charts(history, selection.node, selection.times, clock.now))
 
         def draw() -> str:
-            charts = [*metrics.draw_series_charts(selection, points, clock), *own]
-            return metrics.render_metrics(selection, charts, clock)
+            figures = list(metrics.draw_figures(selection, points, totals, clock))
+            return metrics.render_metrics(selection, figures, own, clock)
 
-        return await asyncio.to_thread(draw) if points else draw()
+        return await asyncio.to_thread(draw) if selection.charts else draw()

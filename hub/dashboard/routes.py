@@ -9,7 +9,7 @@ import asyncio
 import hashlib
 import math
 import mimetypes
-from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass
 from functools import partial
@@ -28,11 +28,14 @@ from hub.api import polling, requests
 from hub.api.polling import LongPoller
 from hub.api.routes import Endpoint
 from hub.dashboard import console_links
+from hub.dashboard.chart_loader import ChartLoader
 from hub.dashboard.console_links import ActionCheck
 from hub.dashboard.live import HtmlByElementId, LiveUpdates
 from hub.dashboard.pages import RenderedPage
+from hub.dashboard.pages.series_table import CHARTS_PATH
 from hub.dashboard.redaction import GUEST_QUERY_SUFFIX, REDACTED_QUERY_SUFFIX
 from hub.intake.work_queue import ChangeNotifier
+from hub.keys.links import TOTALS_CSV_SUFFIX
 
 HTML_MEDIA_TYPE = "text/html"
 SSE_MEDIA_TYPE = "text/event-stream"
@@ -53,8 +56,6 @@ AuthDecorator = Callable[[Endpoint], Endpoint]
 
 PageRenderer = Callable[[str, str, Any, float], RenderedPage | None]
 """A function that renders a page from its path, query string, fleet snapshot and the time."""
-MetricsLoader = Callable[[str, str, Any, str, Sequence[str]], Awaitable[str]]
-"""Returns a page's metrics section, from its path, query, snapshot, operator and series filter."""
 SnapshotT = TypeVar("SnapshotT")
 
 
@@ -105,9 +106,9 @@ class Dashboard:
         build: Callable[[], Awaitable[Any]],
         poll: LongPoller,
         clock: Callable[[], float],
-        load_metrics: MetricsLoader | None = None,
+        charts: ChartLoader | None = None,
     ) -> None:
-        self._load_metrics = load_metrics
+        self._charts = charts
         self._render = render
         self.snapshots = SnapshotCache(poll.changes, build)
         self._clock = clock
@@ -116,7 +117,7 @@ class Dashboard:
         self._files = {path.name: _read_static(path) for path in static}
         """Static files by name. They are read once, so that no request touches the disk."""
         self._pages: dict[tuple[str, str], RenderedPage | None] = {}
-        self._pages_snapshot: object = None
+        self._pages_snapshot: Any = None
         """The snapshot from which the cached pages were rendered."""
 
     def routes(self, guard: AuthDecorator, may_act: ActionCheck | None = None) -> list[Route]:
@@ -128,6 +129,7 @@ class Dashboard:
         live = guard(partial(self.stream_live_updates, may_act=may_act))
         return [
             Route("/", page),
+            Route(CHARTS_PATH + TOTALS_CSV_SUFFIX, guard(self.download_totals)),
             *(Route(f"/{section}", page) for section in web.DASHBOARD_SECTIONS),
             *(Route(f"/{section}/{{name}}", page) for section in web.DASHBOARD_SECTIONS),
             Route(f"{web.LIVE_PREFIX}/{{path:path}}", live),
@@ -141,12 +143,23 @@ class Dashboard:
         if page is None:
             raise _not_found(path)
         html = _filter_buttons(page.page, request, may_act)
-        if self._load_metrics and METRICS_PLACEHOLDER in html:
-            operator = request.state.operator
-            series = _series_filter(request)
-            section = await self._load_metrics(path, query, self._pages_snapshot, operator, series)
+        if self._charts and METRICS_PLACEHOLDER in html:
+            snapshot = self._pages_snapshot
+            rows = self._charts.fleet_rows(
+                snapshot, request.state.operator, _series_filter(request)
+            )
+            section = await self._charts.load(path, query, snapshot, rows)
             html = html.replace(METRICS_PLACEHOLDER, section)
         return Response(html, page.status, media_type=HTML_MEDIA_TYPE, headers=PAGE_HEADERS)
+
+    async def download_totals(self, request: Request) -> Response:
+        """Send the bars of the counters that the query selects, as CSV."""
+        path, query = _path_and_query(request)
+        if self._charts is None:
+            raise _not_found(path)
+        snapshot = await self.snapshots.get()
+        rows = self._charts.fleet_rows(snapshot, request.state.operator, _series_filter(request))
+        return csv_response(self._charts.export_totals(CHARTS_PATH, query, rows), "totals")
 
     async def stream_live_updates(
         self, request: Request, may_act: ActionCheck | None = None
@@ -202,6 +215,11 @@ async def _filter_event_buttons(
     async with aclosing(events):
         async for event in events:
             yield _filter_buttons(event.decode(), request, may_act).encode()
+
+
+def csv_response(lines: AsyncIterator[str], name: str) -> Response:
+    headers = {**PAGE_HEADERS, "Content-Disposition": f'attachment; filename="{name}.csv"'}
+    return StreamingResponse(lines, media_type="text/csv", headers=headers)
 
 
 def read_query(request: Request) -> str:

@@ -34,9 +34,7 @@ class DashboardService:
         self._writer = writer
         self._info = info
         charts = ChartLoader(writer)
-        self._dashboard = Dashboard(
-            _render, self._take_snapshot, api.poll, writer.clock, charts.load
-        )
+        self._dashboard = Dashboard(_render, self._take_snapshot, api.poll, writer.clock, charts)
         self._sites = SiteRoutes(writer, self._dashboard.snapshots, charts)
         api.app.router.routes += self._dashboard.routes(api.require_session, self._may_act)
 

@@ -1,10 +1,10 @@
-"""The two routes of a site's share link: its page, and its readings as CSV."""
+"""The routes of a site's share link: its page, and its readings and totals as CSV."""
 
 from collections.abc import AsyncIterator, Sequence
 
 from msgspec import Struct
 from starlette.requests import Request
-from starlette.responses import Response, StreamingResponse
+from starlette.responses import Response
 from starlette.routing import Route
 
 from edge.api.alerts import Alerts
@@ -13,9 +13,9 @@ from edge.telemetry import export
 from hub.dashboard import redaction
 from hub.dashboard.chart_loader import ChartLoader
 from hub.dashboard.model.snapshot import DashboardSnapshot
-from hub.dashboard.pages import filters, metrics, site_link
-from hub.dashboard.pages.metrics import MetricsSelection
+from hub.dashboard.pages import metrics, site_link
 from hub.dashboard.parts.chart_axes import TimeAxis
+from hub.dashboard.parts.series import sort_by_name
 from hub.dashboard.parts.times import TimeFormatter
 from hub.dashboard.routes import (
     HTML_MEDIA_TYPE,
@@ -23,6 +23,7 @@ from hub.dashboard.routes import (
     PAGE_HEADERS,
     AuthDecorator,
     SnapshotCache,
+    csv_response,
     read_query,
 )
 from hub.intake.writer import StateWriter
@@ -41,40 +42,43 @@ class SiteRoutes(Struct, frozen=True):
 
     def routes(self, guard: AuthDecorator) -> list[Route]:
         page = links.site_page_path("{site}")
-        return [Route(page, guard(self.page)), Route(page + links.CSV_SUFFIX, guard(self.csv))]
+        return [
+            Route(page, guard(self.page)),
+            Route(page + links.CSV_SUFFIX, guard(self.csv)),
+            Route(page + links.TOTALS_CSV_SUFFIX, guard(self.totals_csv)),
+        ]
 
     async def page(self, request: Request) -> Response:
         site = request.path_params["site"]
+        query = read_query(request)
         snapshot = await self.snapshots.get()
-        _, selection = self._select_series(request, snapshot)
         clock = TimeFormatter(now=self.writer.clock(), zone=snapshot.extras.zone)
+        clock = metrics.in_zone(clock, self.writer.series.zone(site))
         alerts = self.writer.site_alerts.get(site)
         if alerts and "*" not in request.state.series:
             active = tuple(map(redaction.redact_alert, alerts.alerts))
             alerts = Alerts(alerts=active, ended=tuple(map(redaction.redact_alert, alerts.ended)))
         html = site_link.render_page(site_link.build_page(snapshot, site, alerts, clock.now), clock)
-        html = html.replace(METRICS_PLACEHOLDER, await self.charts.load_selection(selection, clock))
+        rows = self.charts.site_rows(site, snapshot, request.state.series)
+        section = await self.charts.load(links.site_page_path(site), query, snapshot, rows)
+        html = html.replace(METRICS_PLACEHOLDER, section)
         return Response(html, media_type=HTML_MEDIA_TYPE, headers=PAGE_HEADERS)
 
     async def csv(self, request: Request) -> Response:
         """Send the points of all series that the page's search matches, in its time range."""
         site = request.path_params["site"]
-        rows, selection = self._select_series(request, await self.snapshots.get())
-        matches = metrics.search_series(rows, selection.filters)
-        lines = self._format_points(matches, selection.times)
-        headers = {**PAGE_HEADERS, "Content-Disposition": f'attachment; filename="{site}.csv"'}
-        return StreamingResponse(lines, media_type="text/csv", headers=headers)
+        query = read_query(request)
+        rows = self.charts.site_rows(site, await self.snapshots.get(), request.state.series)
+        selection = self.charts.select(links.site_page_path(site), query, rows)
+        matches = sort_by_name(selection.filters.select_series(rows))
+        return csv_response(self._format_points(matches, selection.times), site)
 
-    def _select_series(
-        self, request: Request, snapshot: DashboardSnapshot
-    ) -> tuple[list[SeriesRow], MetricsSelection]:
-        """Return all series that the link may see, and the page of them that the URL selects."""
+    async def totals_csv(self, request: Request) -> Response:
         site = request.path_params["site"]
-        page_filters = filters.parse_page_filters(read_query(request))
-        rows = self.charts.site_rows(site, snapshot, request.state.series)
-        path = links.site_page_path(site)
-        ledger = self.writer.state.ledger
-        return rows, metrics.select_metrics(path, page_filters, rows, ledger, self.writer.clock())
+        query = read_query(request)
+        rows = self.charts.site_rows(site, await self.snapshots.get(), request.state.series)
+        lines = self.charts.export_totals(links.site_page_path(site), query, rows)
+        return csv_response(lines, f"{site}-totals")
 
     async def _format_points(
         self, rows: Sequence[SeriesRow], times: TimeAxis

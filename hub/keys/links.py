@@ -27,6 +27,7 @@ SITE_LINKS_DB_KEY = "site-links"
 SHARE_LINKS_MAX = 200
 SITE_LINKS_MAX = 2000
 CSV_SUFFIX = "/readings.csv"
+TOTALS_CSV_SUFFIX = "/totals.csv"
 WALL_DISPLAY_PATHS = frozenset({"/wall", f"{pages.LIVE_PREFIX}/wall"})
 
 
@@ -114,7 +115,8 @@ def find_share_link(links: Sequence[ShareLink], secret: str) -> ShareLink | None
 def share_link_allows_path(link: ShareLink, path: str) -> bool:
     """Return whether a dashboard share link grants access to the page at a URL path."""
     if link.site:
-        return path.removesuffix(CSV_SUFFIX) == site_page_path(link.site)
+        page = site_page_path(link.site)
+        return path in {page, page + CSV_SUFFIX, page + TOTALS_CSV_SUFFIX}
     if path.startswith(site_page_path("")):  # its alerts exist only for a site with its own link
         return False
     return link.shows == "all" or path in WALL_DISPLAY_PATHS

@@ -1,17 +1,19 @@
-"""The filters in a page's URL query: search text, states, page number and time range.
+"""The filters in a page's URL query: search text, states, order, page number and time range.
 
 All view state is in the URL, so a view can be shared. Invalid values are ignored.
 """
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import TypeVar
 from urllib.parse import parse_qs, urlencode
 
 from msgspec import Struct
 from msgspec.structs import replace
 
+from edge.api.series import SeriesRow
 from hub.dashboard.parts.chart_axes import DEFAULT_RANGE, RANGES
+from hub.dashboard.parts.series import filter_series, is_alerting, is_stale
 
 PAGE_SIZE = 100
 """Rows of a list on one page."""
@@ -26,6 +28,10 @@ OLD_STATE_ALIASES = {
     "rest": "inactive",
 }
 """Old value of the ``state`` URL parameter → its current value, so that old bookmarks work."""
+SERIES_FIELDS = ("deployment", "site", "node", "metric", "sensor")
+"""The fields of a series that a URL can require to have a value."""
+SERIES_STATE_LABELS = {"warning": "Alerting", "offline": "Stale"}
+SORT_PATTERN = re.compile(r"-?(site|sensor|metric|value|updated)|-state")
 
 RowT = TypeVar("RowT")
 
@@ -49,7 +55,14 @@ class PageFilters(Struct, frozen=True, kw_only=True):
     until: int = 0
     """The time at which the charts end; 0 follows the clock."""
     series: str = ""
-    """The text in the search field of the charts."""
+    """The text in the search field for series."""
+    exact: tuple[tuple[str, str], ...] = ()
+    """Fields from `SERIES_FIELDS`, each with its required value."""
+    sort: str = ""
+    """A column of the table of series, with ``-`` for descending order; "" puts alerts first."""
+    chart_page: int = 1
+    chart: str = ""
+    """The chart to which ``series_page`` applies, as ``DEPLOYMENT/METRIC``; "" for all charts."""
     series_page: int = 1
 
     @property
@@ -66,6 +79,26 @@ class PageFilters(Struct, frozen=True, kw_only=True):
         """Return whether an item with this text and badge passes the filters."""
         is_wanted = not self.badges or badge in self.badges
         return is_wanted and all(word in text for word in self.search_terms)
+
+    def select_series(self, rows: Iterable[SeriesRow]) -> list[SeriesRow]:
+        """Return the series that pass the filters."""
+        matches = filter_series(rows, self.exact, self.series)
+        tests = {"warning": is_alerting, "offline": is_stale}
+        if wanted := [tests[each] for each in self.badges if each in tests]:
+            return [row for row in matches if any(test(row) for test in wanted)]
+        return matches
+
+    def hidden_fields(self, visible: Collection[str]) -> Sequence[tuple[str, str]]:
+        """Return the fields that a search form must add, to keep the other filters."""
+        return [each for each in self.on_first_page().fields() if each[0] not in visible]
+
+    def on_first_page(self) -> "PageFilters":
+        return replace(self, page=1, chart_page=1, chart="", series_page=1)
+
+    def without(self, field: str) -> "PageFilters":
+        """Return the filters without one of `exact`."""
+        exact = tuple(each for each in self.exact if each[0] != field)
+        return replace(self.on_first_page(), exact=exact)
 
     def page_slice(self, rows: Sequence[RowT]) -> Sequence[RowT]:
         """Return the rows of the requested page."""
@@ -85,6 +118,10 @@ class PageFilters(Struct, frozen=True, kw_only=True):
 
     def query_string(self, page: int = 1) -> str:
         """Return the URL query string that shows page number ``page`` with the current filters."""
+        fields = self.fields(page)
+        return f"?{urlencode(fields)}" if fields else ""
+
+    def fields(self, page: int = 1) -> list[tuple[str, str]]:
         fields = [("q", self.text)] if self.text else []
         fields += [("state", each) for each in self.badges]
         fields += [("view", "list")] if self.is_list else []
@@ -95,8 +132,12 @@ class PageFilters(Struct, frozen=True, kw_only=True):
         fields += [("range", self.range)] if self.range != DEFAULT_RANGE else []
         fields += [("until", str(self.until))] if self.until else []
         fields += [("series", self.series)] if self.series else []
+        fields += self.exact
+        fields += [("sort", self.sort)] if self.sort else []
+        fields += [("chart_page", str(self.chart_page))] if self.chart_page > 1 else []
+        fields += [("chart", self.chart)] if self.chart else []
         fields += [("series_page", str(self.series_page))] if self.series_page > 1 else []
-        return f"?{urlencode(fields)}" if fields else ""
+        return fields
 
 
 def _number(fields: Mapping[str, Sequence[str]], name: str) -> int | None:
@@ -122,5 +163,9 @@ def parse_page_filters(query: str) -> PageFilters:
         range=next((each for each in fields.get("range", []) if each in RANGES), DEFAULT_RANGE),
         until=_number(fields, "until") or 0,
         series=fields.get("series", [""])[-1][:SEARCH_TEXT_MAX].strip(),
+        exact=tuple((each, fields[each][-1]) for each in SERIES_FIELDS if each in fields),
+        sort=next(filter(SORT_PATTERN.fullmatch, fields.get("sort", [])), ""),
+        chart_page=_number(fields, "chart_page") or 1,
+        chart=fields.get("chart", [""])[-1],
         series_page=_number(fields, "series_page") or 1,
     )

@@ -1,151 +1,288 @@
-"""The metrics section of deployment, site and device pages and of the wall display."""
+"""The charts of the Metrics page, of site and device pages, and of the wall display."""
 
 import math
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 
+import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge.api.series import SeriesRow
+from edge.api.series import DEFAULT_ZONE, Period, SeriesRow, TotalRow
+from edge.metric_units import is_counter, unit_of
+from edge.rollout.windows import load_zone
 from edge.telemetry.series import SeriesPoint
-from edge.trust import Ledger
-from edge.units import MINUTE
-from hub.dashboard.model.devices import natural_sort_key
-from hub.dashboard.pages.filters import PageFilters
+from edge.units import DAY, HOUR, MINUTE
+from hub.dashboard.pages.filters import SERIES_STATE_LABELS, PageFilters
 from hub.dashboard.pages.rendering import render
-from hub.dashboard.parts.chart_axes import RANGES, TimeAxis
-from hub.dashboard.parts.charts import Chart, ChartSeries, draw_chart, format_value
+from hub.dashboard.pages.series_table import CHARTS_PATH, TABLE_PATH
+from hub.dashboard.parts import series
+from hub.dashboard.parts.bar_charts import BarPlot, draw_bars
+from hub.dashboard.parts.chart_axes import COUNTER_RANGE, DEFAULT_RANGE, RANGES, TimeAxis
+from hub.dashboard.parts.charts import Chart, ChartSeries, draw_chart
 from hub.dashboard.parts.times import TimeFormatter
 from hub.keys import links
+from hub.series import time_zones
 
-SERIES_PER_PAGE = 8
+SERIES_PER_CHART = 8
 """As many as there are line colours."""
+CHARTS_PER_PAGE_MAX = 12
+SERIES_PER_PAGE_MAX = 32
+"""Limits a page's queries and size. Further charts go to the next page."""
+CSV_TOTALS_MAX = 100_000
+"""Enough for 400 days of 250 counters."""
 SUGGESTIONS_MAX = 32
-ALERTING_STATES = ("above", "below", "missing")
-ROW_FIELDS = {"deployments": "deployment", "sites": "site", "nodes": "node", "site": "site"}
+ROW_FIELDS = {"sites": "site", "nodes": "node", "site": "site"}
 """A page's URL section → the field of a series that must equal the page's name."""
 
 
+class ChartSelection(Struct, frozen=True, kw_only=True):
+    """One page of the series of a metric."""
+
+    deployment: str
+    metric: str
+    rows: tuple[SeriesRow, ...]
+    sources: tuple[str, ...]
+    """For each row; see `series.source_labels`."""
+    zones: tuple[str, ...]
+    """For each row, its site's time zone."""
+    page: int
+    matches: int
+
+    @property
+    def key(self) -> str:
+        return f"{self.deployment}/{self.metric}"
+
+    @property
+    def skipped(self) -> int:
+        return (self.page - 1) * SERIES_PER_CHART
+
+
 class MetricsSelection(Struct, frozen=True, kw_only=True):
-    """The series and the period that a URL selects."""
+    """The charts and the period that a URL selects."""
 
     path: str
     filters: PageFilters
     times: TimeAxis
-    rows: tuple[SeriesRow, ...]
-    matches: int
+    charts: tuple[ChartSelection, ...]
+    skipped_charts: int
+    chart_count: int
     total: int
+    """The number of series before the filters."""
+    has_counters: bool
     metrics: tuple[str, ...]
     """Suggestions for the search field."""
+    zone: str
+    """The time zone that all matching series share, or "" for the hub's."""
     node: str
     """The device whose own metrics are shown too."""
-    expects_readings: bool
     site: str
     """Set for a site's share link, which sees only the points that were recorded there."""
+
+    @property
+    def per(self) -> Period:
+        return "day" if self.times.range.length > DAY else "hour"
+
+    @property
+    def bar_times(self) -> TimeAxis:
+        """Return the period of the counters' charts: at least a day, as an hour has one bar."""
+        if self.per == "hour":
+            return TimeAxis(replace(RANGES[DEFAULT_RANGE], step=int(HOUR)), self.times.until)
+        return TimeAxis(replace(self.times.range, step=int(DAY)), self.times.until)
+
+    @property
+    def ranges(self) -> Sequence[str]:
+        is_useful = self.has_counters or self.filters.range == COUNTER_RANGE
+        return [each for each in RANGES if each != COUNTER_RANGE or is_useful]
 
     @property
     def csv_link(self) -> str:
         return f"{self.path}{links.CSV_SUFFIX}{self.filters.query_string()}"
 
-    @property
-    def skipped(self) -> int:
-        return (self.filters.series_page - 1) * SERIES_PER_PAGE
+    def fits_csv(self, counters: int) -> bool:
+        span = self.bar_times.range
+        return counters * span.length / span.step <= CSV_TOTALS_MAX
+
+    def totals_link(self, chart: ChartSelection) -> str:
+        path = self.path if self.site else CHARTS_PATH
+        return f"{path}{links.TOTALS_CSV_SUFFIX}{self._chart_filters(chart).query_string()}"
+
+    def table_link(self, chart: ChartSelection) -> str:
+        return TABLE_PATH + self._chart_filters(chart).query_string()
 
     def link(self, **changes: object) -> str:
         """Return the section's URL with some filters changed."""
         query = replace(self.filters, **changes).query_string(self.filters.page)
-        return f"{self.path}{query}#metrics"
+        return f"{self.path}{query}{'' if self.path == CHARTS_PATH else '#metrics'}"
+
+    def series_link(self, chart: ChartSelection, page: int, number: int) -> str:
+        """Return the URL of another page of the series in the section's chart ``number``."""
+        link = self.link(chart=chart.key, series_page=page)
+        return f"{link.partition('#')[0]}#chart-{number}"
+
+    def _chart_filters(self, chart: ChartSelection) -> PageFilters:
+        exact = dict((*self.filters.exact, *_page_scope(self.path)))
+        exact |= {"deployment": chart.deployment, "metric": chart.metric}
+        return replace(self.filters.on_first_page(), exact=tuple(exact.items()))
+
+
+class Figure(Struct, frozen=True, kw_only=True):
+    """A metric's chart: lines, or bars for a counter."""
+
+    selection: ChartSelection
+    unit: str
+    lines: Chart | None = None
+    bars: Sequence[BarPlot] = ()
 
 
 def select_metrics(
-    path: str, filters: PageFilters, rows: Sequence[SeriesRow], ledger: Ledger, now: float
+    path: str,
+    filters: PageFilters,
+    rows: Sequence[SeriesRow],
+    zone_of: Callable[[str], str],
+    now: float,
 ) -> MetricsSelection:
-    """Select one page of series, alerting ones first. The wall display has room for one chart."""
-    section, _, name = path.removeprefix("/").partition("/")
-    if name:
-        rows = [each for each in rows if getattr(each, ROW_FIELDS[section]) == name]
-    matches = search_series(rows, filters)
-    page = max(1, min(filters.series_page, math.ceil(len(matches) / SERIES_PER_PAGE)))
-    shown = matches[(page - 1) * SERIES_PER_PAGE :]
-    if not name:
-        shown = [each for each in shown if _chart_key(each) == _chart_key(shown[0])]
-    newest = int((now // MINUTE + 1) * MINUTE)
+    """Select a page of charts, and a page of series in each. Those with alerts come first."""
+    scope = dict(_page_scope(path))
+    rows = series.filter_series(rows, scope.items())
+    matches = filters.select_series(rows)
+    groups = _group_by_metric(matches)
+    pages = _split_into_pages(groups, 1 if path == "/wall" else CHARTS_PER_PAGE_MAX)
+    page = max(1, min(filters.chart_page, len(pages)))
+    zones = {zone_of(site) for site in {each.site for each in matches}}
     until = filters.until if filters.until < now - MINUTE else 0
-    deployment = ledger.deployments.get(name) if section == "deployments" else None
-    workloads = deployment.workloads if deployment else ()
     return MetricsSelection(
         path=path,
-        filters=replace(filters, series_page=page, until=until),
-        times=TimeAxis(RANGES[filters.range], until or newest),
-        rows=tuple(shown[:SERIES_PER_PAGE]),
-        matches=len(matches),
+        filters=replace(filters, chart_page=page, until=until),
+        times=TimeAxis(RANGES[filters.range], until or int((now // MINUTE + 1) * MINUTE)),
+        charts=tuple(_select_chart(each, filters, zone_of) for each in pages[page - 1]),
+        skipped_charts=sum(map(len, pages[: page - 1])),
+        chart_count=len(groups),
         total=len(rows),
+        has_counters=any(is_counter(each[0].metric) for each in groups),
         metrics=tuple(sorted({each.metric for each in rows})[:SUGGESTIONS_MAX]),
-        node=name if section == "nodes" else "",
-        expects_readings=any(each.telemetry or each.collect for each in workloads),
-        site=name if section == "site" else "",
+        zone=zones.pop() if len(zones) == 1 and DEFAULT_ZONE not in zones else "",
+        node=scope.get("node", ""),
+        site=scope["site"] if path.startswith(links.site_page_path("")) else "",
     )
 
 
-def search_series(rows: Sequence[SeriesRow], filters: PageFilters) -> list[SeriesRow]:
-    """Return the series that match the search field, alerting ones first."""
-    terms = filters.series.lower().split()
-    return sorted((each for each in rows if _matches(each, terms)), key=_sort_key)
+def in_zone(clock: TimeFormatter, zone: str) -> TimeFormatter:
+    """Return a clock for a site's time zone. A site without one keeps the hub's."""
+    loaded = load_zone(zone) if zone not in {"", DEFAULT_ZONE} else None
+    return replace(clock, zone=loaded or clock.zone)
 
 
-def draw_series_charts(
-    selection: MetricsSelection, points: Mapping[int, Sequence[SeriesPoint]], clock: TimeFormatter
-) -> Iterator[Chart]:
-    """Yield a chart for each metric of the selected series."""
-    groups: dict[tuple[str, str], list[ChartSeries]] = {}
-    for row in selection.rows:
-        source = row.source.partition("/")[2]
-        series = ChartSeries(
-            name=row.sensor or source,
-            source=source if row.sensor else "",
-            points=points[row.id],
-            gap=row.stale_after,
-            value=None if row.state == "missing" else row.value,
-            limits=row.limits,
-            state=_describe_state(row, clock),
-            is_alerting=row.state in ALERTING_STATES,
-        )
-        groups.setdefault(_chart_key(row), []).append(series)
-    for (metric, deployment), group in groups.items():
-        yield draw_chart(metric, deployment, group, selection.times)
+def draw_figures(
+    selection: MetricsSelection,
+    points: Mapping[int, Sequence[SeriesPoint]],
+    totals: Mapping[int, Sequence[TotalRow]],
+    clock: TimeFormatter,
+) -> Iterator[Figure]:
+    """Yield the selected charts, given the totals of counters and the points of other series."""
+    for chart in selection.charts:
+        unit = unit_of(chart.metric)
+        pairs = zip(chart.rows, chart.sources, strict=True)
+        drawn = [_chart_series(row, source, points.get(row.id, ()), clock) for row, source in pairs]
+        if not is_counter(chart.metric):
+            lines = draw_chart(chart.metric, chart.deployment, drawn, selection.times)
+            yield Figure(selection=chart, unit=unit, lines=lines)
+            continue
+        bars = []
+        for row, zone, counter in zip(chart.rows, chart.zones, drawn, strict=True):
+            calendar = time_zones.load_calendar(selection.per, zone)
+            bars.append(
+                draw_bars(counter, totals[row.id], calendar, selection.bar_times, clock.now)
+            )
+        yield Figure(selection=chart, unit=unit, bars=bars)
 
 
 def render_metrics(
-    selection: MetricsSelection, charts: Sequence[Chart], clock: TimeFormatter, problem: str = ""
+    selection: MetricsSelection,
+    figures: Sequence[Figure],
+    device_charts: Sequence[Chart],
+    clock: TimeFormatter,
+    problem: str = "",
 ) -> str:
     """Render the section. ``problem`` explains why charts are missing."""
-    values = {"page": selection, "charts": charts, "clock": clock, "problem": problem}
-    return render("metrics.html", {**values, "ranges": RANGES}).page
+    values = {
+        "page": selection,
+        "figures": figures,
+        "charts": device_charts,
+        "clock": clock,
+        "offsets": msgspec.json.encode(list(selection.times.utc_offsets(clock))).decode(),
+        "kinds": SERIES_STATE_LABELS,
+        "problem": problem,
+    }
+    return render("metrics.html", values).page
 
 
-def _matches(row: SeriesRow, terms: Sequence[str]) -> bool:
-    return all(e in f"{row.source} {row.site} {row.sensor} {row.metric}".lower() for e in terms)
+def _page_scope(path: str) -> tuple[tuple[str, str], ...]:
+    section, _, name = path.removeprefix("/").partition("/")
+    return ((ROW_FIELDS[section], name),) if name else ()
 
 
-def _chart_key(row: SeriesRow) -> tuple[str, str]:
-    return row.metric, row.deployment
+def _group_by_metric(rows: Sequence[SeriesRow]) -> list[list[SeriesRow]]:
+    groups: dict[tuple[str, str], list[SeriesRow]] = {}
+    for row in sorted(series.sort_by_name(rows), key=_urgency):
+        groups.setdefault((row.metric, row.deployment), []).append(row)
+    return [groups[key] for key in sorted(groups, key=lambda key: (_urgency(groups[key][0]), key))]
 
 
-def _sort_key(row: SeriesRow) -> tuple[object, ...]:
-    name = natural_sort_key(f"{row.source} {row.sensor}")
-    return (
-        row.state not in ALERTING_STATES,
-        row.limit is None,
-        not row.limits,
-        _chart_key(row),
-        name,
+def _urgency(row: SeriesRow) -> tuple[bool, ...]:
+    return not series.is_alerting(row), row.limit is None, not row.limits
+
+
+def _split_into_pages(
+    groups: Sequence[list[SeriesRow]], charts_max: int
+) -> list[list[list[SeriesRow]]]:
+    pages: list[list[list[SeriesRow]]] = [[]]
+    drawn = 0
+    for group in groups:
+        size = min(len(group), SERIES_PER_CHART)
+        if len(pages[-1]) == charts_max or drawn + size > SERIES_PER_PAGE_MAX:
+            pages.append([])
+            drawn = 0
+        pages[-1].append(group)
+        drawn += size
+    return pages
+
+
+def _select_chart(
+    group: Sequence[SeriesRow], filters: PageFilters, zone_of: Callable[[str], str]
+) -> ChartSelection:
+    first = group[0]
+    is_paged = filters.chart in {"", f"{first.deployment}/{first.metric}"}
+    page = min(filters.series_page if is_paged else 1, math.ceil(len(group) / SERIES_PER_CHART))
+    rows = tuple(group[(page - 1) * SERIES_PER_CHART : page * SERIES_PER_CHART])
+    sources = series.source_labels(rows, group)
+    return ChartSelection(
+        deployment=first.deployment,
+        metric=first.metric,
+        rows=rows,
+        sources=tuple(sources[each.id].partition("/")[2] for each in rows),
+        zones=tuple(zone_of(each.site) for each in rows),
+        page=page,
+        matches=len(group),
     )
 
 
-def _describe_state(row: SeriesRow, clock: TimeFormatter) -> str:
+def _chart_series(
+    row: SeriesRow, source: str, points: Sequence[SeriesPoint], clock: TimeFormatter
+) -> ChartSeries:
     states = []
     if row.state in {"above", "below"}:
-        states.append(f"{row.state} {format_value(row.limit)} since {clock.minute_time(row.since)}")
-    if row.value is None or row.state == "missing":
+        states.append(f"{series.describe_excursion(row)} since {clock.minute_time(row.since)}")
+    if series.is_stale(row):
         states.append(f"no reading since {clock.minute_time(row.at)}")
-    return ", ".join(states)
+    return ChartSeries(
+        site=row.site,
+        name=row.sensor,
+        source=source,
+        unit=unit_of(row.metric),
+        points=points,
+        gap=row.stale_after,
+        value=series.current_value(row),
+        limits=row.limits,
+        state=", ".join(states),
+        is_alerting=series.is_alerting(row),
+    )

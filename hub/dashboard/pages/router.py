@@ -90,6 +90,13 @@ def _deployment(request: PageRequest, name: str) -> RenderedPage:
     return _in_layout(request, "deployment.html", "Rollouts", title=title, page=page)
 
 
+def _metrics(request: PageRequest, _name: str) -> RenderedPage:
+    """Render only the frame. The table and the charts depend on what the viewer may see."""
+    kinds = filters.SERIES_STATE_LABELS
+    title = f"Metrics · {request.snapshot.fleet}"
+    return _in_layout(request, "metrics_page.html", "Metrics", title=title, kinds=kinds)
+
+
 def _events(request: PageRequest, _name: str) -> RenderedPage:
     recent = request.snapshot.extras.events
     page = events.build_page(recent, request.filters, request.clock)
@@ -150,6 +157,7 @@ def _menu(snapshot: DashboardSnapshot) -> tuple[MenuEntry, ...]:
     rollouts = f"/deployments/{newest.name}" if newest else "/#deployments"
     return (
         MenuEntry(name="Fleet", href="/"),
+        MenuEntry(name="Metrics", href="/series"),
         MenuEntry(name="Rollouts", href=rollouts),
         MenuEntry(name="Events", href="/events"),
         MenuEntry(name="New devices", href="/enrol", count=len(snapshot.unapproved_devices)),
@@ -159,8 +167,10 @@ def _menu(snapshot: DashboardSnapshot) -> tuple[MenuEntry, ...]:
 
 PAGES: Mapping[str, Callable[[PageRequest, str], RenderedPage]] = {
     "/": _fleet,
+    "/charts": _metrics,
     "/enrol": _enrol,
     "/events": _events,
+    "/series": _metrics,
     "/wall": _wall,
     "deployments": _deployment,
     "nodes": _node,

@@ -18,8 +18,10 @@ EXPONENTS_FROM = 1e12
 class ChartSeries(Struct, frozen=True, kw_only=True):
     """A series to draw."""
 
+    site: str = ""
     name: str
     source: str = ""
+    unit: str = ""
     points: Sequence[SeriesPoint]
     gap: float
     """The line breaks after this many seconds without a point."""
@@ -53,10 +55,6 @@ class Chart(Struct, frozen=True, kw_only=True):
     ticks: Sequence[tuple[float, str]]
     limits: Sequence[tuple[float, str]]
 
-    @property
-    def is_empty(self) -> bool:
-        return not any(each.line for each in self.lines)
-
 
 def draw_chart(
     name: str,
@@ -78,24 +76,25 @@ def draw_chart(
         name=name,
         subtitle=subtitle,
         lines=[_draw_line(each, points, times, axis) for each, points in pairs],
-        ticks=tuple(axis.ticks()) if extremes else (),
+        ticks=tuple(axis.ticks(series[0].unit)) if extremes else (),
         limits=tuple(_place_limits(limits, axis)) if extremes else (),
     )
 
 
-def format_value(value: float | None) -> str:
+def format_value(value: float | None, unit: str = "") -> str:
     """Format a value with six significant digits, or all the digits of a large counter."""
     if value is None:
         return "\N{EN DASH}"
     is_large = WHOLE_NUMBERS_FROM <= abs(value) < EXPONENTS_FROM
-    return f"{value:,.0f}" if is_large else f"{value:z,.6g}"
+    number = f"{value:,.0f}" if is_large else f"{value:z,.6g}"
+    return f"{number} {unit}".rstrip()
 
 
 def _limit_labels(series: Sequence[ChartSeries]) -> Iterator[tuple[float, str]]:
     for limit in (limit for each in series for limit in each.limits):
         for side, value in (("above", limit.above), ("below", limit.below)):
             if value is not None:
-                yield value, f"{limit.rule}: {side} {format_value(value)}"
+                yield value, f"{limit.rule}: {side} {format_value(value, series[0].unit)}"
 
 
 def _place_limits(limits: dict[float, str], axis: ValueAxis) -> Iterator[tuple[float, str]]:
@@ -135,7 +134,7 @@ def _draw_line(
         line="".join(line),
         band="".join(band),
         ends="".join(ends),
-        values=[format_value(each) for each in (series.value, low, high)],
+        values=[format_value(each, series.unit) for each in (series.value, low, high)],
         hover=msgspec.json.encode(hover).decode(),
     )
 

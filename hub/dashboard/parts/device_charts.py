@@ -4,6 +4,8 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from statistics import median
 
+from msgspec.structs import replace
+
 from edge.api.telemetry import Point
 from edge.model.metrics import DEFAULT_STALE_AFTER
 from edge.telemetry.series import SeriesPoint, hold_time
@@ -32,7 +34,7 @@ def draw_device_charts(
     ):
         series = [_series(label, points, divisor, now) for label, points in lines.items() if points]
         if series:
-            yield draw_chart(name, unit, series, times, include)
+            yield draw_chart(name, unit, [replace(e, unit=unit) for e in series], times, include)
 
 
 def _series(name: str, samples: Sequence[Point], divisor: int, now: float) -> ChartSeries:

@@ -1,6 +1,7 @@
-"""Formats times and durations for the dashboard, in the hub's time zone."""
+"""Formats times and durations for the dashboard, in the hub's time zone or a site's."""
 
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
+from zoneinfo import ZoneInfo
 
 from msgspec import Struct
 
@@ -17,15 +18,20 @@ class TimeFormatter(Struct, frozen=True, kw_only=True):
     zone: tzinfo = UTC
 
     @property
-    def utc_offset(self) -> int:
-        """Return the seconds by which the hub's time zone is ahead of UTC."""
-        offset = self._local(self.now).utcoffset()
+    def zone_name(self) -> str:
+        """Return a name like ``Europe/Berlin`` or ``UTC+05:30``; abbreviations are ambiguous."""
+        if isinstance(self.zone, ZoneInfo):
+            return self.zone.key
+        return str(timezone(timedelta(seconds=self.utc_offset(self.now))))
+
+    def utc_offset(self, at: float) -> int:
+        """Return the seconds by which the time zone is ahead of UTC at a time."""
+        offset = self._local(at).utcoffset()
         return int(offset.total_seconds()) if offset else 0
 
-    @property
-    def zone_name(self) -> str:
-        """Return ``UTC`` or a name like ``UTC+05:30``; abbreviations are ambiguous."""
-        return str(timezone(timedelta(seconds=self.utc_offset)))
+    def from_local(self, seconds: int) -> float:
+        """Convert the seconds since midnight of 1 January 1970 on a local clock to a Unix time."""
+        return datetime.fromtimestamp(seconds, UTC).replace(tzinfo=self.zone).timestamp()
 
     def date_and_time(self, at: float) -> str:
         """Format a Unix time as ``2 Dec, 14:02``."""

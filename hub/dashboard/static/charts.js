@@ -1,9 +1,9 @@
-// Hover and refresh for the charts, which the hub draws. Uses `$` and `$$` of tutti.js.
+// Hover and refresh for the charts and the table of series, which the hub draws. Uses `$` and `$$` of tutti.js.
 
 const CHART_REFRESH_INTERVAL = 30_000;
 const SNAP_PIXELS = 8;
 const metrics = $("#metrics");
-let cursor; // the hovered chart's ID, and the fraction of its width
+let cursor; // the hovered plot's ID, and the fraction of its width
 
 // ---- hover: the legend shows the values at the cursor ------------------------
 
@@ -13,8 +13,9 @@ function formatValue(value) { // as in parts/charts.py
   return (value + 0).toLocaleString("en", size >= 1e5 ? { maximumFractionDigits: 0 } : { maximumSignificantDigits: 6 });
 }
 
-function formatWindow({ at, seconds, isApproximate }, offset) {
-  const fields = (time) => new Date((time + offset) * 1000).toUTCString().split(" ");
+function formatWindow({ at, seconds, isApproximate }, offsets) {
+  const offset = (time) => (offsets.filter(([since]) => since <= time).pop() ?? offsets[0])[1];
+  const fields = (time) => new Date((time + offset(time)) * 1000).toUTCString().split(" ");
   const [, day, month, , start] = fields(at);
   const end = seconds > 60 ? `–${fields(at + seconds)[4].slice(0, 5)}` : "";
   return `${isApproximate ? "about " : ""}${Number(day)} ${month}, ${start.slice(0, 5)}${end}`;
@@ -36,22 +37,34 @@ function showCursor(next) {
   cursor = next;
   for (const cell of $$("[data-text]", metrics)) cell.textContent = cell.dataset.text;
   for (const path of $$(".marker, .cursor", metrics)) path.removeAttribute("d");
-  const chart = cursor && document.getElementById(cursor.id);
-  if (!chart) return;
-  const since = Number(chart.dataset.since);
-  const length = chart.dataset.until - since;
+  const plot = cursor && document.getElementById(cursor.id);
+  if (plot) (plot.dataset.bars ? showBar : showPoints)(plot);
+}
+
+function showBar(plot) {
+  const distance = ([x]) => Math.abs(x - cursor.fraction * 100);
+  const [bar] = JSON.parse(plot.dataset.bars).sort((a, b) => distance(a) - distance(b));
+  if (!bar) return;
+  $(".cursor", plot).setAttribute("d", `M${bar[0]} 0v100`);
+  $(".total", plot.closest(".counter")).textContent = bar[1];
+}
+
+function showPoints(plot) {
+  const chart = plot.closest(".chart");
+  const since = Number(plot.dataset.since);
+  const length = plot.dataset.until - since;
   const x = (time) => Math.min(Math.max((time - since) / length, 0), 1) * 100;
   const rows = $$("[data-points]", chart);
   const time = since + cursor.fraction * length;
-  const reach = SNAP_PIXELS / $(".plot", chart).clientWidth * length;
+  const reach = SNAP_PIXELS / plot.clientWidth * length;
   const chosen = nearestPoint(rows.flatMap(pointsOf), time, reach) ?? { at: time, middle: time };
   const [timeCell, valueCell] = $$("thead [data-text]", chart);
-  timeCell.textContent = formatWindow(chosen, Number(chart.dataset.offset));
+  timeCell.textContent = formatWindow(chosen, JSON.parse(plot.dataset.offsets));
   valueCell.textContent = "Last";
   $(".cursor", chart).setAttribute("d", `M${x(chosen.middle)} 0v100`);
   for (const row of rows) {
     const point = nearestPoint(pointsOf(row), chosen.middle, row.dataset.gap / 2);
-    const values = point && [point.last, point.low, point.high].map(formatValue);
+    const values = point && [point.last, point.low, point.high].map((each) => [formatValue(each), row.dataset.unit].filter(Boolean).join(" "));
     $$("td", row).forEach((cell, index) => { cell.textContent = values?.[index] ?? "–"; });
     if (point) $(`.${row.className} .marker`, chart).setAttribute("d", `M${x(point.middle)} ${point.y}h0`);
   }
@@ -65,21 +78,24 @@ function onChartPointer({ target, clientX }) {
   const plot = target.closest?.(".plot");
   if (!plot) return cursor && showCursor();
   const box = plot.getBoundingClientRect();
-  showCursor({ id: plot.closest(".chart").id, fraction: Math.min(Math.max((clientX - box.left) / box.width, 0), 1) });
+  showCursor({ id: plot.id, fraction: Math.min(Math.max((clientX - box.left) / box.width, 0), 1) });
 }
 
 function onChartKey({ target, key }) {
-  const step = { ArrowLeft: -1 / 120, ArrowRight: 1 / 120 }[key];
+  const steps = target.dataset.bars ? JSON.parse(target.dataset.bars).length || 1 : 120;
+  const step = { ArrowLeft: -1 / steps, ArrowRight: 1 / steps }[key];
   if (!step || !target.matches(".plot")) return showCursor();
-  showCursor({ id: target.closest(".chart").id, fraction: Math.min(Math.max((cursor?.fraction ?? 1) + step, 0), 1) });
+  showCursor({ id: target.id, fraction: Math.min(Math.max((cursor?.fraction ?? 1 + 0.5 / steps) + step, 0), 1) });
 }
 
 // ---- refresh: the URL holds the range and the page ---------------------------
 
 async function refreshCharts() {
   if (document.hidden) return;
-  const response = await fetch(location.href, { signal: AbortSignal.timeout(CHART_REFRESH_INTERVAL) }).catch(() => undefined);
+  const address = location.href;
+  const response = await fetch(address, { signal: AbortSignal.timeout(CHART_REFRESH_INTERVAL) }).catch(() => undefined);
   const html = await response?.text().catch(() => "");
+  if (address !== location.href) return; // a search has replaced the table meanwhile
   const page = new DOMParser().parseFromString(html ?? "", "text/html");
   const next = $("#metrics", page);
   metrics.classList.toggle("outdated", !next);

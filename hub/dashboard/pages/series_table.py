@@ -1,0 +1,153 @@
+"""The Metrics page's table of current values, and the link to it on a deployment's page."""
+
+import math
+from collections.abc import Callable, Sequence
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from edge.api.series import SeriesRow
+from edge.metric_units import unit_of
+from edge.trust import Ledger
+from hub.dashboard.model.badges import Badge
+from hub.dashboard.pages.filters import PAGE_SIZE, PageFilters
+from hub.dashboard.pages.rendering import render
+from hub.dashboard.parts import series
+from hub.dashboard.parts.charts import format_value
+from hub.dashboard.parts.times import TimeFormatter
+
+TABLE_PATH = "/series"
+CHARTS_PATH = "/charts"
+COLUMNS = ("site", "sensor", "metric", "value", "state", "updated")
+
+
+class TableRow(Struct, frozen=True, kw_only=True):
+    """A series with its newest value."""
+
+    site: str
+    sensor: str
+    source: str
+    """Set if the other names do not identify the series."""
+    metric: str
+    value: str
+    is_stale: bool
+    badge: Badge
+    state: str
+    age: str
+    site_link: str
+    chart_link: str
+
+
+class TableColumn(Struct, frozen=True, kw_only=True):
+    """A column's heading."""
+
+    name: str
+    order: str
+    """The value of ``aria-sort``, or "" if the table is sorted by another column."""
+    link: str
+
+
+class SeriesCounts(Struct, frozen=True, kw_only=True):
+    """The size of a set of series."""
+
+    series: int
+    sites: int
+    alerting: int
+    stale: int
+
+
+class SeriesTable(Struct, frozen=True, kw_only=True):
+    """One page of the table."""
+
+    filters: PageFilters
+    columns: Sequence[TableColumn]
+    rows: Sequence[TableRow]
+    counts: SeriesCounts
+    """Of all matches, on any page."""
+    has_series: bool
+
+    @property
+    def charts_link(self) -> str:
+        return CHARTS_PATH + replace(self.filters.on_first_page(), sort="").query_string()
+
+
+def build_table(
+    rows: Sequence[SeriesRow],
+    filters: PageFilters,
+    clock: TimeFormatter,
+    newest_value: Callable[[SeriesRow], float | None],
+) -> SeriesTable:
+    """Select a page of the series that a viewer may see. ``newest_value`` knows stale values."""
+    matches = series.sort_by_column(filters.select_series(rows), filters.sort)
+    filters = replace(filters, page=max(1, min(filters.page, math.ceil(len(matches) / PAGE_SIZE))))
+    shown = filters.page_slice(matches)
+    sources = series.source_labels(shown, matches)
+    return SeriesTable(
+        filters=filters,
+        columns=[_build_column(each, filters) for each in COLUMNS],
+        rows=[_build_row(each, sources[each.id], newest_value(each), clock) for each in shown],
+        counts=count_series(matches),
+        has_series=bool(rows),
+    )
+
+
+def count_series(rows: Sequence[SeriesRow]) -> SeriesCounts:
+    return SeriesCounts(
+        series=len(rows),
+        sites=len({each.site for each in rows}),
+        alerting=sum(map(series.is_alerting, rows)),
+        stale=sum(map(series.is_stale, rows)),
+    )
+
+
+def render_table(table: SeriesTable) -> str:
+    values = {"page": table, "filters": table.filters, "path": TABLE_PATH}
+    return render("series_table.html", values).page
+
+
+def render_deployment_summary(name: str, rows: Sequence[SeriesRow], ledger: Ledger) -> str:
+    """Render the section of a deployment's page that links to its series."""
+    filters = PageFilters(exact=(("deployment", name),))
+    counts = count_series(filters.select_series(rows))
+    deployment = ledger.deployments.get(name)
+    workloads = deployment.workloads if deployment else ()
+    is_shown = bool(counts.series) or any(each.telemetry or each.collect for each in workloads)
+    values = {"page": counts, "filters": filters, "is_shown": is_shown}
+    return render("series_summary.html", values).page
+
+
+def _build_column(name: str, filters: PageFilters) -> TableColumn:
+    ascending = "" if name == "state" else name
+    order = {ascending: "ascending", f"-{name}": "descending"}.get(filters.sort, "")
+    wanted = f"-{name}" if order == "ascending" else ascending
+    link = TABLE_PATH + replace(filters, sort=wanted).query_string()
+    return TableColumn(name=name, order=order, link=link)
+
+
+def _build_row(row: SeriesRow, source: str, value: float | None, clock: TimeFormatter) -> TableRow:
+    exact = {"site": row.site, "metric": row.metric, "sensor": row.sensor}
+    if source:
+        exact |= {"deployment": row.deployment, "node": row.node}
+    wanted = tuple((field, text) for field, text in exact.items() if text)
+    return TableRow(
+        site=row.site,
+        sensor=row.sensor,
+        source=source,
+        metric=row.metric,
+        value=format_value(value, unit_of(row.metric)),
+        is_stale=series.is_stale(row),
+        badge=series.STATE_BADGES[row.state],
+        state=_describe_state(row, clock),
+        age=clock.age(row.at + row.window),
+        site_link=CHARTS_PATH + PageFilters(exact=(("site", row.site),)).query_string(),
+        chart_link=CHARTS_PATH + PageFilters(exact=wanted).query_string(),
+    )
+
+
+def _describe_state(row: SeriesRow, clock: TimeFormatter) -> str:
+    if row.state == "pending":
+        return f"{series.describe_excursion(row)}, no alert yet"
+    if row.state in {"above", "below"}:
+        text = f"{series.describe_excursion(row)} for {clock.age(row.since)}"
+        return f"{text}, stale" if series.is_stale(row) else text
+    return row.state
