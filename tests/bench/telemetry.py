@@ -1,4 +1,4 @@
-"""Measure what application metrics cost the hub and a device, and the time for a 30-day chart.
+"""Measure what application metrics cost the hub and a device, and how long their pages take.
 
 Each fleet size gets its own hub with simulated devices (`tests.bench.scale_devices`). The hubs run
 side by side, first without series, then with four series on each device and an alert rule for all
@@ -6,7 +6,8 @@ of them. The run fails unless every batch is acknowledged.
 
 For the chart, the 80 series of one site get 30 days of one-minute points, written directly into the
 largest hub's database. Each request is for another time range, so the hub cannot use its cache.
-`tests.bench.telemetry_device` measures the device.
+`tests.bench.telemetry_device` measures the device,
+and `tests.bench.telemetry_page` the Metrics page.
 """
 
 import argparse
@@ -28,7 +29,7 @@ from edge.telemetry.series import BatchSeries, SeriesBatch
 from hub.series.database import METRICS_FILE
 from hub.series.tables import BUCKET_SECONDS
 from node.readings.sender import CLOSE_DELAY_RANGE
-from tests.bench import measure, plan, scale, telemetry_device, usage
+from tests.bench import measure, plan, scale, telemetry_device, telemetry_page, usage
 from tests.bench.hub import DEVICES_PER_SITE
 from tests.bench.measure import BenchFailed, Measurement, Report, Target
 from tests.bench.scale_devices import RNG, Device, SimulatedFleet
@@ -65,12 +66,17 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--integrations", action="store_true", help="turn on remote write and Home Assistant"
     )
+    parser.add_argument("--page-only", action="store_true", help="measure only the Metrics page")
+    parser.add_argument("--screenshots", type=Path, metavar="FOLDER", help="of the Metrics page")
 
 
 def run_benchmark(args: argparse.Namespace) -> Report:
     most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
     gc.set_threshold(1_000_000)  # a garbage collection would pause all devices at once
+    page = telemetry_page.run_benchmark(args.devices, args.screenshots)
+    if args.page_only:
+        return page
     with _start_fleets(args) as fleets:
         without = _cpu_percent(fleets, args.minutes)
         for fleet in fleets:
@@ -96,8 +102,8 @@ def run_benchmark(args: argparse.Namespace) -> Report:
     device = telemetry_device.run_benchmark(args)
     return Report(
         bench="telemetry",
-        figures=(*figures, chart, *device.figures),
-        targets=(*targets, *device.targets),
+        figures=(*figures, chart, *page.figures, *device.figures),
+        targets=(*targets, *page.targets, *device.targets),
         notes=("CPU is a share of one core, without the broker", *device.notes),
     )
 

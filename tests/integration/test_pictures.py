@@ -202,7 +202,7 @@ def test_takes_screenshots_of_charts(tmp_path):
         size = {"width": 1200, "height": 570}
         for theme in ("light", "dark"):
             options = {"color_scheme": theme, "device_scale_factor": 2}
-            page = rooms.session.look("/deployments/cold", size, **options)
+            page = rooms.session.look("/charts", size, **options)
             expect(page.locator("#live")).to_contain_text("Live")
             expect(page.locator(".legend .status.warning")).to_have_count(1)
             page.screenshot(path=folder / f"charts-desk-{theme}.png")

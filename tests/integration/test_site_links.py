@@ -39,6 +39,7 @@ READINGS = {"quince": 731.937, "walnut": 842.648}
 """By site. Three decimals do not occur in a chart's coordinates."""
 ROVER = "rover"
 """The device that moves from quince to walnut."""
+COUNTER = "energy_kwh_total"
 SHARED = """
 name = "energy"
 
@@ -136,12 +137,14 @@ class Customers:
 
 
 def all_paths():
-    objects = [ROVER, "energy", "1"]
+    objects = [ROVER, "energy", "1", "totals.csv"]
     objects += [site + suffix for site in READINGS for suffix in ("", "-gw", "-app")]
     sections = [f"/{each}" for each in pages.DASHBOARD_SECTIONS]
     views = ["/", *sections, *(f"{section}/{name}" for section in sections for name in objects)]
     queries = ("", "?range=1h", "?range=30d", "?series=probe", "?series_page=2&q=r", "?until=1")
-    own = (f"/site/{site}{file}" for site in READINGS for file in ("", "/readings.csv"))
+    queries += ("?range=400d", f"?metric={COUNTER}")
+    files = ("", "/readings.csv", "/totals.csv")
+    own = (f"/site/{site}{file}" for site in READINGS for file in files)
     routes = (e for group in ROUTE_GROUPS for e in openapi.declared_routes(group).values())
     api = {re.sub(r"{\w+}", "1", e.path.replace("{name}", ROVER)) for e in routes}
     return [
@@ -211,6 +214,9 @@ def populate(fleet, registry):
         ("quince-app/quince-worker", "", "quince_total"),
     ):
         fleet.send(ROVER, f"{source}@{ROVER}", sensor, READINGS["quince"], metric=metric, **history)
+    for age, value in ((7200, 1000), (7140, 1000 + READINGS["quince"])):
+        at = time.time() // 3600 * 3600 - age
+        fleet.send(ROVER, f"energy/probe@{ROVER}", "main", value, at=at, metric=COUNTER)
     fleet.wait_for_readings("quince", "quince-worker")
     for name in fleet.receivers:
         hub.until("the alerts are sent", lambda name=name: notifications(fleet, name))
@@ -234,6 +240,13 @@ def test_the_csv_is_the_sites_part_of_the_export(fleet):
     own = [export[0], *(line for line in export if "~walnut" in line)]
     assert fleet.page("walnut", "/readings.csv").splitlines() == own
     assert len(own) == 61
+
+
+def test_the_link_has_the_bars_and_totals_of_a_counter(fleet):
+    assert f"{READINGS['quince']} kWh" in fleet.page("quince")
+    rows = csv.DictReader(fleet.page("quince", "/totals.csv").splitlines())
+    totals = [float(each["total"]) for each in rows if each["total"] and each["metric"] == COUNTER]
+    assert totals == [READINGS["quince"]]
 
 
 def test_only_operators_see_a_sites_values(fleet):
@@ -275,12 +288,21 @@ def test_a_moved_device_brings_nothing_along(fleet):
     for sensor in ("main", "quince-mixer", "quince-spooled"):  # the backlog from before the move
         fleet.send(ROVER, source, sensor, READINGS["quince"], at=moved_at - 1)
     fleet.send(ROVER, source, "main", READINGS["walnut"], at=time.time() + 2)
+    for ahead in (2, 4):  # the counter continues, but its past belongs to quince
+        at = time.time() + ahead
+        fleet.send(ROVER, source, "main", 2000 + ahead, at=at, metric=COUNTER)
     fleet.wait_for_readings("walnut", source)
+    assert COUNTER in fleet.page("walnut")
     fleet.hub.until("it notifies", lambda: source in json.dumps(notifications(fleet, "walnut")))
     for site, other in itertools.permutations(READINGS):
         assert not markers(other, fleet.crawl(site) + json.dumps(notifications(fleet, site)))
+    for query in ("", "?range=7d"):
+        totals = csv.DictReader(fleet.page("walnut", f"/totals.csv{query}").splitlines())
+        assert all(float(each["total"] or 0) <= 2 for each in totals)
     rows = csv.DictReader(fleet.page("walnut", "/readings.csv").splitlines())
-    assert {e["last"] for e in rows if e["source"] == source} == {str(READINGS["walnut"])}
+    assert {e["last"] for e in rows if e["source"] == source and e["metric"] != COUNTER} == {
+        str(READINGS["walnut"])
+    }
 
 
 @pytest.mark.parametrize("size", [browser.DESK, browser.PHONE], ids=["desk", "phone"])

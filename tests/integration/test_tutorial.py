@@ -30,7 +30,7 @@ until [ "$(edgectl ps | grep -v " $holder  *lab " | grep -c ' healthy ')" = 2 ];
 CHART_CHECK = """\
 link=$(edgectl lab status 2>&1 | grep -o 'http://127[^ ]*')
 curl -sS -c cookies -o /dev/null "$link"
-curl -sSf -b cookies -o page.html "$(echo "$link" | cut -d/ -f1-3)/deployments/cold"
+curl -sSf -b cookies -o page.html "$(echo "$link" | cut -d/ -f1-3)/charts"
 cp page.html temperatures.csv notifications.txt "$OLDPWD"
 """
 REPLACE_PODMAN = """\

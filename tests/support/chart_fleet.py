@@ -55,17 +55,20 @@ class ChartFleet:
         path.write_text(MANIFEST.format(name=name, registry=self.registry))
         self.hub.edgectl("deploy", str(path), "--yes")
 
-    def send(self, source: str, curves: Mapping[str, Curve], metric: str = "temp_c") -> None:
+    def send(
+        self, source: str, curves: Mapping[str, Curve], metric: str = "temp_c", window: int = WINDOW
+    ) -> None:
         """Publish the curves of some sensors, and wait until the hub has stored them."""
         oldest = max(max(curve) for curve in curves.values())
         series = []
         for sensor, curve in curves.items():
             points = tuple(
-                ((oldest - age) * WINDOW, *(round(value + each, 1) for each in (-0.5, 0, 0.5)))
+                ((oldest - age) * window, *(round(value + each, 1) for each in (-0.5, 0, 0.5)))
                 for age, value in sorted(curve.items(), reverse=True)
             )
             series.append(BatchSeries(of=source, sensor=sensor, name=metric, points=points))
-        batch = SeriesBatch(id="1", at=self.newest - oldest * WINDOW, for_s=WINDOW, series=series)
+        newest = (self.newest + WINDOW) // window * window - window
+        batch = SeriesBatch(id="1", at=newest - oldest * window, for_s=window, series=series)
         device = self.devices.puppets[f"{source.partition('~')[2]}-1"]
         before = device.received["stored"]
         self.devices.complete(device.send_series(msgspec.json.encode(batch)))

@@ -5,7 +5,7 @@ All view state is in the URL, so a view can be shared. Invalid values are ignore
 
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import TypeVar
+from typing import Self, TypeVar
 from urllib.parse import parse_qs, urlencode
 
 from msgspec import Struct
@@ -92,10 +92,10 @@ class PageFilters(Struct, frozen=True, kw_only=True):
         """Return the fields that a search form must add, to keep the other filters."""
         return [each for each in self.on_first_page().fields() if each[0] not in visible]
 
-    def on_first_page(self) -> "PageFilters":
+    def on_first_page(self) -> Self:
         return replace(self, page=1, chart_page=1, chart="", series_page=1)
 
-    def without(self, field: str) -> "PageFilters":
+    def without(self, field: str) -> Self:
         """Return the filters without one of `exact`."""
         exact = tuple(each for each in self.exact if each[0] != field)
         return replace(self.on_first_page(), exact=exact)

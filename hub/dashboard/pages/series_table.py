@@ -55,6 +55,10 @@ class SeriesCounts(Struct, frozen=True, kw_only=True):
     alerting: int
     stale: int
 
+    @property
+    def text(self) -> str:
+        return f"{self.series:,} series at {self.sites:,} site{'' if self.sites == 1 else 's'}"
+
 
 class SeriesTable(Struct, frozen=True, kw_only=True):
     """One page of the table."""
@@ -125,9 +129,13 @@ def _build_column(name: str, filters: PageFilters) -> TableColumn:
 
 
 def _build_row(row: SeriesRow, source: str, value: float | None, clock: TimeFormatter) -> TableRow:
-    exact = {"site": row.site, "metric": row.metric, "sensor": row.sensor}
-    if source:
-        exact |= {"deployment": row.deployment, "node": row.node}
+    exact = {
+        "deployment": row.deployment,
+        "site": row.site,
+        "node": row.node if source else "",
+        "metric": row.metric,
+        "sensor": row.sensor,
+    }
     wanted = tuple((field, text) for field, text in exact.items() if text)
     return TableRow(
         site=row.site,

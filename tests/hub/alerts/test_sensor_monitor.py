@@ -474,9 +474,9 @@ async def test_the_legend_has_no_current_value_for_a_missing_sensor(room):
     await room.live({0: COLD})
     await room.wait(10)
     (row,) = room.rows()
-    page = metrics.select_metrics("/", PageFilters(), [row], room.writer.state.ledger, at(10))
-    (chart,) = metrics.draw_series_charts(page, {row.id: []}, TimeFormatter(now=at(10)))
-    assert [each.series.value for each in chart.lines] == [None]
+    page = metrics.select_metrics("/", PageFilters(), [row], room.writer.series.zone, at(10))
+    (figure,) = metrics.draw_figures(page, {row.id: []}, {}, TimeFormatter(now=at(10)))
+    assert [each.series.value for each in figure.lines.lines] == [None]
 
 
 async def test_an_unusable_database_is_reported_and_resolves_nothing(room):

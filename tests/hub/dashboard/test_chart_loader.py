@@ -8,6 +8,7 @@ from edge.api.alerts import AlertRow, Alerts
 from edge.documents import Scope
 from hub.api.routes import RATE_LIMIT, ApiInfo
 from hub.dashboard.guest_access import GUEST_COOKIE_NAME, SharedDashboardApp
+from hub.dashboard.pages import metrics
 from hub.dashboard.service import DashboardService
 from hub.fleet.rate_limits import RateLimiter
 from hub.keys import links
@@ -18,12 +19,14 @@ from tests.support.series_batches import NOW, encode_batch
 pytestmark = pytest.mark.long
 
 INFO = ApiInfo(url="https://hub:8443", broker="mqtts://hub", version="9")
+TOTALS = "/charts/totals.csv"
 
 
 @pytest.fixture
 def hub(tmp_path):
     with blob_hub.blob_hub(tmp_path, builders.Device("n1")) as hub:
         assert not hub.writer.series.receive("n1", encode_batch(name="brine_c"))
+        assert not hub.writer.series.receive("n1", encode_batch(name="salt_kg_total"))
         hub.run(hub.writer.series.commit())
         yield hub
         hub.writer.series.close()
@@ -46,9 +49,9 @@ def test_cached_charts_stay_within_each_operators_scope(hub):
     operators = (builders.operator(), here, away)
     assert not hub.submit(offline_hub.trust_for(hub.writer.identity, 2, operators=operators))
     assert not hub.submit(key_list(), builders.ROOT)
-    for path in ("/wall", "/sites/home", "/nodes/n1"):
-        for name in ("operator", "away", "here", "viewer"):
-            assert ("brine_c" in get_page(hub, path, name)) is (name != "away")
+    for name in ("operator", "away", "here", "viewer"):
+        for path in ("/wall", "/sites/home", "/nodes/n1", "/series", "/charts", TOTALS):
+            assert ("freezer" in get_page(hub, path, name)) is (name != "away"), path
 
 
 def get_as_guest(hub, service, path, **fields):
@@ -72,11 +75,25 @@ def get_as_guest(hub, service, path, **fields):
 
 
 def test_link_shows_only_the_series_of_its_filter(hub, service):
-    for path in ("/wall?range=7d", "/wall?series=brine", "/nodes/n1"):
+    for path in ("/wall?range=7d", "/wall?series=brine", "/nodes/n1", "/series", "/charts"):
         for series in (["*"], ["x", "brine_*"], ["*/brine_c"]):
             assert "brine_c" in get_as_guest(hub, service, path, series=series)
         for series in ([], ["brine"], ["other/*"]):
             assert "brine_c" not in get_as_guest(hub, service, path, series=series)
+
+
+def test_link_downloads_only_the_totals_of_its_filter(hub, service):
+    assert "salt_kg_total" in get_as_guest(hub, service, TOTALS, series=["salt_*"])
+    assert "salt_kg_total" not in get_as_guest(hub, service, TOTALS, series=["brine_c"])
+
+
+def test_too_many_totals_are_refused_and_not_offered(hub, monkeypatch):
+    monkeypatch.setattr(metrics, "CSV_TOTALS_MAX", 399)
+    assert TOTALS in get_page(hub, "/charts?range=30d")
+    assert TOTALS not in get_page(hub, "/charts?range=400d")
+    assert (
+        hub.ask("GET", f"{TOTALS}?range=400d", authorization=hub.bearer("operator")).status == 400
+    )
 
 
 def test_link_from_before_the_metrics_database_shows_no_series(hub, service):
@@ -113,9 +130,12 @@ def test_odd_parameters_still_give_a_chart(hub):
         "until=-1",
         "until=1&range=30d",
         f"until={'9' * 15}",
-        "series_page=99",
+        "until=1&range=400d",
+        "series_page=99&chart_page=99&page=99",
+        "sort=--value&chart=x&state=x",
     ):
-        assert "freezer" in get_page(hub, f"/sites/home?{query}")
+        for path in ("/sites/home", "/series", "/charts"):
+            assert "freezer" in get_page(hub, f"{path}?{query}")
 
 
 def test_failed_query_is_shown_once_the_cache_expires(hub):

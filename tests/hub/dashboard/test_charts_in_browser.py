@@ -1,8 +1,11 @@
-"""Charts in Chromium, served by a real hub. Each test leaves screenshots in its folder."""
+"""Charts and the table of series in Chromium, served by a real hub. Tests leave screenshots."""
 
+import csv
 import json
 import math
 import time
+from datetime import datetime
+from zoneinfo import ZoneInfo
 
 import pytest
 from axe_playwright_python.sync_playwright import Axe
@@ -52,9 +55,13 @@ def look(fleet, tmp_path):
 
 def position(page, at):
     """Return the position of a time in the page's only chart."""
-    since, until = (int(page.get_attribute(".chart", f"data-{e}")) for e in ("since", "until"))
+    since, until = (int(page.get_attribute(".plot", f"data-{e}")) for e in ("since", "until"))
     width = page.locator(".plot").evaluate("plot => plot.clientWidth")
     return {"x": width * (at - since) / (until - since), "y": 40}
+
+
+def celsius(*values):
+    return [f"{each} °C" for each in values]
 
 
 def control_timers(page):
@@ -64,12 +71,12 @@ def control_timers(page):
 
 def test_no_data_and_then_one_point_without_a_reload(fleet, look):
     fleet.deploy("new")
-    expect(look("/deployments/new").locator("#metrics .empty")).to_be_visible()
-    page = look("/deployments/new", timezone_id="America/Lima")
+    expect(look("/charts?deployment=new").locator("#metrics .empty")).to_be_visible()
+    page = look("/charts?deployment=new", timezone_id="America/Lima")
     control_timers(page)
     fleet.send("new/mqtt~north", {"": {0: 21.5}})
     page.clock.fast_forward("01:00")
-    expect(page.locator(VALUES)).to_have_text(["21.5", "21", "22"])
+    expect(page.locator(VALUES)).to_have_text(celsius(21.5, 21, 22))
     assert page.locator(".ends").evaluate(IS_PAINTED)
     page.hover(".plot", position=position(page, fleet.newest))
     hub_time = time.strftime("%H:%M", time.gmtime(fleet.newest + UTC_OFFSET))
@@ -78,7 +85,7 @@ def test_no_data_and_then_one_point_without_a_reload(fleet, look):
 
 
 def test_time_range_works_without_scripts(look):
-    page = look("/deployments/cold", java_script_enabled=False)
+    page = look("/charts?deployment=cold", java_script_enabled=False)
     page.click("#range-7d")
     page.click("#earlier")
     expect(page.locator(".no-data")).to_be_visible()
@@ -93,17 +100,17 @@ def test_gap_breaks_the_line_and_has_no_values_for_mouse_or_finger(fleet, look):
     fleet.deploy("gaps")
     curve = {age: 3 if age < 100 else 6 for age in DAY if not 100 <= age < 160}
     fleet.send("gaps/mqtt~north", {"cellar": curve})
-    desk = look("/deployments/gaps")
-    phone = look("/deployments/gaps", PHONE, has_touch=True, is_mobile=True)
+    desk = look("/charts?deployment=gaps")
+    phone = look("/charts?deployment=gaps", PHONE, has_touch=True, is_mobile=True)
     assert desk.get_attribute(".plot .line", "d").count("M") == 2
     for page, point_at in ((desk, desk.hover), (phone, phone.tap)):
-        for age, values in ((130, NO_VALUES), (200, ["6", "5.5", "6.5"])):
+        for age, values in ((130, NO_VALUES), (200, celsius(6, 5.5, 6.5))):
             point_at(".plot", position=position(page, fleet.newest - age * WINDOW))
             expect(page.locator(VALUES)).to_have_text(values)
         point_at("h1")
-        expect(page.locator(VALUES)).to_have_text(["3", "2.5", "6.5"])
+        expect(page.locator(VALUES)).to_have_text(celsius(3, 2.5, 6.5))
     desk.press(".plot", "ArrowLeft")
-    expect(desk.locator(VALUES)).to_have_text(["3", "2.5", "3.5"])
+    expect(desk.locator(VALUES)).to_have_text(celsius(3, 2.5, 3.5))
 
 
 def test_100_sensors_are_paged_with_the_alert_first(fleet, look):
@@ -112,14 +119,14 @@ def test_100_sensors_are_paged_with_the_alert_first(fleet, look):
     levels["freezer-77"] = -3
     fleet.send("many/mqtt~south", {k: {2: v, 1: v - 1, 0: v} for k, v in levels.items()})
     fleet.wait_for_alert("many")
-    look("/deployments/many?range=1h", PHONE, color_scheme="dark")
-    page = look("/deployments/many?range=1h")
+    look("/charts?deployment=many&range=1h", PHONE, color_scheme="dark")
+    page = look("/charts?deployment=many&range=1h")
     names = page.locator(NAMES).all_inner_texts()
     for number in range(2, 14):
-        page.click("#next-series")
-        page.wait_for_url(f"**series_page={number}#metrics")
+        page.click("#next-series-1")
+        page.wait_for_url(f"**series_page={number}#chart-1")
         names += page.locator(NAMES).all_inner_texts()
-    expect(page.locator("#next-series")).to_have_count(0)
+    expect(page.locator("#next-series-1")).to_have_count(0)
     assert names == ["freezer-77", *(each for each in levels if each != "freezer-77")]
     page.fill("#series", "Freezer-10")
     page.press("#series", "Enter")
@@ -129,7 +136,7 @@ def test_100_sensors_are_paged_with_the_alert_first(fleet, look):
 def test_updates_keep_the_range_page_hover_and_typed_text(fleet, look):
     fleet.deploy("live")
     fleet.send("live/mqtt~north", {f"room-{n}": {5: 10, 4: 11} for n in range(9)})
-    page = look("/deployments/live?range=1h&series_page=2")
+    page = look("/charts?deployment=live&range=1h&series_page=2")
     control_timers(page)
     page.fill("#series", "unfinished")
     page.hover(".plot", position=position(page, fleet.newest - 4.5 * WINDOW))
@@ -137,7 +144,7 @@ def test_updates_keep_the_range_page_hover_and_typed_text(fleet, look):
     page.clock.fast_forward("01:00")
     expect(page.locator(".scale")).to_contain_text("30")
     expect(page.locator(NAMES)).to_have_text(["room-8"])
-    expect(page.locator(VALUES)).to_have_text(["10", "9.5", "10.5"])
+    expect(page.locator(VALUES)).to_have_text(celsius(10, 9.5, 10.5))
     expect(page.locator("#range-1h")).to_have_attribute("aria-current", "true")
     expect(page.locator("#series:focus")).to_have_value("unfinished")
     page.route(lambda url: url == page.url, lambda route: route.fulfill(body="an error page"))
@@ -149,7 +156,7 @@ def test_markup_in_a_sensor_name_is_text(fleet, look):
     fleet.deploy("markup")
     names = ['"></svg><img src=x onerror=alert(1)>', "<!-- metrics -->{{ 1 }}", "=1+1", "W" * 64]
     fleet.send("markup/mqtt~north", {name: {0: len(name)} for name in names})
-    page = look("/deployments/markup", PHONE)
+    page = look("/charts?deployment=markup", PHONE)
     expect(page.locator(NAMES)).to_have_text(names)
     page = look(page.url)
     page.fill("#series", names[0])
@@ -173,7 +180,7 @@ def test_device_page_has_its_sensors_and_its_own_metrics(fleet, look):
 
 @pytest.mark.parametrize("theme", ["light", "dark"])
 def test_site_page_and_wall_display(look, theme):
-    look("/deployments/cold?range=7d", PHONE, color_scheme=theme)
+    look("/charts?deployment=cold&range=7d", PHONE, color_scheme=theme)
     site = look("/sites/south?series=cold", PHONE, color_scheme=theme)
     expect(site.locator(NAMES)).to_have_text(["freezer-1", "fridge-1"])
     wall = look("/wall", {"width": 1920, "height": 1080}, color_scheme=theme)
@@ -186,6 +193,85 @@ def test_charts_are_accessible_on_a_narrow_phone(look, theme):
     page = look("/nodes/north-1", {"width": 320, "height": 640}, color_scheme=theme)
     result = Axe().run(page)
     assert not result.violations_count, result.generate_report()
+
+
+def column(page, name):
+    return page.locator(f"#rows td.{name}")
+
+
+def test_the_table_is_sorted_and_searched_and_leads_to_a_chart(fleet, look):
+    fleet.send("cold/mqtt~south", {"cellar": {100: 55}}, "humidity_percent")
+    page = look("/deployments/cold")
+    expect(page.locator(".chart")).to_have_count(0)
+    page.click("#to-table")
+    expect(page.locator("#menu [aria-current]")).to_have_attribute("href", "/series")
+    expect(column(page, "site")).to_have_text(["north", "south", *["north"] * 2, *["south"] * 2])
+    expect(page.locator("#rows tbody tr").first).to_have_class(" alerting")
+    expect(page.locator(".stale .value")).to_have_text(["55 %"])
+    page.click("#sort-value")
+    page.wait_for_url("**sort=value")
+    page.click("#sort-value")
+    sensors = ["fridge-1", "fridge-1", "freezer-1", "freezer-2", "freezer-1", "cellar"]
+    expect(column(page, "sensor")).to_have_text(sensors)
+    page.wait_for_load_state()
+    page.fill("[type=search]", "SOUTH temp")
+    expect(column(page, "sensor")).to_have_text(["fridge-1", "freezer-1"])
+    page.reload()
+    expect(column(page, "sensor")).to_have_text(["fridge-1", "freezer-1"])
+    value = column(page, "value").last.inner_text()
+    page.click("#row-2")
+    expect(page.locator(".legend tbody th")).to_have_text(["south freezer-1"])
+    expect(page.locator(VALUES).first).to_have_text(value)
+    page.click("#without-site")
+    expect(page.locator(".legend tbody th b")).to_have_text(["north", "south"])
+
+
+@pytest.mark.parametrize("theme", ["light", "dark"])
+def test_a_row_opens_its_chart_on_a_phone(look, theme):
+    page = look("/series?deployment=cold", PHONE, color_scheme=theme, has_touch=True)
+    result = Axe().run(page)
+    assert not result.violations_count, result.generate_report()
+    page.check("[value=warning]")
+    expect(column(page, "sensor")).to_have_text(["freezer-1"])
+    box = column(page, "value").bounding_box()
+    page.touchscreen.tap(box["x"] + 5, box["y"] + 5)
+    expect(page.locator(".legend .status.warning")).to_have_count(1)
+
+
+def test_the_table_updates_itself(fleet, look):
+    fleet.send("tank/mqtt~north", {"": {1: 40}}, "level_cm")
+    page = look("/series?series=tank")
+    control_timers(page)
+    fleet.send("tank/mqtt~north", {"": {0: 41}}, "level_cm")
+    page.clock.fast_forward("01:00")
+    expect(column(page, "value")).to_have_text(["41 cm"])
+
+
+def test_a_counter_has_bars_and_a_csv_in_the_sites_time_zone(fleet, look):
+    fleet.hub.edgectl("site", "timezone", "north", "Asia/Tokyo")
+    hours = (age for age in range(4 * 24) if not 30 < age < 55)
+    curve = {age: 5000 - 2 * age for age in hours}
+    fleet.send("meter/mqtt~north", {"main": curve}, "energy_kwh_total", window=3600)
+    page = look("/charts?deployment=meter&range=7d")
+    expect(page.locator(".period")).to_contain_text("Asia/Tokyo")
+    expect(page.locator(".scale span").first).to_contain_text("kWh")
+    with page.expect_download() as download:
+        page.click("#totals-1")
+    days = list(csv.DictReader(download.value.path().read_text().splitlines()))
+    assert days[-1]["date"] == datetime.now(ZoneInfo("Asia/Tokyo")).date().isoformat()
+    assert [len(days), days[0]["total"], days[-3]["total"]] == [7, "", "48"]
+    for name, flag in (("measured", "false"), ("estimated", "true")):
+        bars = page.get_attribute(f".plot .{name}", "d").count("M")
+        assert bars == sum(bool(day["total"]) and day["estimated"] == flag for day in days)
+    width = page.locator(".plot").evaluate("plot => plot.clientWidth")
+    page.hover(".plot", position={"x": width * 4.5 / 7, "y": 40})
+    expect(page.locator(".total")).to_contain_text("48 kWh, estimated")
+    phone = look("/charts?deployment=meter", PHONE)
+    assert phone.get_attribute(".plot .measured", "d").count("M") in {22, 23}
+    result = Axe().run(phone)
+    assert not result.violations_count, result.generate_report()
+    phone.click("#range-400d")
+    expect(phone.locator(".total")).to_contain_text("190 kWh")
 
 
 def test_a_focused_part_is_updated_once_it_is_idle(fleet, look):
