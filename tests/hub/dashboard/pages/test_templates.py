@@ -6,7 +6,7 @@ It covers all branches, including those that no other test renders.
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from types import NoneType, UnionType
-from typing import Any, Literal, get_args, get_origin, get_type_hints
+from typing import Any, Literal, Self, get_args, get_origin, get_type_hints
 
 import pytest
 from jinja2 import Environment, nodes
@@ -77,7 +77,8 @@ def attribute_type(owner: Any, name: str) -> Any:
     assert hasattr(cls, name), f"{owner} has no attribute {name}"
     member = getattr(cls, name)
     function = getattr(member, "fget", member)
-    return getattr(function, "__annotations__", {}).get("return", object)
+    result = getattr(function, "__annotations__", {}).get("return", object)
+    return cls if result is Self else result
 
 
 def visit(element: nodes.Node, scope: dict[str, Any]) -> Any:
