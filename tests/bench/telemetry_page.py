@@ -124,7 +124,6 @@ class MeterFleet:
         path = hub.folder / "energy.toml"
         path.write_text(MANIFEST.format(image=image))
         hub.edgectl("deploy", str(path), "--yes")
-        hub.edgectl("site", "timezone", "s1", "Europe/Berlin")
         self._store_window(self._fleet.devices)
         self._write_history()
 
