@@ -171,11 +171,15 @@ class ChartLoader:
     async def _render(self, selection: MetricsSelection, clock: TimeFormatter) -> str:
         points: dict[int, list[SeriesPoint]] = {}
         totals: dict[int, list[TotalRow]] = {}
-        for row in (row for chart in selection.charts for row in chart.rows):
-            if is_counter(row.metric):
-                totals[row.id] = await self._read_totals(row, selection)
+        for chart in selection.charts:
+            # Queued together, a chart's queries wait for one long write instead of eight.
+            ids = [each.id for each in chart.rows]
+            if is_counter(chart.metric):
+                bars = await asyncio.gather(*(self._read_totals(e, selection) for e in chart.rows))
+                totals.update(zip(ids, bars, strict=True))
             else:
-                points[row.id] = await self._read_points(row, selection)
+                lines = await asyncio.gather(*(self._read_points(e, selection) for e in chart.rows))
+                points.update(zip(ids, lines, strict=True))
         history = self._writer.history
         own = list(draw_device_charts(history, selection.node, selection.times, clock.now))
 
