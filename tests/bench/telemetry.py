@@ -67,6 +67,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--integrations", action="store_true", help="turn on remote write and Home Assistant"
     )
     parser.add_argument("--page-only", action="store_true", help="measure only the Metrics page")
+    parser.add_argument("--window", type=int, default=MINUTE, help="seconds, in its history")
     parser.add_argument("--screenshots", type=Path, metavar="FOLDER", help="of the Metrics page")
 
 
@@ -74,7 +75,7 @@ def run_benchmark(args: argparse.Namespace) -> Report:
     most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
     gc.set_threshold(1_000_000)  # a garbage collection would pause all devices at once
-    page = telemetry_page.run_benchmark(args.devices, args.screenshots)
+    page = telemetry_page.run_benchmark(args.devices, args.window, args.screenshots)
     if args.page_only:
         return page
     with _start_fleets(args) as fleets:
@@ -104,7 +105,7 @@ def run_benchmark(args: argparse.Namespace) -> Report:
         bench="telemetry",
         figures=(*figures, chart, *page.figures, *device.figures),
         targets=(*targets, *page.targets, *device.targets),
-        notes=("CPU is a share of one core, without the broker", *device.notes),
+        notes=("CPU is a share of one core, without the broker", *page.notes, *device.notes),
     )
 
 
