@@ -10,6 +10,7 @@ import msgspec
 from msgspec import Struct
 
 from edge.api.series import TotalRow
+from edge.text_utils import pluralise
 from hub.dashboard.parts.chart_axes import TimeAxis, TimeRange, ValueAxis, fit_value_axis
 from hub.dashboard.parts.charts import ChartSeries, format_value
 from hub.dashboard.parts.times import TimeFormatter
@@ -33,6 +34,8 @@ class BarPlot(Struct, frozen=True, kw_only=True):
     estimated: str
     ticks: Sequence[tuple[float, str]]
     time_ticks: Sequence[tuple[float, str]]
+    reading: str
+    """The counter's current value, or "" if it is stale."""
     summary: str
     hover: str
     """JSON for charts.js: the position and the description of each period."""
@@ -61,7 +64,8 @@ def draw_bars(
         estimated=_draw_path((each for each in known if each.is_estimated), whole, axis, gap),
         ticks=tuple(axis.ticks(series.unit)) if known else (),
         time_ticks=tuple(whole.ticks(clock, label_shift)),
-        summary=_summarise(series, known, calendar, now),
+        reading="" if series.value is None else format_value(series.value, series.unit),
+        summary=_summarise(known, series.unit, calendar, now),
         hover=msgspec.json.encode(hover).decode(),
     )
 
@@ -89,15 +93,9 @@ def _describe(total: TotalRow, unit: str, calendar: Calendar, now: float) -> str
     return f"{text}, estimated" if total.is_estimated else text
 
 
-def _summarise(
-    series: ChartSeries, known: Sequence[TotalRow], calendar: Calendar, now: float
-) -> str:
-    parts = []
-    if known:
-        amount = format_value(sum(each.value or 0.0 for each in known), series.unit)
-        is_estimated = any(each.is_estimated and each.end <= now for each in known)
-        count = f"{len(known)} {calendar.per}{'s' if known[1:] else ''}"
-        parts.append(f"{'About ' if is_estimated else ''}{amount} in {count}")
-    if series.value is not None:
-        parts.append(f"counter at {format_value(series.value, series.unit)}")
-    return " · ".join(parts)
+def _summarise(known: Sequence[TotalRow], unit: str, calendar: Calendar, now: float) -> str:
+    if not known:
+        return ""
+    amount = format_value(sum(each.value or 0.0 for each in known), unit)
+    is_estimated = any(each.is_estimated and each.end <= now for each in known)
+    return f"{'About ' if is_estimated else ''}{amount} in {pluralise(len(known), calendar.per)}"
