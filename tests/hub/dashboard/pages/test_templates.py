@@ -6,7 +6,7 @@ It covers all branches, including those that no other test renders.
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from types import NoneType, UnionType
-from typing import Any, Literal, get_args, get_origin, get_type_hints
+from typing import Any, Literal, Self, get_args, get_origin, get_type_hints
 
 import pytest
 from jinja2 import Environment, nodes
@@ -21,6 +21,7 @@ from hub.dashboard.pages import (
     metrics,
     node,
     router,
+    series_table,
     site,
     site_link,
 )
@@ -37,8 +38,11 @@ PAGE_TYPES = {
     "fleet": fleet.FleetPage,
     "layout": None,
     "metrics": metrics.MetricsSelection,
+    "metrics_page": None,
     "node": node.NodePage,
     "not_found": None,
+    "series_summary": series_table.SeriesCounts,
+    "series_table": series_table.SeriesTable,
     "site": site.SitePage,
     "site_link": site_link.SiteLinkPage,
     "wall": fleet.FleetPage,
@@ -47,6 +51,7 @@ SHARED_TYPES = {
     "changing": Sequence[DeploymentSummary],
     "charts": Sequence[Chart],
     "clock": TimeFormatter,
+    "figures": Sequence[metrics.Figure],
     "filters": PageFilters,
     "hubs": Sequence[HubRow],
     "kinds": Mapping[str, str],
@@ -72,7 +77,8 @@ def attribute_type(owner: Any, name: str) -> Any:
     assert hasattr(cls, name), f"{owner} has no attribute {name}"
     member = getattr(cls, name)
     function = getattr(member, "fget", member)
-    return getattr(function, "__annotations__", {}).get("return", object)
+    result = getattr(function, "__annotations__", {}).get("return", object)
+    return cls if result is Self else result
 
 
 def visit(element: nodes.Node, scope: dict[str, Any]) -> Any:
