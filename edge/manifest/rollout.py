@@ -38,8 +38,6 @@ ROLLOUT_KEYS = {
     "parallelism": "write max_unavailable",
     "written_waves": "write waves",
 }
-MACHINE_LOCAL_TIME_ZONES = frozenset({"localtime", "posixrules"})
-"""Time zone names, such as ``localtime``, whose meaning differs from machine to machine."""
 MAINTENANCE_WINDOW_KEYS = {
     **toml_keys_of_struct(Window),
     "cron": "write opens",
@@ -257,7 +255,7 @@ def _opens(value: object) -> str:
 def parse_time_zone(value: object) -> str:
     """Return the name of a time zone that this machine knows."""
     text = scalars.parse_text(value, scalars.MAX_SHORT_TEXT_CHARS)
-    if text.rpartition("/")[2] in MACHINE_LOCAL_TIME_ZONES:
+    if windows.is_machine_local_zone(text):
         problem = "this time zone differs from device to device"
         raise invalid_value_error(text, f'{problem}, write a time zone such as "Europe/Berlin"')
     if not windows.is_zone(text):

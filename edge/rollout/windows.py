@@ -124,6 +124,11 @@ def _openings(opens: str, zone: str, day: date) -> tuple[float, ...]:
     return tuple(sorted(opening.timestamp() for opening in openings))
 
 
+def is_machine_local_zone(name: str) -> bool:
+    """Return whether the meaning of a time zone's name differs from machine to machine."""
+    return name.rpartition("/")[2] in {"localtime", "posixrules"}
+
+
 def load_zone(name: str) -> tzinfo | None:
     """Return a zone from the local time zone database, None if it is unknown."""
     try:

@@ -7,7 +7,7 @@ import msgspec
 
 from edge import decoding
 from edge.api.series import DEFAULT_ZONE, Period
-from edge.rollout.windows import load_zone
+from edge.rollout.windows import is_machine_local_zone, load_zone
 from hub.series.totals import Calendar
 
 TIME_ZONES_DB_KEY = "site-time-zones"
@@ -27,10 +27,7 @@ def set_zone(text: str, site: str, zone: str) -> str:
 
 def is_usable(name: str) -> bool:
     """Return whether a zone is installed, and means the same on every machine."""
-    from edge.manifest import rollout  # noqa: PLC0415 - it loads the whole manifest parser
-
-    is_machine_local = name.rpartition("/")[2] in rollout.MACHINE_LOCAL_TIME_ZONES
-    return not is_machine_local and load_zone(name) is not None
+    return not is_machine_local_zone(name) and load_zone(name) is not None
 
 
 def load_calendar(per: Period, name: str) -> Calendar:
