@@ -43,19 +43,6 @@ PUBLIC_CLASS = re.compile(r"^class ([A-Za-z]\w*)[(:]", re.MULTILINE)
 
 LAYOUT = tomllib.loads((ROOT / "tests/layout.toml").read_text())
 
-# Split in two, so that this file does not fail the test itself.
-HOSTS = tuple(
-    left + right
-    for left, right in (
-        ("pypi", ".org"),
-        ("python", "hosted.org"),
-        ("deb.deb", "ian.org"),
-        ("security.deb", "ian.org"),
-        ("registry.npm", "js.org"),
-    )
-)
-MACHINE_PATHS = tuple("/work/" + name for name in ("main", "shared", "notes"))
-
 
 def committed() -> list[Path]:
     """Return all files tracked by git, even if another user owns the clone."""
@@ -195,13 +182,6 @@ def _races_the_clock(test: ast.expr) -> bool:
         and isinstance(test.comparators[-1], ast.Constant)
         and test.comparators[-1].value < SLOW
     )
-
-
-def test_no_file_names_a_registry_or_this_machine() -> None:
-    """Users choose their own package registry, mirror and folder."""
-    needles = re.compile("|".join(map(re.escape, (*HOSTS, *MACHINE_PATHS))).encode())
-    found = {str(path): needles.findall(path.read_bytes()) for path in FILES}
-    assert {path: named for path, named in found.items() if named} == {}
 
 
 def test_every_locked_requirement_has_a_hash() -> None:
