@@ -1,7 +1,8 @@
-"""The note in which a lease holder tells its voters which copies of its data are current.
+"""The note in which a lease holder records which copies of its data are current.
 
-Every renewal carries the note, so the holder cannot run on without a majority having the newest
-one. The next holder reads it from the grants of its own majority, and then needs no clock.
+Every renewal carries the note to the voters, so the holder cannot keep running unless a majority
+has the newest note. The next holder reads the note from the votes that grant its own lease, and so
+needs no clock to know whether its copy is current.
 
 A voter without a note proves nothing: it may be new, of an older release, or short of disk space.
 A voter also drops its note when it grants a lease to an older release, which would not update it.
@@ -18,12 +19,12 @@ from edge.names import Counter, Seconds
 
 
 class CurrentCopy(Struct, frozen=True, array_like=True):
-    """A standby whose copy lacks at most ``max_lag``."""
+    """A standby whose copy is at most ``max_lag`` seconds behind the original."""
 
     device: int
     """A `node.replication.notices.device_hash`."""
     min_rank: tuple[int, int, int]
-    """A recent `Snapshot.rank` of that copy. A lower one is from a restored disk."""
+    """A recent `Snapshot.rank` of that copy. A copy with a lower rank is from a restored disk."""
 
 
 class CopyList(Struct, frozen=True, array_like=True):
@@ -32,7 +33,7 @@ class CopyList(Struct, frozen=True, array_like=True):
     max_lag: Seconds = 0.0
     current: Annotated[tuple[CurrentCopy, ...], Meta(max_length=MAX_COPIES)] = ()
     is_behind: bool = False
-    """Whether all other copies are known to lack more. After a start, their age is unknown."""
+    """Whether all other copies are known to lag more. After a start, their age is unknown."""
 
 
 class CopyNote(Struct, frozen=True, array_like=True):
@@ -54,16 +55,18 @@ NO_COPY_NOTE = CopyNote()
 
 
 def note_to_keep(stored: CopyNote | None, received: CopyNote | None) -> CopyNote | None:
-    """Return a voter's note after it has granted a request."""
+    """Return the note that a voter stores after it has granted a request."""
     if received is None:
         return None
     return received if received.order > (stored or NO_COPY_NOTE).order else stored
 
 
 def next_note(own: CopyNote, wanted: CopyNote, returned: Collection[CopyNote]) -> CopyNote:
-    """Return the note for a holder's requests: ``own``, unless it is outdated or has been refused.
+    """Return the note to send with a holder's lease requests.
 
-    ``wanted`` has no serial number yet, and ``returned`` has the notes of the last grants.
+    That is ``own``, its present note, unless the content has changed or a voter has another note
+    whose serial number is at least as high. ``wanted`` is the current content, without a serial
+    number. ``returned`` has the notes that came with the last grants.
     """
     others = [each.serial for each in returned if each.term == wanted.term and each != own]
     is_current = (own.voters, own.copies) == (wanted.voters, wanted.copies)
@@ -73,7 +76,11 @@ def next_note(own: CopyNote, wanted: CopyNote, returned: Collection[CopyNote]) -
 
 
 def recorded_copies(returned: Collection[CopyNote], quorum: int, voters: int) -> CopyList | None:
-    """Return the last holder's list, or None if these notes of one round do not prove it."""
+    """Return the last holder's list of copies, or None if the voters' notes do not prove it.
+
+    ``returned`` has the notes from one round of requests, and ``voters`` is the version of the list
+    of voters.
+    """
     if len(returned) < quorum:
         return None
     newest = max(returned, key=lambda each: each.order)

@@ -1,10 +1,10 @@
-"""Extends leases for an announced daemon restart: that of their holder, or that of a voter.
+"""Extends leases for an announced daemon restart, either on the holder or on a voter.
 
 An extension is an ordinary request for a longer lease, so voters of every release grant it. Unlike
-a renewal, it counts only if *all* voters grant it. So any one voter that was there at the time
-prevents a second copy, unless it has booted since (see `Voter.is_uninformed` and
-`node.lease.survey`). A majority would not do: a voter that has forgotten the extension could form
-another majority with one that missed it.
+a renewal, it counts only if *all* voters grant it. Any single one of those voters therefore
+prevents a second copy of the replica, unless it has booted since (see `Voter.is_uninformed` and
+`node.lease.survey`). A majority would not be enough: a voter that has forgotten the extension could
+form another majority with a voter that missed it.
 """
 
 from msgspec import Struct, field
@@ -14,15 +14,15 @@ from node.lease.copy_notes import NO_COPY_NOTE
 from node.lease.protocol import LeaseGranted, LeaseHolder, LeaseRequest, Voter
 
 RESEND_INTERVAL = 0.25
-"""Seconds between requests; a voter that restarts answers only for a moment longer."""
+"""Seconds between requests. It is short, because a voter that restarts is about to exit."""
 REFRESH_BELOW_FRACTION = 0.9
-"""An extension is repeated when less than this is left of it, until the daemon exits."""
+"""Until the daemon exits, an extension is repeated when less than this fraction of it is left."""
 SUFFICIENT_FRACTION = 0.8
-"""With this much left of an extension, the daemon may exit."""
+"""The daemon may exit if at least this fraction of an extension is left."""
 
 
 def lease_length(grace: float) -> float:
-    """Return the lease under which a container outlives ``grace`` seconds without renewals."""
+    """Return the lease length that keeps a container alive for ``grace`` seconds unrenewed."""
     return grace + protocol.KILL_BEFORE_EXPIRY_SECONDS
 
 
@@ -41,7 +41,10 @@ class ExtensionRound(Struct, kw_only=True):
     granted: set[str] = field(default_factory=set)
 
     def is_current(self, holder: LeaseHolder | None, voter: Voter, now: float) -> bool:
-        """Return whether grants still count. Those for a lapsed lease may have been released."""
+        """Return whether this round's grants still count.
+
+        They do not once the lease has expired, because they may have been released.
+        """
         return (
             holder is self.holder
             and self.holder.valid_lease(now) is not None

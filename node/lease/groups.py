@@ -23,7 +23,7 @@ class LeaseGroup(Struct, frozen=True, kw_only=True):
     """
     running: frozenset[Slot] = frozenset()
     starting: frozenset[Slot] = frozenset()
-    """Those of `running` that have no process yet. Without a lease, their start fails."""
+    """The members of `running` that have no process yet. Without a lease, their start fails."""
 
     @property
     def members(self) -> tuple[Slot, ...]:
@@ -33,7 +33,8 @@ class LeaseGroup(Struct, frozen=True, kw_only=True):
     def leases_to_request(self, held: AbstractSet[Slot]) -> tuple[Slot, ...]:
         """Return the leases to acquire or renew.
 
-        The first lease decides between competing devices, so that they do not split the others.
+        A stopped group requests only its first lease until it has that one. Otherwise competing
+        devices could each win some of the group's leases.
         """
         return self.members if self.running or self.required[0] in held else self.required[:1]
 

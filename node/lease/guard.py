@@ -97,7 +97,7 @@ class LeaseGuard:
     def is_guarded(self, now: float) -> bool:
         """Return whether the lease watchdog (guard) is running and has a recent heartbeat."""
         heartbeat = self._read_heartbeat()
-        # systemd restarts a guard that has exited, whatever happens to the daemon.
+        # systemd restarts a guard in its own unit, whatever happens to the daemon.
         if heartbeat is None or (not self._is_unit and processes.has_exited(heartbeat[1])):
             return False
         return -HEARTBEAT_CLOCK_SKEW_TOLERANCE <= now - heartbeat[0] <= HEARTBEAT_MAX_AGE

@@ -35,7 +35,7 @@ class _OwnVote(Struct, frozen=True, kw_only=True):
     before: tuple[int, str]
     after: tuple[int, str]
     held_until: float
-    """The end of its lease at that time. It moves when a round of requests wins a majority."""
+    """The end of the lease at the time of the vote. It moves once a round wins a majority."""
 
 
 class LeaseManager(Struct, kw_only=True):
@@ -230,7 +230,11 @@ class LeaseManager(Struct, kw_only=True):
         return [(each, protocol.LeaseQuery(current.number)) for each in devices if each != self.me]
 
     def _last_lease_end(self, now: float) -> float:
-        """An unfinished extension counts too: it may have a grant from before the voter's boot."""
+        """Return when the last lease of this device ends, or ``now`` if it has none.
+
+        An unfinished extension counts too, because the voter that asks may have granted it before
+        it rebooted.
+        """
         held = [each.until for each in self.holders.values()]
         requested = [each.sent_at + each.request.lease for each in self._extensions.values()]
         return max([now, *held, *requested])

@@ -205,13 +205,13 @@ class Voter(Struct, kw_only=True):
     longest_lease: float = 0.0
     """The longest lease that may be in force, in seconds; survives reboots."""
     peak_lease: float = 0.0
-    """The longest lease seen since the daemon started; a rebooted voter may abstain for so long."""
+    """The longest lease seen since the daemon started. A rebooted voter may abstain that long."""
     manifest_lease: float = 0.0
     """The longest lease of any revision since the daemon started."""
     longer_leases_until: float = float("-inf")
-    """When the last lease ends that is longer than that, such as one extended for a restart."""
+    """When the last lease longer than `manifest_lease` ends, such as one extended for a restart."""
     length_fixed_until: float = float("-inf")
-    """Until then, only a revision changes `longest_lease`, because saving it has failed."""
+    """Until this time only a revision may change `longest_lease`, because saving it has failed."""
     terms: dict[str, tuple[int, str]] = field(default_factory=dict)
     promises: dict[str, LeaseVote] = field(default_factory=dict)
     notes: dict[str, JobRunRecord] = field(default_factory=dict)
@@ -225,7 +225,7 @@ class Voter(Struct, kw_only=True):
     site_devices: frozenset[str] = frozenset()
     survey: LeaseSurvey = field(default_factory=LeaseSurvey)
     _has_just_joined: bool = False
-    """Whether the list before the current one may have lacked this device."""
+    """Whether the previous list of voters may have lacked this device."""
 
     @property
     def possible_holders(self) -> frozenset[str]:
@@ -234,7 +234,7 @@ class Voter(Struct, kw_only=True):
     def restore_votes(
         self, promises: Mapping[str, LeaseVote] | None, survey_ends_at: float | None, now: float
     ) -> None:
-        """Continue from the state that a daemon restart keeps; both are None after a boot."""
+        """Restore the votes and the survey after a daemon restart; both are None after a boot."""
         if promises is None:
             self.suspend_voting(now)
             self.start_survey(now)
@@ -257,7 +257,7 @@ class Voter(Struct, kw_only=True):
         self.abstains_since = max(self.abstains_since, now)
 
     def set_manifest_lease(self, length: float, now: float) -> None:
-        """Record the revisions' longest lease, and forget longer ones that have ended."""
+        """Record the longest lease that any revision sets, and forget longer ones that ended."""
         self.manifest_lease = max(self.manifest_lease, length)
         self.longest_lease = max(self.longest_lease, length)
         abstains_until = self.abstains_since + self.longest_lease
@@ -265,7 +265,7 @@ class Voter(Struct, kw_only=True):
             self.longest_lease = self.manifest_lease
 
     def record_lease_length(self, length: float, now: float) -> None:
-        """Make abstentions outlast a lease that begins now."""
+        """Record the length of a lease that begins now, so that any abstention outlasts it."""
         self.peak_lease = max(self.peak_lease, length)
         if length > self.manifest_lease:
             self.longer_leases_until = max(self.longer_leases_until, now + length)
@@ -275,7 +275,8 @@ class Voter(Struct, kw_only=True):
     def revert_lease_length(self, saved: float, now: float) -> bool:
         """Undo a change of `longest_lease` that cannot be saved; return whether there was one.
 
-        If so, unsent grants must be dropped. Renewals need no write, and continue on a full disk.
+        If there was, the caller must drop its unsent grants. Renewals then need no write, so they
+        continue on a full disk.
         """
         length = max(saved, self.manifest_lease)
         if length == self.longest_lease:
@@ -291,7 +292,8 @@ class Voter(Struct, kw_only=True):
         members = frozenset(voters)
         if version > 1:
             self.suspend_voting(now)
-            # The time starts again, because the other voters may only just have got the last list.
+            # Restart the uninformed period, because the other voters may only just have received
+            # the previous list.
             if self.is_uninformed(now) or self._is_joining(version, members):
                 self.mark_uninformed(now)
             self._survey_after_joining(now)
@@ -300,9 +302,10 @@ class Voter(Struct, kw_only=True):
         self.voters = members
 
     def _survey_after_joining(self, now: float) -> None:
-        """Start a survey at the first sign of the list after the one that added this device.
+        """Start a survey on learning of the list of voters after the one that added this device.
 
-        Until that list was signed, voters that got the last one late could extend a lease alone.
+        Until that newer list was signed, voters that received the previous list late could extend a
+        lease without this device's vote.
         """
         if self._has_just_joined:
             self._has_just_joined = False
@@ -362,7 +365,11 @@ class Voter(Struct, kw_only=True):
         return min(max(0.0, self._abstains_until(message) - now), LEASE_MAX)
 
     def _abstains_until(self, message: LeaseRequest) -> float:
-        """A damaged or restored disk may not know how long the leases are, but the request does."""
+        """Return when this voter stops abstaining from a request.
+
+        The requested length counts too, because a damaged or restored disk may have lost the length
+        of the leases in force.
+        """
         return self.abstains_since + max(self.longest_lease, message.lease)
 
     def _promise(self, message: LeaseRequest, device: str, now: float) -> None:
@@ -493,7 +500,7 @@ class LeaseHolder(Struct, kw_only=True):
     """The notes in the grants of the last successful round."""
     outline: RevisionOutline | None = None
     excluded_by: str = ""
-    """The predecessor or successor that a voter has named since the lease was last granted."""
+    """The predecessor or successor that a voter has named in a denial since the last grant."""
     _copy_note: CopyNote = NO_COPY_NOTE
     _rounds: int = 0
     _last_number: int = 0
@@ -675,7 +682,10 @@ class LeaseHolder(Struct, kw_only=True):
                 self.round_to_release = current
 
     def _collect_notes(self, current: _Round, voters: frozenset[str]) -> None:
-        """Keep the newest job run that the quorum returned; ours counts once a majority has it."""
+        """Keep the newest job run that the voters returned.
+
+        This device's own record counts only once a majority has it.
+        """
         notes = [note for voter, note in current.notes.items() if voter in voters]
         newest = max(notes, default=NO_JOB_RUN_RECORD)
         is_ours = newest == self.note

@@ -1,4 +1,4 @@
-"""Orders a ``strict`` replica after its predecessor, such as the same program before a rename.
+"""Keeps a ``strict`` replica and its predecessor, as before a rename, from running at once.
 
 Invariant: two replicas that exclude each other (`edge.placement.renames`) never have leases at the
 same time at one site.
@@ -41,6 +41,6 @@ class Succession(Struct, frozen=True, kw_only=True):
 def find_excluding_replica(
     slot: str, outline: RevisionOutline, promised: Mapping[str, RevisionOutline | None]
 ) -> str:
-    """Return the promised replica that rules out a new promise for ``slot``, or ""."""
+    """Return the replica whose promised lease rules out a new promise for ``slot``, or ""."""
     others = ((other, each) for other, each in promised.items() if each)
     return min((e[0] for e in others if exclude_each_other((slot, outline), e)), default="")

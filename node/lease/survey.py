@@ -1,9 +1,9 @@
 """Finds out whether a lease that a voter does not know of can still be in force.
 
-A voter that has booted cannot tell whether its disk was restored, and so whether it once granted a
-lease that was extended for a restart. It could wait for the longest extension. To save that minute,
-it asks every device of the site how long its leases last. No lease can be extended after the answer
-without this voter's grant.
+A voter that has booted cannot know whether its disk was restored from a backup. It may therefore
+have forgotten that it granted a lease extension for a restart. It could wait until the longest
+possible extension has ended. To save that minute, it asks every device of the site how long its
+leases last. After a device has answered, it cannot extend a lease without this voter's grant.
 """
 
 import math
@@ -20,7 +20,7 @@ class LeaseSurvey(Struct, kw_only=True):
     ends_at: float = 0.0
     """When every unknown lease has ended, even that of a device that never answers."""
     lease_ends: dict[str, float] = field(default_factory=dict)
-    """Device → when the leases end that it had at the time of its answer."""
+    """Device ID → when the leases that the device held at the time of its answer will end."""
     next_query_at: float = -math.inf
 
     @property
