@@ -1,7 +1,7 @@
-"""Gives a site time to boot after a power cut, before replicas lose data or jobs run again.
+"""Delays failover after a power cut, if it would lose data or run a job again.
 
-A device that has just booted cannot tell a failed neighbour from a slow one. Its record of the boot
-is on a tmpfs, so that a daemon restart neither begins nor ends the wait.
+A device that has just booted cannot distinguish a failed neighbour from one that boots slowly. Its
+record of the boot is on a tmpfs, so that a daemon restart neither begins nor ends the wait.
 """
 
 from collections.abc import Container
@@ -19,7 +19,7 @@ from node.failover.models import FailoverInput
 from node.failover.owners import OwnershipTable
 
 BOOT_WAIT = 300.0
-"""Seconds after a boot; enough for a file system check, or a switch that starts slowly."""
+"""Seconds to wait after a boot; enough for a file system check, or a slow network switch."""
 
 
 class BootRecord(Struct, frozen=True):

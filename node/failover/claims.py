@@ -25,10 +25,13 @@ CLAIMED_REPLICA_STATES: tuple[ClaimedReplicaState, ...] = ("prepared", "starting
 
 
 class Side(IntEnum):
-    """The side of a network split on which replicated data was used. The higher one is kept."""
+    """How well a device was connected while it used replicated data in a network split.
+
+    The data of the device with the higher value is kept.
+    """
 
     UNKNOWN = 0
-    """Only ``rejoin`` decides: for other replicas, other policies, and releases up to 0.4.0."""
+    """Only ``rejoin`` decides. Used without replication, with other policies, and up to 0.4.0."""
     UNPLUGGED = 1
     NOT_SERVING = 2
     """The replicas have not been healthy yet."""

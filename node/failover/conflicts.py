@@ -97,9 +97,9 @@ Such races happen when gossip is lost, or when the hub reassigns a revoked devic
 REASSIGNMENT_WAIT = 5.0
 """Seconds that an owner waits for the hub before it contests a claim with a newer revision."""
 CLAIMS_WAIT = 5.0
-"""Seconds after a split in which a neighbour's claims arrive, in any order."""
+"""Seconds after a split ends during which a neighbour's claims may still arrive, in any order."""
 LOSING_DATA_WAIT = 60.0
-"""The most seconds after a split that other conflicts wait for the losing original to stop."""
+"""Seconds for which other conflicts wait for a replica on the losing data of a split to stop."""
 CONFLICT_ROUNDS_BEFORE_TIE_BREAK = 3
 """Rounds of a dispute over which device keeps a replica, after which a hash decides."""
 CONFLICT_ROUNDS_BEFORE_GIVING_UP = 2 * CONFLICT_ROUNDS_BEFORE_TIE_BREAK
@@ -180,7 +180,8 @@ class ConflictResolver(Struct, kw_only=True):
     def _follow_replacement(self, slot: Slot, owner: str, holding: list[OwnershipClaim]) -> None:
         """Accept the planned device in place of a revoked owner, once it runs the replica.
 
-        The hub counts terms by device name, so a replacement gets no higher one.
+        The hub counts terms by device name, so a replacement with the same name gets no higher
+        term.
         """
         inputs = self.snapshot
         if not owner or owner in inputs.nodes or owner in inputs.listed:
@@ -278,8 +279,8 @@ class ConflictResolver(Struct, kw_only=True):
     def _runs_losing_data(self) -> bool:
         """Return whether a replica still runs here on replicated data that has lost a split.
 
-        Its local callers are connected to it. If they got their traffic back now, it would
-        acknowledge new writes that end up in a diverged volume.
+        The replica's callers on this device are connected to it. If they got their traffic back
+        now, the replica would acknowledge new writes that end up in a diverged volume.
         """
         for slot, slot_claims in self.claimed.items():
             movable = self.snapshot.movable[slot]
@@ -405,7 +406,7 @@ class ConflictResolver(Struct, kw_only=True):
         """Record the devices that took a replica at the same time as this one."""
         since = self.ownership.since.get(slot, float("-inf"))
         term = self.ownership.current_term(slot)
-        is_given = term == 1 or slot in self.ownership.raised  # not won by takeover
+        is_given = term == 1 or slot in self.ownership.raised  # not won by a takeover
         if self.now > since + TAKEOVER_RACE_WINDOW or is_given:
             return
         if racing := {each.device for each in rivals if each.term >= term}:

@@ -1,7 +1,8 @@
 """Tracks the planned downtime of a site's devices: a reboot, or the trial of an upgrade.
 
 A device gossips a `DowntimeNotice`, and its neighbours save and acknowledge it. Until the notice is
-withdrawn or expires, its replicas with data do not fail over, and it takes over nothing.
+withdrawn or expires, the device's replicas with data do not fail over, and the device takes over
+nothing.
 
 One gossip entry holds both a device's notice and its acknowledgements. So of two devices that
 announce at once, at least one sees the other's notice before its own is acknowledged. Releases
@@ -26,9 +27,9 @@ MAX_IMAGE_VOLUMES, MAX_ACKS = 16, 4  # a gossip entry holds 128 bytes
 GOSSIP_SETTLE_TIME = 2.0
 """Seconds for which a neighbour must be reachable before a missing notice counts as withdrawn."""
 RESPREAD_PERIOD = 120.0
-"""Seconds after a neighbour's downtime in which replicas are offered back."""
+"""Seconds after a neighbour's downtime during which replicas are offered to even out the load."""
 RECOVERY_TIMEOUT = 120.0
-"""Seconds after a plain reboot for which unhealthy replicas delay the next device."""
+"""Seconds after a plain reboot for which unhealthy replicas delay the next device's downtime."""
 
 
 class DowntimeNotice(Struct, frozen=True, array_like=True):
@@ -36,7 +37,7 @@ class DowntimeNotice(Struct, frozen=True, array_like=True):
 
     id: int
     seconds: Annotated[float, Meta(ge=0, le=MAX_DOWNTIME)]
-    """Counted by each device from when it first sees the notice; 0 once it has expired."""
+    """The duration, which each device counts from when it sees the notice; 0 once it expired."""
     image_volumes: tuple[int, ...] = ()
     """Hashes of the replicas whose data is in an image's ``VOLUME``, which no manifest shows."""
 
@@ -57,7 +58,7 @@ class SavedDowntime(Struct, frozen=True):
 
 
 class DowntimeTimers(Struct, frozen=True):
-    """Survives only a daemon restart. After a reboot the countdowns start again."""
+    """The notices' countdowns. They survive a daemon restart, but start again after a reboot."""
 
     deadlines: dict[str, tuple[int, float]] = {}
     """Device ID → its notice's ID, and when that expires in seconds since boot."""
@@ -138,7 +139,7 @@ class DowntimeTracker(Struct, kw_only=True):
                 self.end()
 
     def apply(self, inputs: FailoverInput, ownership: OwnershipTable, now: float) -> FailoverInput:
-        """Return the failover input with the replicas that wait, and those to hand over."""
+        """Add to the failover input the replicas that wait for a device or are handed over."""
         volumes = {device: notice.image_volumes for device, notice in self.active.items()}
         held = handover.held_replicas(inputs, ownership, volumes)
         inputs = replace(inputs, held=held, in_downtime=frozenset(volumes))

@@ -74,14 +74,15 @@ class DowntimeExchange:
     def stopping(self, owned: Collection[Slot]) -> frozenset[str]:
         """Return the replicas to stop before the reboot.
 
-        Those that could move keep running, because an older neighbour takes them at the shutdown.
+        Replicas that could fail over keep running, because a neighbour with an older release takes
+        them over when this device shuts down.
         """
         if not self.tracker.is_stopping:
             return frozenset()
         return frozenset(self._agent.assigned.keys() - (set(owned) - self.inputs.held))
 
     def has_handover_ended(self, stuck: frozenset[Slot] = frozenset()) -> bool:
-        """Return whether a leaving device has only replicas left that no neighbour will take.
+        """Return whether this device is leaving, and no neighbour will take its last replicas.
 
         ``stuck`` are the replicas whose data cannot move.
         """

@@ -1,8 +1,9 @@
 """Records which replicas a drain has taken from this device, and notifies their earlier owners.
 
-Invariant: once a drain has moved a replica out of its site, the stored record of that drain is the
-authority to stop it, for the drained device and for each earlier owner. No restart or uncordon
-ends that. An earlier owner sees no claim to yield to, and the hub alone is no authority.
+Invariant: once a drain has moved a replica out of its site, the stored record of that drain
+authorises the drained device and every earlier owner to stop the replica. Neither a restart nor an
+uncordon ends that. An earlier owner needs the record, because it sees no claim that it could yield
+to, and may not stop a replica on the hub's instruction alone.
 """
 
 from collections.abc import Iterator, Mapping
@@ -25,7 +26,7 @@ EARLIER_RELEASES_MAX = 32
 
 
 class Release(Struct, frozen=True, array_like=True):
-    """How this device owned a replica when it was drained."""
+    """The term and revision that a replica had on this device when the device was drained."""
 
     term: Counter
     revision: Counter
@@ -59,7 +60,7 @@ class DrainedReplicas:
             for slot, (first, term) in self.record.first_terms.items()
             if slot in agent.assigned and agent.assigned[slot].term == term
         }
-        """The term in which each local replica came here, or 0 if a drain has moved it."""
+        """The term in which each local replica arrived here, or 0 if a drain has moved it."""
 
     def announce(self, owned: Mapping[Slot, int]) -> None:
         agent = self.agent
@@ -109,5 +110,5 @@ class DrainedReplicas:
 
 
 def _key(slot: str, revision: int) -> str:
-    """The revision is part of the key, because a recreated deployment repeats the terms."""
+    """Return the gossip key. It has the revision, because a recreated deployment reuses terms."""
     return f"drained:{replica_hash(slot):x}:{revision}"

@@ -1,7 +1,7 @@
 """Decides which replicas wait for a device during its downtime, and which are handed over.
 
-A device offers a replica in its ownership claim. A neighbour then takes it over as if the device
-were down, and the old copy runs until the new one is healthy.
+A device offers a replica in its ownership claim. A neighbour then takes the replica over as if the
+device were down, and the old container runs until the new one is healthy.
 """
 
 from collections import Counter
@@ -43,7 +43,7 @@ def find_takers(
 ) -> dict[Slot, str]:
     """Return the neighbour that would take each of this device's replicas, if any would.
 
-    A group of co-located replicas is represented by its first.
+    A group of co-located replicas is represented by its first replica.
     """
     owners = ownership.owner_device_ids()
     loads = takeover_order.loads_by_device(owners, inputs.movable)
@@ -67,12 +67,12 @@ def offers(
 ) -> frozenset[Slot]:
     """Return the replicas to offer now, before a reboot."""
     if takeover_order.network_partition_state(inputs.view) == "held":
-        return frozenset()  # the neighbours take over nothing in a minority
+        return frozenset()  # in a minority, the neighbours take over nothing
     return _one_per_workload(find_takers(inputs, ownership, me, candidates))
 
 
 def respread_offers(inputs: FailoverInput, ownership: OwnershipTable, me: str) -> frozenset[Slot]:
-    """Return the replicas that this device took over, and whose move would even out a workload."""
+    """Return the taken-over replicas to offer, so that their workload is spread more evenly."""
     counts = Counter((spread_group(slot), e.device) for slot, e in ownership.owners.items())
     return _one_per_workload(
         slot

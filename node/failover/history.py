@@ -1,8 +1,9 @@
-"""Remembers what the owners of replicas have announced, beyond a power cut of the whole site.
+"""Stores what replica owners have announced, so that it survives a site-wide power cut.
 
-That is a job's finished runs, and whether a service has data in an image's ``VOLUME``. Successful
-runs are in the owner's claim. The rest has its own gossip entry, because release 0.1 rejects a
-longer claim. While an owner is missing after a boot, its neighbours share what they remember.
+The history has a job's finished runs, and whether a service has data in an image's ``VOLUME``.
+Successful runs are gossiped in the owner's claim. Everything else has its own gossip entry, because
+release 0.1 rejects a longer claim. While an owner is missing after a boot, its neighbours gossip
+their stored history of its replicas.
 """
 
 from collections.abc import Mapping
@@ -19,11 +20,11 @@ from node.failover.models import FailoverInput, replica_hash
 from node.failover.owners import OwnershipTable
 
 FREQUENT_RUN_INTERVAL = 900
-"""Seconds between scheduled runs below which they are not saved one by one, to spare the flash."""
+"""Scheduled runs less than this many seconds apart are not each saved, to limit flash wear."""
 UNSAVED_RUNS_PERIOD = 3600
-"""Seconds of such runs that one write covers."""
+"""Seconds of frequent runs that one write covers."""
 MAX_SHARED_ENTRIES = 32
-"""The most entries about other devices' replicas; they count against a limit, as claims do."""
+"""The most gossip entries about other devices' replicas; the mesh limits a device's entries."""
 
 
 class ReplicaHistory(Struct, frozen=True, array_like=True):

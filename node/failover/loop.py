@@ -104,7 +104,7 @@ class DataRules(Protocol):
     stuck: frozenset[Slot]
 
     def step(self, failover: FailoverInput, now: float) -> FailoverInput:
-        """Return the failover input with the limits that the replicas' data sets."""
+        """Return the failover input with the constraints that follow from the replicas' data."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -132,7 +132,7 @@ class FailoverLoop:
     process_started_at: Callable[[int], float | None] = process_start_time
     """Returns when the process with a PID started, or None if it has ended."""
     side: Side = Side.UNKNOWN
-    """How well this device is connected now. Only devices with replicated data observe that."""
+    """How well this device is connected now; measured only on devices with replicated data."""
     is_leaving: bool = False
     restart_grace: int = 0
     """The seconds that this daemon has announced for its restart, or 0."""
@@ -304,8 +304,8 @@ class FailoverLoop:
         outcome = colocation.run_grouped_failover(self.failover, inputs, now)
         self._prune_votes(inputs, now)
         if not self._save_state():
-            # Discard the decision: by the time the disk has space, another device will
-            # have acted, and it must not return with a higher term.
+            # Discard the decision. By the time the disk has space, another device will have acted,
+            # and this device must not then come back with a higher term.
             self.failover.ownership = before
             self._apply_start_conditions()
             return now + RETRY_DELAY
@@ -379,7 +379,7 @@ class FailoverLoop:
         return self._readiness.step(self.mesh.view, data, self.clock())
 
     def _constrained_input(self, view: MeshView, now: float) -> FailoverInput:
-        """Return the failover input, with the limits that reboots and replicated data set."""
+        """Return the failover input with the constraints of reboots and replicated data."""
         inputs = self._build_input(view)
         if self.downtime or any(DOWNTIME_GOSSIP_KEY in each for each in view.gossip.values()):
             inputs = self.load_downtime().step(inputs, now)
@@ -576,7 +576,7 @@ class FailoverLoop:
         return superseded_announcements(self.agent.ledger, self.failover.ownership.versions)
 
     def _forget_outdated_announcements(self) -> None:
-        """Keep a later takeover from returning to a superseded revision that was replaced here."""
+        """Forget superseded revisions that were replaced here, so that no takeover restores one."""
         for slot, version in self._superseded_announcements().items():
             if self.agent.assigned_revision(slot) not in {0, version}:
                 del self.failover.ownership.versions[Slot(slot)]
@@ -589,8 +589,9 @@ class FailoverLoop:
     def _unstartable_takeovers(self, view: MeshView) -> Iterator[str]:
         """Yield the takeovers that lack a secret or a label here, once the former owner is back.
 
-        This device has only a copy of their data, and the original moves only to a device that can
-        start them. The hub does not adopt a takeover that waits, so it would never move them back.
+        This device has only a copy of those replicas' data, and the original moves only to a device
+        that can start them. The hub does not adopt a takeover that is waiting, so it would never
+        move the replicas back.
         """
         agent = self.agent
         for slot in sorted(agent.site_decision.data.standby.intersection(self.outcome.owned)):
@@ -621,7 +622,7 @@ class FailoverLoop:
         return slot in self.agent.assigned or self.site_config.has_fixed_replica(slot)
 
     def _dormant_claims(self) -> dict[Slot, OwnershipClaim]:
-        """Return claims to the local replicas whose failover an update has ended.
+        """Return claims to the local replicas for which an update has switched failover off.
 
         A standby that missed the update would take over an unclaimed replica. The state
         ``prepared`` prevents that without contesting the ownership.
@@ -635,7 +636,7 @@ class FailoverLoop:
         }
 
     def _dormant_duplicates(self) -> Iterator[Slot]:
-        """Yield the local replicas that a neighbour took over before their failover ended.
+        """Yield the local replicas that a neighbour took over before failover was switched off.
 
         No conflict rule applies to them any more, so the hub may remove them.
         """
@@ -714,7 +715,7 @@ class FailoverLoop:
         return result.wake_at
 
     def _load_state(self) -> SavedFailoverState | None:
-        """Return None if the file is damaged."""
+        """Return the saved failover state, or None if its file is damaged."""
         try:
             return self.store.read()
         except StoreError as error:

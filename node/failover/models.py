@@ -30,7 +30,7 @@ class LocalReplicaState(Struct, frozen=True, kw_only=True):
     is_running: bool = False
     """Whether a process is running, or actions that may start one are in progress."""
     is_starting: bool = False
-    """Whether only such actions make `is_running` true."""
+    """Whether `is_running` is true only because of actions in progress."""
     is_healthy: bool = False
     running_for: float = 0.0
     """The container's uninterrupted uptime, in seconds."""
@@ -75,7 +75,7 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
     in_downtime: frozenset[str] = frozenset()
     """The devices in a planned downtime, which take over nothing."""
     held: frozenset[Slot] = frozenset()
-    """Their replicas with data, which wait for them instead of failing over."""
+    """The replicas with data that wait for their device to return, instead of failing over."""
     offered: frozenset[Slot] = frozenset()
     """The replicas that this device asks its neighbours to take over."""
     released: frozenset[Slot] = frozenset()

@@ -1,7 +1,7 @@
 """Keeps a replica from starting empty on a third device while its unreplicated data moves.
 
-Only the source and the target of a move load `node.replication`. So both gossip which replicas
-they hold data for. If the owner is lost meanwhile, only the other one may take over.
+Only the source and the target of a move load `node.replication`, so both gossip which replicas they
+hold data for. If the owner fails during the move, only the other of the two may take over.
 """
 
 from collections.abc import Collection

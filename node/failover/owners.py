@@ -59,7 +59,7 @@ class OwnershipTable(Struct):
     """Replica ID → the revision that its owner last announced, even if that owner is gone."""
 
     ended: dict[Slot, int] = field(default_factory=dict)
-    """Job replica ID → the last finished run that its owner announced, even if it is gone."""
+    """Job replica ID → the last finished run that its owner announced; outlasts that owner."""
 
     dormant: dict[Slot, int] = field(default_factory=dict)
     """Replica ID → the last term of a replica that still exists, but no longer fails over."""
@@ -83,12 +83,12 @@ class OwnershipTable(Struct):
         return unowned | self.owners
 
     def keep_dormant_terms(self, movable: Container[Slot], exists: Callable[[Slot], bool]) -> None:
-        """Remember the terms of replicas whose failover has ended, before they are pruned."""
+        """Remember the terms of replicas that no longer fail over, before they are pruned."""
         ended = {slot: each.term for slot, each in self.owners.items() if slot not in movable}
         self.dormant = {slot: term for slot, term in (self.dormant | ended).items() if exists(slot)}
 
     def restore_dormant_terms(self) -> None:
-        """Raise the term of each replica that has an owner again to at least its dormant term."""
+        """Raise the term of each replica that fails over again to at least its `dormant` term."""
         for slot in self.dormant.keys() & self.owners.keys():
             self.raise_term(slot, max(self.current_term(slot), self.dormant.pop(slot)))
 
@@ -131,9 +131,10 @@ class OwnershipTable(Struct):
         self._reset_conflict(slot)
 
     def follow_lease(self, slot: Slot, device: str, term: int) -> None:
-        """Record the holder of a ``strict`` replica's lease in its own term, even a lower one.
+        """Record the holder of a ``strict`` replica's lease and its term, even if that is lower.
 
-        A term that never won a lease would hide the next takeover, whose term is no higher.
+        If a higher term that never won a lease stayed on record, the next takeover would be
+        ignored, because its term would not be higher.
         """
         self.owners[slot] = ReplicaOwner(device=device, term=term)
         self._reset_conflict(slot)

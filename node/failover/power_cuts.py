@@ -28,7 +28,7 @@ WRITE_RATE_LIMIT = RateLimit(burst=60.0, per_second=0.05)
 
 
 class PowerCutGuard:
-    """Keeps a power cut of the whole site from emptying volumes and repeating runs."""
+    """Keeps a site-wide power cut from restarting replicas on empty volumes or repeating jobs."""
 
     def __init__(
         self, agent: Agent, mesh: GossipSender, store: FailoverStore, failover: FailoverStateMachine
@@ -81,7 +81,7 @@ class PowerCutGuard:
 
     def _set_boot_record(self, boot: BootRecord) -> None:
         self._boot = boot
-        with suppress(StoreError):  # a daemon restart then counts as a boot, which only delays
+        with suppress(StoreError):  # a daemon restart then counts as a boot, and waits again
             self._store.run.save(BOOT_RECORD_FILE, boot)
 
     def _read_history(self) -> dict[Slot, ReplicaHistory]:

@@ -1,7 +1,7 @@
 """Gossips and stores which dependencies are ready at the site, for `node.desired.site_needs`.
 
-Ownership claims cannot carry this: a replica without failover has no claim, and a claim pairs the
-assigned revision with the health of any revision.
+Ownership claims cannot carry this information. A replica without failover has no claim, and a claim
+names the assigned revision even if its health is that of another revision.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -37,7 +37,7 @@ READINESS_FILE = StateFile(
 
 
 class ReadinessEntry(Struct, frozen=True, array_like=True):
-    """One device's gossip about one need."""
+    """One device's gossip about one need, which is an entry of a workload's ``needs``."""
 
     has_replica: bool = False
     oldest: Counter = 0
@@ -45,9 +45,9 @@ class ReadinessEntry(Struct, frozen=True, array_like=True):
     newest: Counter = 0
     reached: Counter = 0
     is_pending: bool = False
-    """Whether one of its replicas does not meet the need."""
+    """Whether one of the device's replicas does not meet the need."""
     used_in: Counter = 0
-    """The newest revision of a service on the device that has the need."""
+    """The newest revision of the device's running services that have the need."""
 
 
 class _SiteNeed(Struct, frozen=True):
@@ -81,7 +81,7 @@ class ReadinessExchange:
         self._failed_at: dict[str, float] = {}
         self._ready_since_boot: set[str] = set()
         self._stopped_at: dict[str, float] = {}
-        """Need → when it was last stopped at this site, until it is met again."""
+        """Need → when its workload was last stopped at this site; kept until it is met again."""
 
     def step(self, view: MeshView, data: DataDecision, now: float) -> SiteReadiness:
         """Save and gossip the site's readiness, and return it."""
@@ -143,7 +143,10 @@ class ReadinessExchange:
         )
 
     def _may_delay_rollback(self, key: str, need: _SiteNeed, now: float) -> bool:
-        """Return whether a rollback waits for dependants: without a hub, and until its deadline."""
+        """Return whether a rollback waits for the services that depend on the workload.
+
+        It does so only in a rollout without the hub, and only until the progress deadline.
+        """
         rollouts = self._agent.rollouts
         rollout = need.deployment.rollout
         if need.is_job or rollout is None or not rollouts.is_ahead:
@@ -222,7 +225,7 @@ class ReadinessExchange:
             used_in=used_in if self._may_delay_rollback(key, need, now) else 0,
             is_ready=bool(newest),
             current=current,
-            # The limit keeps false gossip from vouching for future revisions.
+            # The cap keeps false gossip from marking future revisions as ready.
             reached=min(max(met, *(each.reached for each in entries)), need.deployment.version),
             is_booting=key not in self._ready_since_boot and now < self._booted_at + need.boot_wait,
             is_resuming=key in self._stopped_at and now < self._stopped_at[key] + need.boot_wait,

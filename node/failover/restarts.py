@@ -1,7 +1,7 @@
 """Announced daemon restarts: how long one may take, and when the daemon may exit for it.
 
-The daemon gossips a grace period. Its neighbours wait that long before they take over. Its own
-leases, and those that it votes on, are extended by as much (`node.lease.extension`).
+The daemon gossips a grace period, and its neighbours wait that long before they take over. The
+leases that the device holds or votes on are extended by the same time (`node.lease.extension`).
 """
 
 import math
@@ -15,12 +15,12 @@ from node.lease import extension
 from node.lease.manager import LeaseManager
 
 START_TIME_FACTOR = 2
-"""The next start may be slower than the last: a new release's files are not in the page cache."""
+"""The multiple of the last start's duration to allow; a new release is not in the page cache."""
 RESTART_MARGIN = 4.0
 """Seconds for the exit, and for the first renewal after the start."""
 EXTENSION_TIMEOUT_MIN = 3.0
 EXTENSION_TIMEOUT_FRACTION = 1 / 3
-"""The part of its grace period for which a daemon waits for extensions; slow sites need longer."""
+"""The fraction of its grace period that a daemon waits for extensions; slow sites need longer."""
 EXIT_TIMEOUT = RESTART_GRACE_MAX * (1 + EXTENSION_TIMEOUT_FRACTION) + 10.0
 """Seconds for the longest wait of `PendingRestart`, and for the exit itself."""
 VOTER_LINGER = 3 * extension.RESEND_INTERVAL
@@ -58,13 +58,13 @@ class PendingRestart(Struct, kw_only=True):
     _blocked_at: float = -math.inf
     """When a neighbour was last away for its own restart."""
     _unextended_at: float = -math.inf
-    """When a vote for a neighbour's lease was last too short."""
+    """When this device's vote for a neighbour's lease was last too short to cover the restart."""
 
     def can_exit(self, leasing: LeaseManager, view: MeshView, now: float) -> bool:
         """Return whether the leases are extended, or waiting longer is of no use.
 
-        A neighbour that is away for a restart is awaited first: an extension may need its vote,
-        and its new daemon must learn that this device is alive.
+        If a neighbour is restarting, this device first waits for it. An extension may need that
+        neighbour's vote, and its new daemon must learn that this device is alive.
         """
         is_blocked = any(e.restart_grace and e.state == "suspect" for e in view.peers.values())
         if is_blocked and now < self.announced_at + self.grace:

@@ -27,7 +27,7 @@ RECORDS_FILE = StateFile(
     "replica-revisions.json", dict[str, RevisionRecord], on_damage="ignore", order="deterministic"
 )
 MISSED_UPDATE_WAIT = 30.0
-"""Seconds after its start for which a daemon awaits a revision that a later owner has run."""
+"""Seconds after its start that a daemon waits for a revision that a later owner has run."""
 
 
 class RevisionExchange(Struct):
@@ -65,7 +65,7 @@ class RevisionExchange(Struct):
                 self._saved = self.records
 
     def without_rolled_back(self, writers: Mapping[str, int]) -> dict[str, int]:
-        """Return the last writers of data, except those that the owner has since rolled back."""
+        """Return the revision that last wrote each replica's data, unless it was rolled back."""
         failed = {slot: each.failed for slot, each in self.records.items()}
         return {slot: each for slot, each in writers.items() if each > failed.get(slot, 0)}
 
@@ -104,7 +104,10 @@ class RevisionExchange(Struct):
         self.gossip.publish(revision_records.encode_gossip(own | relayed))
 
     def _is_kept(self, slot: str, planned: Mapping[str, PlanSlot]) -> bool:
-        """Return whether an updated replica may be missing from the plan only while it moves."""
+        """Return whether to keep the record of an updated replica that the plan does not list.
+
+        The replica may be missing from the plan only because it is moving.
+        """
         newest = self.agent.ledger.deployments.get(deployment_of(slot))
         is_updated = newest is not None and 0 < newest.fallback < self.records[slot].revision
         return is_updated and slot not in planned and slot not in self.agent.assigned
@@ -124,7 +127,7 @@ class RevisionExchange(Struct):
     def _owners_record(
         self, view: MeshView, heard: Mapping[str, RecordsByHash], entry: PlanSlot
     ) -> RevisionRecord | None:
-        """Return the owner's record. A claim stands in for one that did not fit, or is late."""
+        """Return the owner's record, or derive it from its claim if it is late or did not fit."""
         owner = self.failover.ownership.owner_device_id(Slot(entry.slot)) or entry.device
         if record := heard.get(owner, {}).get(replica_hash(entry.slot)):
             return record

@@ -1,7 +1,7 @@
 """Records which revision each replica of the site runs.
 
 Invariant: only a replica's owner changes its revision. A takeover or a move continues the recorded
-one, and never starts a revision that is older than the last writer of the data that it opens.
+revision, and never starts a revision older than the one that last wrote the replica's data.
 
 1. The owner saves its replicas' revisions in one write before it starts them
    (`node.desired.agent`), and announces them in signed gossip. Every device stores these records.
@@ -13,12 +13,13 @@ one, and never starts a revision that is older than the last writer of the data 
 5. Gossip can be lost, so each sync also names the revision that wrote its data (`Marks.writer`).
    That limit holds at every site, whatever the hub signs.
 
-The operator's orders do not wait for the lost owner: a rollback lifts the limit, and a revision
-without a rollout replaces all earlier ones at once.
+The operator's orders do not wait for a failed owner: a rollback lifts that limit, and a revision
+without a rollout replaces all earlier revisions at once.
 
-A device that was off or downgraded may have missed an update. So a record ends if the site's plan
-changes to another revision while the owner is not heard. `node.rollout.inferred_revisions` stands
-in for a missing record, and for all of them at a site with an older release.
+A device that was off or downgraded may have missed an update. A record therefore becomes invalid if
+the site's plan changes to another revision while the owner is silent.
+`node.rollout.inferred_revisions` replaces a missing record, and all records at a site that has a
+device with an older release.
 """
 
 from collections.abc import Iterable, Mapping
@@ -36,7 +37,7 @@ from netmesh.wire import GOSSIP_BODY_MAX
 from node.failover.models import replica_hash
 
 GOSSIP_KEYS = tuple(f"revisions:{number}" for number in range(16))
-"""Records share entries, of which a device has only 256. Each takes about twelve."""
+"""A device has only 256 gossip entries, so each of these holds about twelve records."""
 
 
 class RevisionRecord(Struct, frozen=True, order=True, array_like=True):
@@ -45,7 +46,7 @@ class RevisionRecord(Struct, frozen=True, order=True, array_like=True):
     term: Counter
     revision: Counter
     planned: Counter = 0
-    """The revision in the site's plan when the owner was last heard."""
+    """The revision in the site's plan when the owner last announced this record."""
     failed: Counter = 0
     """The deployment's last revision that an owner had to roll back."""
 
@@ -59,7 +60,7 @@ RecordsByHash = dict[Annotated[int, Meta(ge=0)], RevisionRecord]
 
 
 def newest_record(records: Iterable[RevisionRecord], entry: PlanSlot) -> RevisionRecord | None:
-    """Return the record that counts while the owner is not heard."""
+    """Return the record that applies while the owner announces none."""
     plausible = (each for each in records if each.term <= entry.term + VERSION_JUMP_MAX)
     return max((each for each in plausible if each.matches(entry)), default=None)
 

@@ -137,7 +137,7 @@ class FailoverService:
         leasing = loop.failover.leasing
         self.mesh.announce_restart(grace)
         loop.restart_grace = grace
-        leasing.renew_early(loop.clock())  # this needs only a majority
+        leasing.renew_early(loop.clock())  # unlike an extension, a renewal needs only a majority
         loop.wakeup.set()
         pending = restarts.PendingRestart(grace=grace, announced_at=loop.clock())
         while not pending.can_exit(leasing, self.mesh.view, loop.clock()):  # noqa: ASYNC110

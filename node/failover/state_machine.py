@@ -71,7 +71,7 @@ class FailoverStateMachine:
     _unclaimed_since: dict[Slot, float] = field(default_factory=dict)
     """Replica ID → since when its owner has been alive without announcing that it runs it."""
     _standby_cache: tuple[object, tuple[Slot, ...]] = (None, ())
-    """The cached list of replicas that this device is a standby for, after its cache key."""
+    """A cache key, and the cached list of replicas that this device is a standby for."""
     _assigned: Mapping[Slot, int] | None = None
     """The hub's assignment in the previous step."""
     _arriving: frozenset[Slot] = frozenset()
@@ -112,7 +112,7 @@ class FailoverStateMachine:
         self._outbid_dead_owners(inputs)
         conflicts.record_claimed_revisions(self.ownership, claimed)
         events = self._apply_claims(inputs, claimed, now)
-        self.ownership.restore_dormant_terms()  # any earlier, it would hide the owner's claim
+        self.ownership.restore_dormant_terms()  # if earlier, it would hide the owner's claim
         rankings = self._rankings(inputs, claimed, now)
         events += self._take_over(inputs, rankings, now)
         messages, waits = self._step_leases(inputs, now)
@@ -169,7 +169,7 @@ class FailoverStateMachine:
                 # The hub's term is too low if it never learned of a takeover that was given up.
                 self.ownership.take_over(slot, self.me, now)
         for slot, (device, term) in sorted(inputs.planned.items()):
-            # A plan alone cannot take a local slot away; that needs a claim or a cause.
+            # The plan alone cannot take a local replica away; that needs a claim or another cause.
             is_ours = self.ownership.owner_device_id(slot) == self.me
             if slot in inputs.movable and not (is_ours and slot in inputs.assigned):
                 may_run = slot in undecided or inputs.local_state(slot).is_running
@@ -184,9 +184,10 @@ class FailoverStateMachine:
                 self.ownership.since.setdefault(slot, NEVER_TIMESTAMP)
 
     def _accept_arrivals(self, inputs: FailoverInput, claimed: ClaimsByReplica, now: float) -> None:
-        """Own each ``strict`` replica that the hub moved here, once its live owner has let go.
+        """Take each ``strict`` replica that the hub moved here, once its owner stops claiming it.
 
-        A takeover that did not get the lease leaves a term here that the hub never learns of.
+        The hub's term may be too low for that, because a takeover that did not get the lease leaves
+        a term here that the hub never learns of.
         """
         before = inputs.assigned if self._assigned is None else self._assigned
         self._assigned = inputs.assigned
@@ -239,7 +240,7 @@ class FailoverStateMachine:
         groups = {slot: inputs.lease_group(slot) for slot in self._owned_slots(inputs)}
         leased = frozenset(slot for slot, group in groups.items() if group.is_leased(held))
         for slot, group in groups.items():
-            # A lease that a quorum has granted is held, whatever one voter says.
+            # Denials of a lease that a majority has granted do not count.
             missing = [each for each in group.leases_to_request(held) if each not in held]
             denial = self.leasing.conflicting_holder(*missing)
             if not denial:
@@ -248,7 +249,7 @@ class FailoverStateMachine:
             if not self.ownership.is_plausible_term(slot, term):
                 continue
             owner = self.ownership.owners[slot]
-            # Two devices that took it in the same term must not both yield.
+            # Two devices that took the replica in the same term must not both yield.
             is_higher = (term, device) > (owner.term, self.me) and device != self.me
             claim = self._claim_of(inputs, slot, device)
             is_lost = (is_higher and claim) or self._is_reclaimed(inputs, slot, device, now)
@@ -402,7 +403,8 @@ class FailoverStateMachine:
                 lease = inputs.movable[slot].workload.lease
                 desired = DesiredLease(term=term, lease=lease, backoff=backoff)
                 wanted |= dict.fromkeys(group.leases_to_request(held), desired)
-                # The others expire instead: a new daemon may not have listed their containers yet.
+                # Keep the other members' leases until they expire, because a new daemon may not
+                # have listed their containers yet.
                 in_use.update(group.members)
         messages = self.leasing.step(wanted, frozenset(in_use), now)
         if self.leasing.held_leases(now).keys() - held:  # this device's own vote is a majority
@@ -467,14 +469,14 @@ class FailoverStateMachine:
             return False
         peer = inputs.view.peers.get(owner.device)
         if peer is None:
-            # It was revoked or left the site, unless the mesh has not added it yet or
-            # its documents are still arriving (a restored disk lacks them).
+            # The owner was revoked or left the site, unless the mesh has not added it yet or its
+            # documents are still arriving (a restored disk lacks them).
             return owner.device not in inputs.nodes and owner.device not in inputs.listed
         if peer.state == "unknown":
             return now >= self._unknown_deadline(peer)
         is_unclaimed = self._is_unclaimed(inputs, slot, owner.device, now)
         is_gone = is_unclaimed or peer.state in {"dead", "leaving"}
-        # A device that moves its data offers the replicas that have none.
+        # If a drain moves data, the drained device itself offers its replicas without data.
         is_drained_owner = conflicts.is_drained_without_data(inputs, owner.device, slot)
         return is_gone or is_drained_owner or self._is_offered(inputs, slot)
 

@@ -17,7 +17,7 @@ from node.lease.protocol import LeaseVote, Voter
 STATE_FILE = StateFile(
     "failover.json", SavedFailoverState, on_damage="raise", order="deterministic", is_split=True
 )
-"""1,024 replicas take about 150 KiB."""
+"""With 1,024 replicas, this file has about 150 KiB."""
 LEASE_VOTES_FILE = StateFile(
     "promises.json", dict[str, tuple[str, int, float, int]], on_damage="ignore"
 )
@@ -26,7 +26,7 @@ OUTLINES_FILE = StateFile("promised-outlines.json", dict[str, RevisionOutline], 
 SURVEY_FILE = StateFile("lease-survey.json", float, on_damage="ignore")
 """`LeaseSurvey.ends_at`, on the tmpfs, so that a restart neither begins nor ends that wait."""
 UNINFORMED_FILE = StateFile("uninformed-voter.json", bool, on_damage="ignore")
-"""Exists while `Voter.is_uninformed`, so that a restart does not end that time."""
+"""Exists while `Voter.is_uninformed` is true, so that a restart does not end that period."""
 COPY_NOTES_FILE = StateFile("copy-notes.json", dict[str, CopyNote], on_damage="ignore")
 # The modules that declare these files are imported only if the files exist.
 DOWNTIME_FILE_NAME = "downtime.json"

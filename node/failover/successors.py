@@ -1,9 +1,9 @@
 """Decides when a ``strict`` replica stops for its successor, which waits for the lease meanwhile.
 
-As in an ordinary update, the old container serves until the new replica has its image. It then
-stops, even if the hub is away or has missed a takeover. The successor must be of a newer revision,
-so an operator has signed the cause. Safety does not depend on this module, except for the outlines
-(`node.lease.succession`).
+As in an ordinary update, the old container serves until the new replica has its image. The old
+container then stops, even if the hub is unreachable or has missed a takeover. The successor must
+belong to a newer revision, so an operator has signed the reason for the stop. Safety does not
+depend on this module, except that it supplies the revision outlines (`node.lease.succession`).
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -35,7 +35,7 @@ class SuccessorTracker(Struct):
     """The replicas that must stop, or stay stopped, in favour of a successor or predecessor."""
     _withheld: frozenset[Slot] = frozenset()
     _revisions: dict[Slot, tuple[int, RevisionOutline]] = {}
-    """Each replica's revision. An entry lasts as long as the lease, which may outlast the file."""
+    """Each replica's revision, kept as long as its lease, which may outlast the revision's file."""
     _serving: frozenset[str] = frozenset()
 
     def step(self, movable: Mapping[Slot, MovableReplica], on_change: Callable[[], None]) -> None:
@@ -127,7 +127,7 @@ class SuccessorTracker(Struct):
                 yield Slot(other.slot)
 
     def _is_skipped(self, planned: PlanSlot) -> bool:
-        """Return whether a local replica never starts, as its revision came after the next one."""
+        """Return whether a planned local replica never starts, as a newer revision came first."""
         ledger = self.agent.ledger
         if planned.device != ledger.me or planned.slot in self.agent.assigned:
             return False
@@ -147,7 +147,11 @@ class SuccessorTracker(Struct):
         return is_deleted or self.agent.receiver.pending_stops.is_stopped(place)
 
     def _is_any_ready(self, slot: Slot, successors: list[Slot]) -> bool:
-        """A successor claims to be ``starting`` while it pulls, and again once it has the lease."""
+        """Return whether any of a replica's successors is ready for the replica to stop.
+
+        The claim ``starting`` is ambiguous: a successor makes it while it pulls its image, and
+        again once it has the lease.
+        """
         if not successors:
             return False
         view = self.view()
@@ -156,7 +160,10 @@ class SuccessorTracker(Struct):
         return is_claimed or any(map(self._is_prepared, successors))
 
     def _is_prepared(self, slot: Slot) -> bool:
-        """A replica that is stopped for its data pulls nothing until its predecessor is gone."""
+        """Return whether a successor has its image, or is stopped because of its data.
+
+        In the second case, it pulls nothing until its predecessor is gone.
+        """
         agent = self.agent
         is_paused = slot in agent.assigned and slot in agent.site_decision.data.stops
         return is_paused or agent.has_image_for_replica(slot)
@@ -169,8 +176,9 @@ class SuccessorTracker(Struct):
     def _withheld_successors(self) -> Iterator[Slot]:
         """Yield the successors that an offline bundle places although their rollout forbids it.
 
-        `node.rollout.offline` keeps a predecessor until its wave and its window are open, and
-        brings it back in a rollback. No hub removes the successor meanwhile.
+        `node.rollout.offline` keeps a predecessor until its wave and its maintenance window are
+        open, and restores it in a rollback. There is no hub that would remove the successor
+        meanwhile.
         """
         agent = self.agent
         if not agent.rollouts.is_ahead:

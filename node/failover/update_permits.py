@@ -139,7 +139,7 @@ class UpdatePermitExchange(Struct, kw_only=True):
         statuses = (each for each in self.agent.observed.statuses if each.slot == slot)
         is_broken = any(e.version == place.version and is_broken_service(e) for e in statuses)
         is_outdated = newest is not None and place.version < newest.version
-        # Only the hub knows whether such a replica was failing before the rollout.
+        # Only the hub knows whether a broken, outdated replica was failing before the rollout.
         is_left_to_hub = is_broken and is_outdated and not self.agent.rollouts.is_ahead
         return LocalReplica(
             deployment=place.deployment,

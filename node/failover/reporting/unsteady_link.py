@@ -1,6 +1,7 @@
 """Reports that this device's link stalls.
 
-Both ends of a link see a stall. It is blamed on the device that lost most of its neighbours.
+Both ends of a link see a stall. A device reports itself only if it lost contact with most of its
+neighbours.
 """
 
 from netmesh.view import MeshView, SiteMemberList
@@ -8,7 +9,7 @@ from node.device.problems import DeviceProblems
 
 PROBLEM = "unsteady-link"
 SUMMARY = "unsteady link: it lost contact with its neighbours in the last hour"
-"""It has no counts or times, so that further stalls cause no further reports."""
+"""The text has no counts or times, so that further stalls cause no further reports."""
 
 
 def update_problem(problems: DeviceProblems, view: MeshView, roster: SiteMemberList) -> None:
