@@ -284,7 +284,8 @@ class BakeTracker(Struct):
     ) -> dict[str, int]:
         """Return the previous revision of each watched replica, which a rollback may need.
 
-        It is not replaced by one that failed here, or that never started, as at a stopped site.
+        The stored revision is not replaced by one that failed here, or that never started, as at a
+        stopped site.
         """
         stored = self.state.before
         unusable = {slot for slot, each in self.state.watched.items() if not each.has_begun}

@@ -47,7 +47,7 @@ STARTUP_GRACE_PERIOD = 10.0
 A site that lost power boots within this time.
 """
 DEAD_PEER_TIMEOUT = 60.0
-"""Seconds in which a device that has only rebooted is back."""
+"""Seconds for which a dead device that was not updating blocks updates; enough for a reboot."""
 DEFAULT_MAX_UNAVAILABLE = Limit(count=1)
 MAX_PEER_NAMES_IN_STATUS = 3  # neighbours named in a reason
 PeerMessage = tuple[str, BudgetMessage]
@@ -64,7 +64,7 @@ class BudgetPeer(Struct, frozen=True, kw_only=True):
     name: str
     is_reachable: bool = True
     is_dead: bool = False
-    """Whether it is gone without having announced a reboot."""
+    """Whether the peer is down without having announced a reboot."""
     since: float = NEVER_TIMESTAMP
     """When the peer became unreachable; `NEVER_TIMESTAMP` if it was not seen since startup."""
     intent: UpdateIntent | None = None
@@ -93,7 +93,7 @@ class BudgetInput(Struct, frozen=True, kw_only=True):
     down: int = 0
     """How many local replicas are unhealthy or updating, not counting the one to be stopped."""
     updating: int = 0
-    """How many of those have begun their update, or have none to wait for."""
+    """How many of the `down` replicas have begun their update, or have no pending update."""
     is_down: bool = False
     """Whether the replica to be stopped is already unhealthy."""
     others: Mapping[str, BudgetPeer] = field(default_factory=dict)
@@ -304,7 +304,7 @@ class DisruptionBudget(Struct, kw_only=True):
             return False
         if other.intent.ticket != promise.ticket:
             return True
-        # It replied to a request sent after our promise, so it has yielded to us.
+        # The peer replied to a request sent after our promise, so it has yielded to us.
         reply = self._answers.get(device)
         return reply is not None and reply.round > promise.round
 
@@ -395,7 +395,10 @@ class DisruptionBudget(Struct, kw_only=True):
 
 
 def _unreachable_timeout(other: BudgetPeer, inputs: BudgetInput) -> float:
-    """Return for how long an unreachable device counts. An update may have brought it down."""
+    """Return the seconds for which an unreachable device's replicas count as down.
+
+    A device that was updating gets the full timeout, because the update may have brought it down.
+    """
     was_updating = other.intent is not None and (other.intent.down or other.intent.ticket)
     reachable = 1 + sum(each.is_reachable for each in inputs.others.values())
     is_minority = 2 * reachable < 1 + len(inputs.others)

@@ -1,7 +1,8 @@
 """Infers a replica's revision where there is no record of it (`node.failover.revision_records`).
 
-That is so at a site with release 0.4.0 or earlier, and until an owner's first announcement. The
-rules are those of 0.4.0, because the devices of a mixed site must agree. Do not extend them.
+There is no record at a site that has a device with release 0.4.0 or earlier, nor before an owner's
+first announcement. The rules are those of 0.4.0, because the devices of a mixed site must agree. Do
+not extend them.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -36,7 +37,7 @@ def takeover_candidates(place: ReplicaPlace, rules: PlacementRules) -> Candidate
 
 
 def _last_revision(slot: str, device: DeviceStatus) -> int:
-    """Return a neighbour's replica's revision by its claim, or else by the plan; 0 if unknown."""
+    """Return the revision of a neighbour's replica, from its claim or the plan; 0 if unknown."""
     planned = device.planned.get(slot)  # the only source for a replica without failover
     return device.ownership.versions.get(slot, planned.version if planned else 0)
 
@@ -44,7 +45,8 @@ def _last_revision(slot: str, device: DeviceStatus) -> int:
 def missed_revision(place: ReplicaPlace, device: DeviceStatus, *, is_assigned: bool) -> int:
     """Return the revision that a local replica had on a neighbour while this device was away.
 
-    Neighbours pass on the plan, but not the assignment, whose revision may be older than the data.
+    Neighbours forward the site's plan, but not this device's assignment. The revision in that
+    assignment may therefore be older than the replica's data.
     """
     planned = device.planned.get(place.slot)
     if planned is None or planned.node == device.name or place.slot not in device.ownership.ours:
@@ -84,7 +86,7 @@ def replica_settings(
 def _without_unused_secrets(
     new: Deployment, slot: str, revisions: DeploymentsByRevision, running: Mapping[str, int]
 ) -> Deployment:
-    """Drop the secrets that a rollout adds to a replica or its group, until they are updated.
+    """Drop the secrets that a rollout adds to a replica or its group, until it is updated.
 
     A takeover starts the old revision, so a secret that was never set must not prevent it.
     """
@@ -124,11 +126,12 @@ def _outgoing_revision(
 def _defining_revision(
     ledger: Ledger, slot: str, revisions: DeploymentsByRevision, in_use: Mapping[str, int]
 ) -> Deployment:
-    """Return the newest revision, or the outgoing one while only that describes a replica.
+    """Return the revision whose failover settings apply to a replica.
 
-    A replica that the newest one renames, removes or regroups runs until the rollout ends, and for
-    good after a rollback. It must keep its failover and its lease. The same applies if the newest
-    one changes the failover mode.
+    That is the newest revision, unless only the outgoing one describes the replica. A replica that
+    the newest revision renames, removes or regroups runs until the rollout ends, and permanently
+    after a rollback. It must keep its failover and its lease meanwhile. The same applies if the
+    newest revision changes the failover mode.
     """
     name = deployment_of(slot)
     newest = ledger.deployments[name]
@@ -171,9 +174,9 @@ def _switches_failover(previous: Deployment, newest: Deployment) -> bool:
 
 
 def _has_left_group(previous: Deployment, newest: Deployment, scheduled: Iterable[str]) -> bool:
-    """Return whether a group's surviving members have all left those that ``newest`` removes.
+    """Return whether the group members that ``newest`` keeps have all left the rest of the group.
 
-    They run at another site or without failover, so the rest of the group must not start them.
+    They run at another site or without failover, so a takeover of the rest must not start them.
     """
     started = {each.name for each in previous.workloads if each.replicas or each.every}
     surviving = _group_members(previous) & started & newest.workloads_by_name.keys()
@@ -183,7 +186,8 @@ def _has_left_group(previous: Deployment, newest: Deployment, scheduled: Iterabl
 def _keeps_failover_mode(ledger: Ledger, slot: str, before: str, after: str | None) -> bool:
     """Return whether a replica that still runs in mode ``before`` must ignore the mode ``after``.
 
-    It keeps its lease, and does not wait for one that voters refuse because the plan omits it.
+    Until its update, a ``strict`` replica keeps its lease. A replica that becomes ``strict`` does
+    not wait for a lease while the plan omits it, because the voters would refuse that lease.
     """
     if (before, after) == ("none", "strict"):
         return all(each.slot != slot for each in ledger.plan_slots)
@@ -191,9 +195,9 @@ def _keeps_failover_mode(ledger: Ledger, slot: str, before: str, after: str | No
 
 
 def current_announcements(ledger: Ledger, announced: Mapping[Slot, int]) -> dict[str, int]:
-    """Return the revisions that neighbours announced, unless an update has ended the failover.
+    """Return the revisions that neighbours announced, unless an update switched failover off.
 
-    Such an update is never announced: the owner still runs the replica, but no longer claims to.
+    Such an update is never announced: the owner still runs the replica, but no longer claims it.
     """
 
     def is_outdated(slot: str, version: int) -> bool:

@@ -37,7 +37,7 @@ class ReplicaOwnership(Struct, frozen=True, kw_only=True):
     recorded: Mapping[str, int] = field(default_factory=dict)
     """The revisions that other devices have recorded as owners; never from the hub."""
     writers: Mapping[str, int] = field(default_factory=dict)
-    """Replica ID → the revision that last wrote the data which awaits the replica here."""
+    """Replica ID → the revision that last wrote the data that the replica would open here."""
     handed_over: frozenset[str] = frozenset()
     """The replicas whose data was handed to a neighbour, or that a drain or takeover moved."""
 
@@ -110,9 +110,10 @@ def is_taken_over(place: ReplicaPlace, limits: PlacementRules, *, is_updated: bo
     """Return whether a local replica came by failover, and the hub has not moved it since.
 
     The hub's assignment omits such a replica until the hub learns of the takeover. The site's
-    failover plan then has a lower term, or already names this device. Until the device
-    ``is_updated`` to the newest revision, a workload that only its own revision has counts too.
-    So does one that fails over only in that revision.
+    failover plan then has a lower term, or already names this device.
+
+    A workload that fails over only in the replica's own revision counts too. So does a workload
+    that only that revision has, until the device ``is_updated`` to the newest revision.
     """
     planned = limits.device.planned.get(place.slot)
     newest = limits.deployments.get(place.deployment)

@@ -37,7 +37,7 @@ EmitEvent = Callable[[str, str, str], None]
 
 
 class OfflineState(Struct, frozen=True, kw_only=True):
-    """The part of an offline rollout that must survive a power cut, as no hub sends it again."""
+    """The state of an offline rollout that must survive a power cut, as no hub would resend it."""
 
     removed: tuple[ReplicaPlace, ...] = ()
     """Replicas that ran here and that the newest revision no longer has."""
@@ -98,7 +98,11 @@ class RolloutManager(Struct, kw_only=True):
     def track_assignment(
         self, current: AssignedReplicas, rules: PlacementRules
     ) -> Assignment | None:
-        """Update `targets` and `removed`; return the assignment, for a bundle with takeovers."""
+        """Update `targets` and `removed`, and return the assignment.
+
+        If the assignment is from an offline bundle, the replicas that this device took over are
+        added to it.
+        """
         assignment = self._ledger.assignment
         if assignment is None or not assignment.ahead:
             self.targets = self._ledger.assigned_replicas
@@ -165,7 +169,7 @@ class RolloutManager(Struct, kw_only=True):
     def mark_revision_started(self, slot: str, version: int) -> None:
         """Record that a revision is starting; call it before its container starts."""
         self.bake.mark_started(slot, version)
-        self._try_to_save()  # if not saved, only its failures count, not daemon restarts
+        self._try_to_save()  # if not saved, daemon restarts do not count against the revision
 
     def old_replicas_missing_revision(
         self, places: AssignedReplicas, revisions: DeploymentsByRevision

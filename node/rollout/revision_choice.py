@@ -1,9 +1,9 @@
 """Chooses the revision that a replica runs: the first candidate without an obstacle.
 
 The hub, an offline bundle, a takeover and a rollback differ only in their candidates. Every
-candidate must be stored, eligible on this device, not failed, and in an open wave. This is the
-device's check of the hub, and a security boundary. A neighbour's record of the revision that it
-ran takes the place of the open wave (`node.failover.revision_records`).
+candidate must be stored, eligible on this device, not failed, and in an open wave. This is how the
+device checks the hub's decisions, so it is a security boundary. No open wave is needed if a
+neighbour has recorded that it ran the revision (`node.failover.revision_records`).
 """
 
 from collections.abc import Collection, Iterable
@@ -95,9 +95,9 @@ def assigned_candidate(
 ) -> Candidate:
     """Return the candidate for a replica in the hub's assignment.
 
-    The hub may not know yet that a revision has failed here, so that is no refusal. A revision that
-    was accepted before needs no open wave if the saved replica list was damaged. Neither
-    justifies a downgrade.
+    The hub may not know yet that a revision has failed here, so assigning that revision is not a
+    violation. If the saved replica list was damaged, a revision that this device accepted before
+    needs no open wave. Neither exception allows a downgrade.
     """
     gates = rules.device.rollout_gates
     key = (place.slot, place.version)
@@ -122,7 +122,8 @@ def assigned_candidates(
     elif place.version == recorded_revision(place.slot, rules) and _may_continue(place, rules):
         return (replace(candidate, is_admitted=True),)
     elif place.term > 1 and place.slot in rules.device.planned:
-        # The hub may know of a revision whose record has not come here, as on a new device.
+        # The hub may know of a revision whose record has not reached this device, for example
+        # because the device is new.
         fallback = replace(place, version=newest.fallback)
         if is_superseded(place.version, newest):
             return candidate, Candidate(fallback, "assignment")
@@ -160,14 +161,15 @@ def takeover_candidates(slot: str, term: int, rules: PlacementRules) -> Candidat
 
 
 def _continuations(place: ReplicaPlace, rules: PlacementRules) -> Candidates:
-    """Return a takeover's candidates, whatever its data; ``place`` has the newest revision."""
+    """Return a takeover's candidates, ignoring the data; ``place`` has the newest revision."""
     device = rules.device
     newest = rules.deployments.get(place.deployment)
     if newest is None or newest.rollout is None or not newest.fallback:
         return (Candidate(place, "takeover"),)
     is_joining = newest.together and place.slot not in device.planned and rules.allows(place)
     if is_joining and device.rollout_gates.has_begun_here(newest):
-        # Only its updated group brings it here. An older revision would be removed again at once.
+        # The replica comes here only with its updated group. An older revision would be removed
+        # again at once.
         return (Candidate(place, "takeover", is_admitted=True),)
     recorded = replace(place, version=recorded_revision(place.slot, rules))
     if _may_continue(recorded, rules):
@@ -181,9 +183,10 @@ def _continuations(place: ReplicaPlace, rules: PlacementRules) -> Candidates:
 
 
 def _is_added_in_open_wave(place: ReplicaPlace, rules: PlacementRules) -> bool:
-    """Return whether a replica has no older revision to run, and its lost owner could update it.
+    """Return whether a replica has no older revision, and its failed owner's wave is open.
 
-    After a rename, its predecessor is gone, so waiting for this device's wave would be an outage.
+    After a rename, the replica's predecessor is gone, so waiting for this device's own wave would
+    cause an outage.
     """
     newest = rules.deployments[place.deployment]
     planned = rules.device.planned.get(place.slot)
@@ -200,8 +203,8 @@ def _is_added_in_open_wave(place: ReplicaPlace, rules: PlacementRules) -> bool:
 def _may_continue(place: ReplicaPlace, rules: PlacementRules) -> bool:
     """Return whether a replica may keep the revision that it had on a neighbour.
 
-    Unless its data needs it, it keeps no halted revision, and no superseded blue-green one, which
-    may never have been promoted.
+    Unless its data requires that revision, the replica does not keep one whose rollout was halted.
+    Nor does it keep a superseded blue-green revision, which may never have been promoted.
     """
     signed = rules.deployment_for_replica(place)
     newest = rules.deployments[place.deployment]
@@ -218,8 +221,8 @@ def _may_continue(place: ReplicaPlace, rules: PlacementRules) -> bool:
 def refused_takeovers(slots: Collection[str], rules: PlacementRules) -> dict[str, str]:
     """Return the replicas for which this device has no revision to run, with the reason.
 
-    If that revision allows one elsewhere, the rest of its co-location group is refused too, so that
-    another device takes all of it.
+    If the revision would let such a replica run on another device, the rest of its co-location
+    group is refused too, so that the other device takes the whole group.
     """
     refused = {}
     groups = {}
@@ -251,11 +254,13 @@ def rollback_target(
     """Return the replica at the revision to roll back to, or None if there is none.
 
     The candidates are the old side of a blue-green rollout, the deployment's signed rollback
-    target, and the replica's previous revision. One that has failed here is the last resort, and
-    only if it has no rollback target itself: it was then being retried until the update.
+    target, and the replica's previous revision. A candidate that has failed here is the last
+    resort. It qualifies only if it has no rollback target itself, because the device was then
+    retrying it until the update.
 
-    Commands such as `scale` sign revisions without a target, because the program stays the same.
-    For a replica that missed the revision before, such a revision is an update nevertheless.
+    Commands such as `scale` sign revisions without a rollback target, because the program stays the
+    same. But for a replica that missed the preceding revision, such a revision is still an update,
+    and can be rolled back.
     """
     signed = rules.deployment_for_replica(place)
     previous = bake.before.get(place.slot, 0)

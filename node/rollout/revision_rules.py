@@ -38,7 +38,7 @@ class Candidate(Struct, frozen=True):
 
     place: ReplicaPlace
     source: Literal["assignment", "bundle", "takeover", "fallback", "current", "rollback"]
-    """A ``fallback`` is tried only if the rollout is closed to the candidate before it."""
+    """The candidate's origin. A ``fallback`` is tried only if the one before it is ``closed``."""
     is_admitted: bool = False
     """Whether this device's own records allow the revision, so that no wave needs to be open."""
 
@@ -150,7 +150,10 @@ def is_maintenance_window_open(window: Window | None, at: float | None, node: st
 def check_update(
     newest: Deployment, gates: RolloutGates, node: str, *, is_running: bool
 ) -> Obstacle | None:
-    """Return why a replica must not begin the newest revision; a running one needs the window."""
+    """Return why a replica must not start the newest revision, or None.
+
+    Only a running replica has to wait for the maintenance window.
+    """
     rollout = newest.rollout
     if rollout is None or not newest.fallback:
         return None

@@ -35,7 +35,7 @@ class SecretPin(Struct, frozen=True, kw_only=True):
     """The secret versions of one replica. It is stored on disk."""
 
     versions: dict[str, int]
-    """The versions that the replica last ran with successfully, or started with."""
+    """The versions that the replica last ran with successfully, or first started with."""
     spec: str = ""
     """The hash of the replica's container spec with these versions."""
     target: dict[str, int] = {}
@@ -54,11 +54,11 @@ class RotationSample(Struct, frozen=True, kw_only=True):
     status: ReplicaStatus
     process_key: str = ""
     has_values: bool = True
-    """Whether its container has been given the versions that it should use."""
+    """Whether the replica's container has been given the versions that it should use."""
     failures: int = 0
     """Consecutive exits and failed health checks."""
     probed_at: float | None = None
-    """When its last probe passed, infinity without a health check, or None if it failed."""
+    """When the last probe passed; infinity without a health check, and None if it failed."""
     problem: str = ""
 
     @property
@@ -92,10 +92,11 @@ class SecretRotation(Struct, kw_only=True):
         *,
         can_wait: bool,
     ) -> None:
-        """Pin the versions that a replica must use now; ``newest`` has all that it needs.
+        """Pin the secret versions that a replica must use now.
 
-        ``spec_with`` returns the hash of its container spec. A container that is replaced anyway
-        gets the newest values, unless they are known to be broken.
+        ``newest`` has the newest version of every secret that the replica needs. ``spec_with``
+        returns the hash of its container spec. A container that is replaced anyway gets the newest
+        values, unless they are known to be broken.
         """
         pin = self.pins.get(slot) or SecretPin(versions=dict(newest))
         old = {name: pin.versions.get(name, version) for name, version in newest.items()}
@@ -107,7 +108,7 @@ class SecretRotation(Struct, kw_only=True):
             self._begin(slot, newest)
 
     def keep_only(self, slots: Collection[str]) -> None:
-        """Forget all other replicas."""
+        """Forget all replicas except these."""
         self.pins = {slot: each for slot, each in self.pins.items() if slot in slots}
         self._timers = {slot: each for slot, each in self._timers.items() if slot in slots}
 
@@ -126,7 +127,7 @@ class SecretRotation(Struct, kw_only=True):
             testing = [each for each in replicas if self._is_testing(each.status.slot)]
             for sample in testing:
                 self._bake(sample, deployments.get(name), now)
-            if not testing:  # else the next pass first pins the result
+            if not testing:  # otherwise the next pass must first pin the test's result
                 self._begin_next(replicas, deployments.get(name), newest)
 
     def next_check_time(self) -> float:
@@ -136,8 +137,8 @@ class SecretRotation(Struct, kw_only=True):
     def annotate(self, status: ReplicaStatus, newest: SecretVersions) -> ReplicaStatus:
         """Return a replica's status with its rotation state.
 
-        It compares with ``newest``, so a report never lists a new value as stored while the replica
-        seems to be done with it.
+        The pinned versions are compared with ``newest``. Otherwise a report could list a new value
+        as stored while the replica appears to have finished its rotation.
         """
         pin = self.pins.get(status.slot)
         if pin is None:

@@ -66,7 +66,7 @@ class LocalReplica(Struct, frozen=True, kw_only=True):
     is_exempt: bool = False
     """Whether the replica may be unhealthy without blocking the updates of other replicas."""
     is_broken: bool = False
-    """Whether it is a service that fails at the revision that it should run."""
+    """Whether the replica is a service that fails at the revision that it should run."""
     is_colocated: bool = False
     """Whether its deployment sets ``together``."""
 
@@ -259,9 +259,10 @@ class UpdatePermits(Struct, kw_only=True):
     def _is_rollback_of_broken_group(
         self, slot: Slot, own: Mapping[Slot, LocalReplica], down: set[Slot]
     ) -> bool:
-        """Return whether a replica follows a co-located workload that fails after its rollback.
+        """Return whether a replica rolls back in a co-located group that is already broken.
 
-        The replicas of one workload still take turns.
+        That is so if another workload of the group still fails after its rollback. The replicas of
+        one workload roll back one at a time regardless.
         """
         target = self._wants[slot]
         if not own[slot].is_colocated or target > own[slot].version:
@@ -271,7 +272,10 @@ class UpdatePermits(Struct, kw_only=True):
         return any(each.is_broken and each.version == target for each in own.values())
 
     def _next_slot(self, name: str, inputs: UpdatePermitInput) -> Slot | None:
-        """Return the replica of a deployment to update next; a failing one would block the rest."""
+        """Return the next replica of a deployment to update.
+
+        Failing replicas go first, because they would block the others.
+        """
         broken = {slot for slot, each in inputs.replicas.items() if each.is_broken}
         for slot in sorted(self._wants, key=lambda each: (each not in broken, each)):
             version = self._wants[slot]
