@@ -158,7 +158,8 @@ def select_replicas_to_roll_back(
     if not starting and (broken := scope.broken_after_rollback):
         starting = _select_other_workloads(inputs, usage, _safe_to_revert(scope, leaving), broken)
     decision = _decision(inputs, usage, starting.union(unhealthy), frozenset())
-    # Units that rolled back alone only need the assignment, and use no budget.
+    # Replicas that their devices have already rolled back need only the assignment, and use no
+    # budget.
     return replace(decision, starting=decision.starting | rolled_back)
 
 
@@ -168,7 +169,7 @@ def _select_other_workloads(
     candidates: Iterable[RolloutReplica],
     stalled: Collection[str],
 ) -> frozenset[str]:
-    """Select replicas as if the ``stalled`` ones used no budget, except of their own workloads."""
+    """Select replicas of other workloads, as if the ``stalled`` replicas used no budget."""
     workloads = set(map(workload_of, stalled))
     others = (unit for unit in candidates if workload_of(unit.slot) not in workloads)
     counted = [unit for unit in usage.counted if unit.slot not in stalled]
@@ -178,7 +179,11 @@ def _select_other_workloads(
 def _safe_to_revert(
     scope: RolloutScope, candidates: Iterable[RolloutReplica]
 ) -> Iterable[RolloutReplica]:
-    """Leave out the groups and dependencies of working replicas whose workload has broken."""
+    """Filter out the candidates whose rollback could break a replica that still works.
+
+    If a workload fails after its rollback, the dependencies of its working replicas stay on the new
+    revision. With ``together``, only the groups that are already broken are rolled back.
+    """
     broken = scope.broken_after_rollback
     if scope.together:
         groups = set(map(colocation.colocation_group_key, broken))
@@ -250,7 +255,7 @@ def _select(
         if not needed.isdisjoint(awaited) or any(map(canaries.must_wait, units)):
             continue
         counted = [each for each in units if not _is_exempt(inputs.memory, each)]
-        # Units that are already down cost nothing, or unhealthy ones would wait for ever.
+        # Replicas that are already down cost nothing, or unhealthy ones would wait for ever.
         costs = sum(each.slot not in unavailable for each in counted)
         is_repair = not members.isdisjoint(may_repair)
         is_idle = len(down) == len(usage.counted) if is_repair else not usage.counted
@@ -260,7 +265,7 @@ def _select(
             canaries.add(units)
             continue
         unit = counted[0]
-        # Two unhealthy units must not wait for each other.
+        # Two unhealthy replicas must not wait for each other.
         waits_for_down = unit.healthy and not is_repair
         blocker = admission.site_blocker(unit.site, unit.node, waits_for_down=waits_for_down)
         if (is_alone or admission.has_room(costs)) and not blocker:
@@ -279,7 +284,8 @@ def _update_groups(
     A group may exceed the disruption budget; it is then updated when no other replica is.
     """
     groups: dict[str, list[RolloutReplica]] = {}
-    # One site's new setting does not queue behind all the devices that it leaves unchanged.
+    # Devices with new values go first, so that a change to one site does not wait for all the
+    # devices that it leaves unchanged.
     first = {unit.node for unit in scope.units if unit.has_new_values}
     for unit in sorted(candidates, key=lambda each: (each.node not in first, _order(scope, each))):
         place = colocation.colocation_group_key(unit.slot) if scope.together else unit.slot
@@ -291,7 +297,8 @@ def _admission(inputs: RolloutInput, usage: _BudgetUsage, down: set[str]) -> Adm
     allowed = max_unavailable(inputs.rollout, inputs.scope)
     admission = Admission(allowed, is_one_per_site=inputs.rollout.group_by == "site")
     for unit in usage.counted:
-        # A stalled update must leave the site's turn to a dependency on another device.
+        # A stalled update must not use up its site's turn, because it may be waiting for a
+        # dependency on another device.
         is_stalled = inputs.scope.has_site_needs and unit.slot in down
         if unit.slot in usage.changing and not is_stalled:
             admission.admit(unit.site, unit.node)

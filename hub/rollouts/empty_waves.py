@@ -95,7 +95,8 @@ def _movable(
             continue
         newest = spec[0]
         assigned = fleet.previous_places.get(slot, {}).values()
-        # A bundle's move ignores the window, and a device that still lists a replica may be dead.
+        # A move in an offline bundle would ignore the maintenance window. And an offline device
+        # that last reported one of the deployment's replicas may be dead.
         has_window = newest.rollout is not None and newest.rollout.window is not None
         if not device.is_reporting and (has_window or newest.name in map(deployment_of, reported)):
             return

@@ -9,9 +9,9 @@
 - It also gets the operator's latest rollout command, if that promotes or aborts. Other commands
   concern only the hub.
 
-Reports change constantly, so those selected when a wave started are kept and stored. Each new one
-would be sent to a thousand devices, and its author may be drained by then. Replacements are
-selected only when one becomes invalid.
+Reports change constantly, so the ones selected when a wave started are kept and stored. Otherwise
+each new report would be sent to a thousand devices, and its author may be drained by then. A report
+is replaced only when it becomes invalid.
 
 A device gets only reports that it can read, so enough are selected for each schema number, where
 available. Newer devices can read the older reports too.
@@ -38,7 +38,7 @@ from hub.rollouts.manager import RolloutState
 from hub.rollouts.models import RolloutScope
 
 STANDBY_REPORT_BYTES_MAX = 256 * KIB
-"""Leaves room in a device's message for the reports that its own updates need."""
+"""The most bytes of reports sent for possible takeovers; the device's own updates need room."""
 
 
 class SignedHealthReport(Struct, frozen=True, kw_only=True):
@@ -46,7 +46,7 @@ class SignedHealthReport(Struct, frozen=True, kw_only=True):
 
     device: str
     node: str
-    """The name for which the report counts: that of its device, or of a lost canary."""
+    """The device name that the report counts for: its author's, or that of a lost canary."""
     member: str
     """Digest of the reporting device's enrolment record."""
     report: CachedDocument
@@ -384,7 +384,7 @@ def _needed_proofs(
     selected = sources.evidence[name]
     running = _slots_on_new_revision(status.replicas, scope)
     assigned = _slots_on_new_revision(assignment.replicas if assignment else (), scope)
-    # Removing a slot of the new revision counts as a rollback too.
+    # Removing a replica of the new revision counts as a rollback too.
     updates = bool(assigned - running)
     rolls_back = bool(running - assigned) or name in _rollbacks_with_data(sources, status)
     if assignment and assignment.ahead:  # an earlier offline bundle may have updated the device

@@ -38,15 +38,15 @@ class RolloutReplica(Struct, frozen=True, kw_only=True):
     site: str = ""
     wave: int = 0
     has_new_values: bool = False
-    """Whether the revision changes what its placeholders stand for on its device."""
+    """Whether the revision changes the values of the replica's placeholders on its device."""
     has_moved: bool = False
-    """Whether it has come to its device by a failover or a move."""
+    """Whether the replica came to its device by a failover or a move."""
     reports_for: str = ""
     """The lost device of the first wave for which this replica's result counts."""
     needs: tuple[str, ...] = ()
     """The replicas on the same device or site that this one depends on, even indirectly."""
     missing_need: str = ""
-    """A workload that its update needs, and that is offline or unschedulable at its site."""
+    """A workload that the update needs, and that is offline or unschedulable at the site."""
     replaces: tuple[str, ...] = ()
     """The replicas that the new revision removes, and that must stop before this one starts."""
     is_required: bool = False
@@ -61,29 +61,29 @@ class RolloutReplica(Struct, frozen=True, kw_only=True):
     is_failing: bool = False
     """Whether the replica was started but does not stay healthy."""
     is_broken: bool = False
-    """Whether it is a failing service, including one that is left running while unhealthy."""
+    """Whether the replica is a failing service, even one that is left running while unhealthy."""
     is_switching: bool = False
-    """Whether its previous container serves while the present one starts."""
+    """Whether the replica's previous container still serves while the new one starts."""
     is_restoring: bool = False
     is_outside_hours: bool = False
-    """Whether its operating hours keep it stopped, so that it cannot be tested."""
+    """Whether the replica is stopped outside its operating hours, and so cannot be tested."""
     is_canary_exempt: bool = False
-    """Whether it is held or stopped. Its pass proves nothing, so it is updated late."""
+    """Whether the replica is held or stopped. Its pass proves nothing, so it is updated late."""
     unverified: str = ""
-    """The code of its condition ``unverified`` on the new revision, or ``stopped``, or ""."""
+    """Why the new revision is untested: the ``unverified`` condition's code, or ``stopped``."""
     proved: bool = False
     """Whether this replica passed its health checks on the new revision."""
     bad: bool = False
     """Whether this replica failed on the new revision."""
     online: bool = True
     reconnect_by: float = 0.0
-    """When its device should be back after a restart of the broker; 0.0 if it already was."""
+    """When the device should be back after a restart of the broker; 0.0 if it already is."""
     presence_since: float = 0.0
     """When its device last went offline or came back; 0.0 if it did neither."""
     is_withheld: bool = False
-    """Whether it does not start before its wave, because its site runs a revision without it."""
+    """Whether the replica starts only in its wave, because its site's revision lacks it."""
     has_replaced: bool = False
-    """Whether it is new on a device that has yet to stop a replica which is no longer assigned."""
+    """Whether the replica is new on a device that has yet to stop an unassigned replica."""
     can_roll_back: bool = True
     """Whether the previous revision has this replica and may run on this device."""
     reason: str = ""
@@ -91,7 +91,7 @@ class RolloutReplica(Struct, frozen=True, kw_only=True):
 
     @property
     def is_untestable(self) -> bool:
-        """Return whether it is stopped, or its device cannot tell when its hours begin."""
+        """Return whether the replica is stopped, or has operating hours but no reliable clock."""
         return self.unverified in {"clock", UNVERIFIED_STOPPED}
 
     @property
@@ -120,11 +120,14 @@ class RolloutScope(Struct, frozen=True, kw_only=True):
     """Whether all replicas on a device are updated together."""
     has_site_needs: bool = False
     has_older_devices: bool = False
-    """Whether the first wave is lost, and a device would not accept `reports_for`."""
+    """Whether the first wave's devices are lost, and some device does not support `reports_for`."""
     has_spare_canary: bool = False
     """Whether the first wave names a second device, for releases while the first is down."""
     awaits_reconnects: bool = False
-    """Whether any recent disconnect delays the end, not only a broker restart (schema 12)."""
+    """Whether the rollout ends only after waiting for every device that disconnected recently.
+
+    Before schema 12, it waits only for devices that a restart of the broker disconnected.
+    """
     unschedulable: tuple[tuple[int, str], ...] = ()
     """The wave and ID of each per-site or per-device replica that cannot be scheduled."""
     control: Control | None = None
@@ -135,7 +138,7 @@ class RolloutScope(Struct, frozen=True, kw_only=True):
     """Whether other replicas keep an old revision, because the new one rules them out."""
     strays: tuple[UnexpectedUpdatedReplica, ...] = ()
     revoked: frozenset[str] = frozenset()
-    """The devices that a wave names, and that were revoked and not replaced under that name."""
+    """The devices named in a wave that were revoked, and not replaced under the same name."""
     presence_known_at: float = 0.0
     """When a restarted hub will know which devices are online. No update starts before then."""
 
@@ -150,7 +153,7 @@ class RolloutScope(Struct, frozen=True, kw_only=True):
 
     @property
     def has_canaries(self) -> bool:
-        """Return False if all replicas are held or stopped, so that none can test."""
+        """Return False if all replicas are held or stopped, so that none can test the revision."""
         return not (self.units and all(unit.is_canary_exempt for unit in self.units))
 
     @property
@@ -161,7 +164,7 @@ class RolloutScope(Struct, frozen=True, kw_only=True):
 
     @property
     def broken_after_rollback(self) -> frozenset[str]:
-        """Return the replicas that are down on the old revision, as they or a dependency fail."""
+        """Return the replicas that are down on the old revision as they or a dependency fail."""
         down = [unit for unit in self.units if unit.running == self.fallback and not unit.healthy]
         affected = self.with_dependants(unit.slot for unit in down if unit.is_broken)
         return affected.intersection(unit.slot for unit in down)
@@ -199,7 +202,7 @@ class RolloutProgress(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=T
     paused: str = ""
     """Why the hub paused the rollout automatically, or "" if it did not."""
     is_wave_empty: bool = False
-    """Whether the cause of that pause is that the wave has no replica to test."""
+    """Whether the hub paused the rollout because the wave has no replica to test."""
     accused: tuple[str, ...] = ()
     """The replicas whose failure made the hub pause the rollout."""
     began_healthy: bool = False

@@ -1,6 +1,7 @@
 """Puts a canary that has left its device back into the first wave.
 
-The devices check this themselves (`edge.trust.moved_canaries`), so all must have that rule.
+The devices verify this themselves (`edge.trust.moved_canaries`), so it applies only if all of them
+run a release that has the rule.
 """
 
 from collections.abc import Mapping

@@ -23,7 +23,8 @@ def with_dependencies(
         return tuple(units)
     index = _DependencyIndex(deployment)
     resolved = {}
-    # A workload has more dependencies than any that it needs, so those are resolved first.
+    # A workload has more dependencies than any workload that it needs, so this order resolves
+    # dependencies first.
     named = ((workload_of(each.slot), each) for each in units)
     for name, unit in sorted(named, key=lambda each: len(needs[each[0]])):
         awaited = [each for needed in needs[name] for each in index.replicas(unit, needed)]
@@ -38,7 +39,7 @@ def with_dependencies(
 
 
 def _with_dependants_waves(units: Sequence[RolloutReplica]) -> tuple[RolloutReplica, ...]:
-    """Bring a held or stopped replica forward to the wave of a numbered one that waits for it."""
+    """Move each held or stopped replica forward to the earliest wave of those that need it."""
     earliest: dict[str, int] = {}
     for unit in units:
         for slot in unit.needs:

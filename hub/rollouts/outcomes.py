@@ -1,4 +1,4 @@
-"""Remembers which revisions were rolled back; a rollout's record ends with the next deploy."""
+"""Remembers which revisions were rolled back, as the next deploy replaces a rollout's record."""
 
 from collections.abc import Collection
 

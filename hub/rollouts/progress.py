@@ -2,9 +2,11 @@
 
 A wave starts when the new revision has passed its health checks on every online device of the
 earlier waves, and there are enough signed health reports for the next wave's devices
-(`edge.rollout`). An operator's promote starts it regardless. Nothing is waited for beyond the
-deadline, except offline devices, their share of the disruption budget, closed windows and
-operating hours. A blue-green rollout is done only when the operator promotes it.
+(`edge.rollout`). An operator's promote starts it regardless. A blue-green rollout is done only when
+the operator promotes it.
+
+The progress deadline limits every wait, except those for offline devices, for the disruption budget
+that they use, for a closed maintenance window and for operating hours.
 """
 
 from collections.abc import Iterable, Mapping
@@ -75,7 +77,7 @@ def _is_tested(inputs: RolloutInput) -> bool:
 
 
 def _conclusive_units(inputs: RolloutInput) -> list[RolloutReplica]:
-    """Return the replicas, except held and stopped ones, and at sites that lack a dependency."""
+    """Return the replicas that are not held or stopped, and whose site lacks no dependency."""
     halted = {unit.site for unit in inputs.scope.units if unit.missing_need}
     return [e for e in inputs.scope.units if not (e.site in halted or e.is_canary_exempt)]
 
@@ -161,7 +163,7 @@ def resume_refilled_wave(inputs: RolloutInput) -> RolloutProgress:
 
 
 def _empty_wave_reason(inputs: RolloutInput) -> str:
-    """Return the text by which a hub that was downgraded to 0.3.0 recognises this pause."""
+    """Return the reason for the pause. A hub that is downgraded to 0.3.0 recognises this text."""
     wave = inputs.memory.wave + 1
     version = inputs.scope.version
     advice = "deploy again to choose other devices, or promote to skip the wave"
@@ -232,7 +234,8 @@ def _unschedulable_canaries(inputs: RolloutInput) -> list[str]:
 def _untested_workloads(inputs: RolloutInput, wave: int) -> set[str]:
     """Return the workloads of later waves that have passed on none of their canaries.
 
-    A site's devices run different workloads, so the reports of half of them do not cover all.
+    A site's devices run different workloads, so health reports from half of the devices may not
+    cover every workload.
     """
     units = inputs.scope.units
     ignored = inputs.memory.ignored_replica_ids

@@ -47,7 +47,7 @@ class Turn(Struct, frozen=True, kw_only=True):
     started_at: float
     has_failed: bool = False
     health: HealthTimer = HealthTimer()
-    """The bake time of an older device, which cannot measure it."""
+    """Times the bake time for a device whose release is too old to do that itself."""
 
 
 class Rotation(Struct, frozen=True, kw_only=True):
@@ -90,9 +90,9 @@ class _Device(Struct, frozen=True, kw_only=True):
     outdated: frozenset[str]
     """The short names of the secrets of which it has only an older value."""
     places: tuple[ReplicaPlace, ...]
-    """Its replicas of the deployment's services."""
+    """The device's replicas of the deployment's services."""
     users: tuple[ReplicaPlace, ...]
-    """Those of its replicas that use secrets."""
+    """The replicas in `places` that use secrets."""
     reported: Mapping[str, ReplicaStatus]
 
     @property
@@ -102,7 +102,7 @@ class _Device(Struct, frozen=True, kw_only=True):
 
     @property
     def is_starting_up(self) -> bool:
-        """Return whether its report lacks a replica, as it does just after a daemon start."""
+        """Return whether the device's report lacks a replica, as just after a daemon start."""
         is_able = self.is_online and not self.status.not_ready_reason
         return is_able and any(each.slot not in self.reported for each in self.users)
 
@@ -207,7 +207,11 @@ def _outdated_secrets(
 
 
 def _online_devices(inputs: RotationInput) -> frozenset[str]:
-    """Return the online devices' names; neighbours notice a death long before the broker does."""
+    """Return the names of the online devices.
+
+    A device that its neighbours report as dead is left out, because they notice a failure long
+    before the broker does.
+    """
     links = neighbours.connectivity_by_device(inputs.statuses, {}, inputs.now)
     alive = (name for name, each in links.items() if each.state != "dead")
     return frozenset(name for name in alive if inputs.statuses[name].is_reporting)
@@ -267,7 +271,7 @@ class _Step:
         self.down_since = {key: self.before.down_since.get(key, went_down) for key in down}
         self.turns: dict[str, Turn] = {}
         self.stopped: set[str] = set()
-        """The devices that a failure holds up; they use none of the budget."""
+        """The devices that a failure blocks; they use none of the disruption budget."""
         self.is_by_site = rules.is_by_site(deployment)
         outdated = (e for e in self.devices.values() if e.is_online and self._outdated_users(e))
         self.unfinished_sites = {each.status.site for each in outdated if self.is_by_site}
@@ -343,7 +347,7 @@ class _Step:
         return None
 
     def _time_older_device(self, device: _Device, turn: Turn) -> Turn | None:
-        """Run the bake time for a device that cannot; return None once it has passed."""
+        """Track the bake time for a device with an older release; return None once it passed."""
         slots = {each.slot for each in device.users}
         down = [e for e in device.down if e[1] in slots and self.down_since.get(e) != -math.inf]
         if down:

@@ -137,7 +137,7 @@ def collect_rollout_replicas(
             units.append(_with_canary_exemption(spec, unit))
         else:
             place = _source(snapshot, slot, node)[1]
-            # The newest revision cannot run here; a rolled-back slot moves elsewhere.
+            # The newest revision cannot run here. A replica that was rolled back moves elsewhere.
             if place and place.version != newest.version:
                 pinned[slot] = place.version
                 if old := replica_spec(slot, place.version, spec.superseded, spec.previous):
@@ -285,7 +285,7 @@ def _has_new_values(spec: RolloutSpec, workload: str, device: DeviceStatus) -> b
     if old is None:
         return False
     if old.held and old.held_program(device.site) and not new.held_program(device.site):
-        return True  # no other site can test the step from its held program
+        return True  # no other site can test the update from this site's held program
     if not new.value_tables:
         return False
     return substitution.device_values(old, device) != substitution.device_values(new, device)
@@ -313,7 +313,8 @@ def _withheld_replicas(
 ) -> Iterator[str]:
     """Yield the unassigned replicas that a superseded revision has removed from their site.
 
-    At the rollback target, they would run beside their successors or split their group.
+    If they started at the rollback target, they would run beside their successors or split their
+    co-location group.
     """
     superseded = {each.version for each in spec.superseded.values()}
     by_site: dict[str, set[int]] = {}

@@ -1,7 +1,8 @@
 """Gives a canary to each workload that the devices of the earlier waves do not run.
 
-Adding devices to the signed first wave would not do: the reports of half of them open the next
-wave, whichever workloads they run. New values get a canary among the devices that they apply to.
+Adding devices to the signed first wave would not be enough: reports from half of its devices open
+the next wave, whichever workloads they run. New placeholder values get their own canary, among the
+devices that they apply to.
 """
 
 from collections.abc import Iterable
@@ -11,7 +12,7 @@ from hub.rollouts.models import RolloutInput, RolloutReplica
 
 
 class WorkloadCanaries:
-    """The device that tests each workload which has passed nowhere, during one decision."""
+    """Tracks, during one decision, which device tests each workload that has not passed yet."""
 
     def __init__(self, inputs: RolloutInput) -> None:
         scope = inputs.scope
@@ -22,7 +23,8 @@ class WorkloadCanaries:
         promoted = scope.control.wave if scope.control else 0
         self._first_wave = 0 if scope.has_spare_canary and not promoted else promoted + 1
         if promoted and scope.control and scope.control.action != "promote":
-            # A later command also repeats a promotion's wave. Skipped waves lack the change.
+            # Commands after a promotion repeat its wave. If the earlier waves lack one of the
+            # changes, that wave needs a canary too.
             earlier = {_variant(unit) for unit in scope.units if unit.wave < promoted}
             if any(_variant(unit) not in earlier for unit in scope.units):
                 self._first_wave = promoted
