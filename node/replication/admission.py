@@ -31,7 +31,10 @@ def receiver_refusal(ledger: Ledger, spec: UnitSpec, device: str) -> str:
 
 
 def may_have_data(ledger: Ledger, spec: UnitSpec, device: str) -> bool:
-    """Return whether a neighbour's word about a unit counts: it may have run it, or got a copy."""
+    """Return whether to trust a neighbour's notices about a unit.
+
+    They are trusted if the neighbour may have run the unit's replicas, or received a copy.
+    """
     is_approved = secrets.withheld(ledger, f"{spec.unit.deployment}/", device) is None
     return is_approved or (ledger.may_run(device) and _is_eligible(ledger, spec, device))
 

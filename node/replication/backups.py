@@ -1,7 +1,7 @@
 """Starts and cancels the uploads and restores that the units' decisions ask for.
 
-Unlike orders, they take hours, and so run beside a unit's syncs. `node.backup` is imported only
-when a unit needs it.
+Unlike orders, uploads and restores take hours, so they run alongside a unit's syncs. `node.backup`
+is imported only when a unit needs it.
 """
 
 from collections.abc import Callable, Collection, Coroutine
@@ -29,22 +29,22 @@ FIRST_RETRY_DELAY = 2.0
 MAX_SEARCH_DELAY = 60.0
 FIRST_DOWNLOAD_DELAY = 15.0
 MAX_DOWNLOAD_DELAY = HOUR
-"""Each attempt to restore downloads the backup again."""
+"""The most seconds between attempts to restore; each attempt downloads the backup again."""
 Activity = Literal["", "upload", "maintenance", "restore"]
 
 
 class BackupHost(Protocol):
-    """The tasks and folders of a device. Coroutines raise `EdgeError`."""
+    """The background tasks and folders that backups need. Coroutines raise `EdgeError`."""
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> "Task[None]": ...
 
     async def local_copy_folder(self, unit: Unit) -> "Path": ...
 
     async def clear_staging(self, unit: Unit) -> "Path":
-        """Return the unit's staging folder, which then exists and has no data."""
+        """Create or empty the unit's staging folder, and return it."""
 
     async def seal_staging(self, unit: Unit) -> Snapshot:
-        """Check the copy in that folder, and make it durable."""
+        """Check the copy in the staging folder, and make it durable."""
 
 
 class _UnitWork(Struct):
@@ -53,13 +53,13 @@ class _UnitWork(Struct):
     is_cancelled: bool = False
     progress: RestoreProgress = RestoreProgress()
     settings: object = None
-    """What the last attempt to restore depended on. A change ends the wait for the next one."""
+    """The settings of the last attempt to restore. If they change, the next one starts at once."""
     table: object = None
     retry_delay: float = 0.0
     retry_at: float = 0.0
 
     def cancel(self) -> None:
-        if self.task and not self.is_cancelled:  # a second time would interrupt its clean-up
+        if self.task and not self.is_cancelled:  # a second cancel would interrupt its clean-up
             self.is_cancelled = True
             self.task.cancel()
 
@@ -79,7 +79,7 @@ class BackupRunner(Struct):
         return any(e.activity == "restore" or e.progress.staged for e in self._work.values())
 
     def activities(self, unit: Unit) -> set[Activity]:
-        """Return what runs for a unit's volumes, even under its name from before an edit."""
+        """Return the backup activities on a unit's volumes, even under an earlier unit ID."""
         return {v.activity for k, v in self._work.items() if v.task and k.overlaps(unit)}
 
     def observe(self, inputs: UnitInput, *, is_reserved: bool) -> BackupInput:
@@ -100,7 +100,7 @@ class BackupRunner(Struct):
         return replace(backup, restore=work.progress)
 
     def follow(self, decided: Collection[DecidedUnit], reserved: Collection[str]) -> None:
-        """Act on the decisions of one step. An operator's command has the ``reserved`` units."""
+        """Act on one step's decisions. The ``reserved`` units are left to an operator's command."""
         own = [each for each in decided if _is_responsible(each.inputs)]
         if own or self._is_used:
             self._manager().keep_only(_target(each.inputs) for each in own)
@@ -115,7 +115,7 @@ class BackupRunner(Struct):
             self._follow_restore(work, each.inputs, each.machine.decision)
 
     async def remove_stale_helpers(self) -> None:
-        """End any restic that the previous daemon has left, before its folder changes."""
+        """Remove restic containers left by the previous daemon, before their folder changes."""
         if self._is_used and self._may_have_helpers:
             await self._manager().remove_helpers()
             self._may_have_helpers = False
@@ -170,7 +170,7 @@ class BackupRunner(Struct):
     def _start(self, work: _UnitWork, activity: Activity, run: Coroutine[Any, Any, None]) -> None:
         work.activity = activity
         work.is_cancelled = False
-        self._may_have_helpers = True  # Podman may fail to remove this one
+        self._may_have_helpers = True  # Podman may fail to remove this task's helper
         work.task = self.host.spawn(run)
         work.task.add_done_callback(partial(self._end, work))
 

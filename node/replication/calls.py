@@ -38,7 +38,7 @@ from node.replication.versions import VersionPromoter
 DELETE_TIMEOUT = 50.0
 INSPECT_TIMEOUT = 25.0
 SLOW_CHECK_LIFETIME = 600.0
-"""Seconds for which another attempt to promote uses a check that outlasted the first attempt."""
+"""Seconds for which a repeated `promote` reuses a check that the first attempt timed out on."""
 
 
 class CopyCommands:
@@ -48,7 +48,7 @@ class CopyCommands:
         self._service = service
         self._coordinator = service.coordinator
         self._slow_check: tuple[UnitMachine | None, float] = (None, 0.0)
-        """The unit whose check outlasted the last promotion, and until when that check counts."""
+        """The unit whose check outlasted the last `promote`, and until when that check is valid."""
 
     def list_copies(self) -> Iterator[ListedVolume]:
         """Yield each volume of this device's copies."""

@@ -20,7 +20,7 @@ from node.replication.primary import PrimaryRules
 MOVE_POLL_INTERVAL = 0.1
 POLL_INTERVAL = 1.0
 EXCLUSIVE_STEPS = frozenset({"stopping", "handed-over", "starting"})
-"""The steps of a move that an update waits for. The copying before them can take hours."""
+"""The steps of a move that an update waits for. It does not wait for the hours of copying."""
 SUPERSEDED = "its volumes belong to a replica of a later revision"
 
 
@@ -85,7 +85,7 @@ def _finished_jobs(
 
 
 def _writers(decided: DecidedUnit) -> dict[str, int]:
-    """Return the revision that last wrote a unit's data, for each replica that may come to it."""
+    """Return the revision that last wrote a unit's data, for each replica that may open it."""
     inputs = decided.inputs
     record = inputs.record
     if record is None or (record.role in {"primary", "released"} and inputs.local.writer):
@@ -98,8 +98,9 @@ def _writers(decided: DecidedUnit) -> dict[str, int]:
 def _waits_outside_unit(decided: DecidedUnit, replicas: Collection[Replica]) -> dict[str, str]:
     """Return why replicas of other revisions must not start on a unit's volumes.
 
-    A workload that an update adds waits only while the unit does, because the update may need it.
-    That includes volumes that no replica of the unit mounts, as in the middle of a rename.
+    A workload that an update adds waits only while the unit waits, because the update may need that
+    workload. The unit's volumes include those that none of its replicas mounts, as in the middle of
+    a rename.
     """
     inputs = decided.inputs
     if not (inputs.settings and (inputs.owner or inputs.local.is_assigned)):
@@ -144,7 +145,10 @@ def next_step_at(
 def limit_failover(
     decided: Collection[DecidedUnit], failover: FailoverInput
 ) -> tuple[FailoverInput, frozenset[Slot]]:
-    """Keep replicas from leaving their data; also return the local ones whose data stays."""
+    """Return the failover input, constrained so that replicas do not leave their data.
+
+    Also return the local replicas whose data is not moving.
+    """
     held: set[Slot] = set()
     stuck: set[Slot] = set()
     released: set[Slot] = set()

@@ -100,7 +100,7 @@ class DataCoordinator(Struct, kw_only=True):
     _site: SiteObservation | None = None
     _units: SiteUnits = field(default_factory=SiteUnits)
     _regrouping: frozenset[str] = frozenset()
-    """The units that rest until their records have followed a change of the manifest."""
+    """The units that are paused until their records have been updated for a changed manifest."""
     _is_unsaved: bool = False
     _revisions: dict[str, RevisionInfo] = field(default_factory=dict)
     _announced: dict[str, bytes] = field(default_factory=dict)
@@ -199,7 +199,7 @@ class DataCoordinator(Struct, kw_only=True):
             raise TemporaryError("is busy with its own version of the data")
         machine = self.machines[unit.id]
         if isinstance(machine.order, ReceiveOrder):
-            self.driver.cancel(unit)  # its sender has given up
+            self.driver.cancel(unit)  # that sync's sender has given up
         change = machine.admit(inputs, sender, offer)
         self.loop.wakeup.set()
         if isinstance(change, str):
@@ -283,7 +283,7 @@ class DataCoordinator(Struct, kw_only=True):
         raise ConfigError(f"cannot promote {request.reference}: no {kind} at this site uses it now")
 
     def is_replacing(self, deployment: str, volume: str) -> bool:
-        """Return whether a volume is gone only until another version of it takes its place."""
+        """Return whether a volume is missing only while another version of it is put in place."""
         inputs = self.find_unit(deployment, volume)
         if inputs is None or (record := inputs.record) is None or not inputs.local.is_assigned:
             return False
@@ -355,7 +355,7 @@ class DataCoordinator(Struct, kw_only=True):
         return sorted(matches, key=lambda each: each.is_detached)
 
     def _find_units(self, site: SiteObservation) -> None:
-        """Find the units, and make the records follow them as far as that is possible now."""
+        """Find the units, and update the records to match them as far as is possible now."""
         for remaining in reversed(range(MAX_CHANGES_PER_STEP)):
             joinable = [name for name in self.records if self._is_undisputed(name)]
             self._units = site_units.find_units(site, self.records.values(), joinable)
@@ -374,7 +374,7 @@ class DataCoordinator(Struct, kw_only=True):
         )
 
     def _is_undisputed(self, name: str) -> bool:
-        """Return whether a unit's original is here, is checked, and has no rival."""
+        """Return whether a unit's original is here and checked, and no neighbour has one too."""
         machine = self.machines.get(name)
         inputs = self.inputs.get(name)
         if not (machine and inputs and isinstance(state := machine.state, PrimaryRules)):
@@ -383,7 +383,7 @@ class DataCoordinator(Struct, kw_only=True):
         return state.has_begun and not (state.start_condition or is_moving or inputs.primary)
 
     def _regroup(self, change: Regroup) -> bool:
-        """Replace records and their machines; return False if they are still at work."""
+        """Replace records and their machines; return False if that is not possible yet."""
         old = [self.records[name] for name in change.old]
         involved = [each.unit for each in (*old, *change.new)]
         busy = [e for e in involved if e.id in self.machines and self.machines[e.id].order]
@@ -500,7 +500,7 @@ class DataCoordinator(Struct, kw_only=True):
         self.driver.start(unit, order)
 
     def _save(self, unit: Unit, change: RecordChange) -> bool:
-        """Save a unit's record and log the change; return False if the disk refuses."""
+        """Save a unit's record and log the change; return False if the write fails."""
         if not self._write([unit.id], [change.record] if change.record else []):
             return False
         if change.event:
@@ -548,7 +548,7 @@ class DataCoordinator(Struct, kw_only=True):
             if notice := reporting.build_notice(self.machines[name], inputs):
                 details = reporting.build_details(self.machines[name], inputs)
                 bodies |= notices.encode_entries(inputs.unit, notice, details)
-        for key, body in bodies.items():  # first, so that a renamed unit is never missing
+        for key, body in bodies.items():  # announce first, so a renamed unit is never missing
             if body != self._announced.get(key):
                 self.loop.mesh.announce(key, body)
         for key in sorted(self._announced.keys() - bodies.keys()):

@@ -1,6 +1,6 @@
 """Writes and reads the list of current copies that the voters of ``strict`` replicas keep.
 
-The time for which a whole site has no power would otherwise count as replication lag.
+Without that list, the duration of a site-wide power cut would count as replication lag.
 """
 
 from math import inf
@@ -17,14 +17,14 @@ from node.replication.standbys import StandbySchedule
 STEP_MARGIN = 5.0
 """The most seconds until the primary's next step; a copy leaves the list that much earlier."""
 RANK_REFRESH_FRACTION = 0.5
-"""The part of ``max_lag`` after which `CurrentCopy.min_rank` changes; each voter then writes."""
+"""The fraction of ``max_lag`` between updates of `min_rank`; each costs every voter a write."""
 
 
 class CopyListWriter(Struct):
     """Lists a primary's current copies, in a form that rarely changes."""
 
     _listed: dict[str, tuple[CurrentCopy, float]] = field(default_factory=dict)
-    """Standby → its entry, and when that was made."""
+    """Standby → its entry, and when that entry was made."""
     _synced_at: dict[str, float] = field(default_factory=dict)
     """Standby → when its copy was current. Unlike the schedule, this has former standbys too."""
 
@@ -56,9 +56,10 @@ class CopyListWriter(Struct):
 def corrected_lag(
     inputs: UnitInput, copy: Snapshot | None, lag: float, *, is_measured: bool
 ) -> float:
-    """Return the most seconds of writes that a copy lacks, given what the clock says.
+    """Return the most seconds of writes that a copy lacks, corrected by the voters' list.
 
-    Unless ``is_measured`` since the daemon started, ``lag`` may come from a wrong wall clock.
+    ``lag`` is the estimate by the clock. Unless it ``is_measured`` since the daemon started, it may
+    come from a wrong wall clock.
     """
     recorded = inputs.recorded_copies
     if recorded is None or copy is None or copy.is_damaged:

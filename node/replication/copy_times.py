@@ -17,11 +17,11 @@ IDLE_TIMES_FILE = StateFile(
 """`Unit.key` → a copy, and the wall time of a later sync that found no changes."""
 SAVE_AFTER_LAG_FRACTION = 0.25
 MIN_SAVE_INTERVAL = 60.0
-"""Seconds; together with the fraction of ``max_lag``, this limits an idle standby's writes."""
+"""The least seconds between an idle standby's saves, or that fraction of ``max_lag`` if more."""
 
 
 class CopyTimes:
-    """Every sync's time is on a tmpfs, and an occasional one on the disk."""
+    """Saves the time of every sync on a tmpfs, and only occasionally on the disk."""
 
     def __init__(self, disk: StateFolder, run: StateFolder) -> None:
         self._disk = disk
@@ -29,7 +29,7 @@ class CopyTimes:
         self._idle = disk.load(IDLE_TIMES_FILE) or {}
 
     def save_boot_time(self, key: str, copy: Snapshot, taken_at: float) -> None:
-        with suppress(StoreError):  # then the wall time counts
+        with suppress(StoreError):  # the wall time is then used instead
             self._run.save(_boot_time_file(key), (copy.position, taken_at))
 
     def boot_time(self, key: str, copy: Snapshot) -> float | None:

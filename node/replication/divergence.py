@@ -1,12 +1,13 @@
-"""Classifies the data of a primary that another one has replaced.
+"""Classifies the data of a primary that another primary has replaced.
 
 - *Unchanged* since the sync from which its successor started: it becomes a copy.
 - A *tail*: it has only the writes that an automatic takeover may lose.
 - *Replaced*: the same, but an operator promoted the copy. It is never removed automatically.
 - A *fork*: anything else, including data of which too little is known.
 
-A tail takes two proofs. The successor announces the `Takeover` by which it got the data, and the
-former primary has stored that it was not forked. That flag is written only when it changes.
+Data counts as a tail only with two proofs. The successor announces the `Takeover` by which it got
+the data, and the former primary has stored ``is_fork = False``. That flag is written only when it
+changes.
 """
 
 from math import ceil
@@ -24,9 +25,9 @@ from node.replication.records import Divergence, History, UnitRecord
 from node.replication.standbys import StandbySchedule
 
 MAX_TAKEOVERS = 6
-"""What fits into a gossip entry. A device that has missed more of them returns with a fork."""
+"""The takeovers that fit into a gossip entry. A device that missed more returns with a fork."""
 REJOIN_GRACE = 30.0
-"""Seconds after its cable is plugged in again, in which a device finds its successor and stops."""
+"""Seconds that a device gets to find its successor and stop, after its link returns."""
 REPLACED = "current until an operator promoted another version"
 
 
@@ -92,7 +93,10 @@ class ForkDetector(Struct):
 
 
 def note_current_copies(record: UnitRecord, copies: CopyList) -> UnitRecord:
-    """Store which takeovers can leave a tail. A primary may sync on without learning of one."""
+    """Store the lowest rank of a copy whose takeover would leave only a tail here.
+
+    A primary may continue to sync without having learned of a takeover.
+    """
     if not copies.current:
         return record
     return record.with_divergence(min_rank=min(each.min_rank for each in copies.current))
@@ -119,7 +123,7 @@ def describe_takeover(copy: Snapshot, lag: int | None = None) -> Takeover:
 
 
 def note_offer(change: RecordChange, offer: SyncOffer) -> RecordChange:
-    """Add what a sender says about its data to the change with which a standby answers."""
+    """Add the takeovers in a sender's offer to the record change with which a standby answers."""
     record = change.record
     if record and record.role == "copy":
         return replace(change, record=record.with_divergence(takeovers=offer.takeovers))
@@ -142,7 +146,7 @@ def find_takeover(
 ) -> tuple[Takeover, Position] | None:
     """Return the takeover by which a winner got this original's data, and the common sync.
 
-    A restored disk lacks that sync.
+    Return None if there is no such takeover, or if a restored disk lacks that sync.
     """
     epochs = (*(each.epoch for each in lineage.ancestors), lineage.epoch)
     by_hash = {epoch_hash(lineage.generation, each): each for each in epochs}
@@ -209,7 +213,8 @@ def demote_loser(inputs: UnitInput, record: UnitRecord, winner: PeerData) -> Rec
 def after_comparison(inputs: UnitInput, record: UnitRecord, result: OrderResult) -> RecordChange:
     """Continue a demotion, given how the volumes compare with the successor's first state."""
     if (unchanged := result.snapshot) is None:
-        # Without a lease, containers write on while no daemon runs that could set the flag.
+        # Without a lease, containers keep writing while the daemon is down and cannot set the fork
+        # flag.
         settings = inputs.settings if inputs.failover != "strict" else None
         if settings and result.unsynced_for > settings.lag_limit:
             record = record.with_divergence(tail=None, is_replaced=False)

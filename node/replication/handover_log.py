@@ -1,7 +1,8 @@
 """A device's last outgoing and incoming handover of each unit (`edge.model.handovers`).
 
-Every entry follows from a role that is already on disk. So an entry that a crash or a full disk has
-kept from being saved is derived again, or at worst is missing, which never counts as a success.
+Every entry follows from a role that is already on disk. If a crash or a full disk prevents an entry
+from being saved, it is derived again. At worst it is missing, and a missing entry never counts as a
+success.
 """
 
 from msgspec import Struct
@@ -13,9 +14,9 @@ from edge.units import DAY, HOUR
 from node.replication.inputs import UnitInput
 
 RETENTION = DAY
-"""Seconds for which the log outlasts its last change. Each report has all of its entries."""
+"""Seconds for which the log is kept after its last change. Every report carries the whole log."""
 MIN_IDLE_TIME = HOUR
-"""Seconds that must pass in one run of the daemon too, because the wall clock may jump."""
+"""Seconds without a move in one run of the daemon before the log expires, as clocks may jump."""
 
 
 class HandoverLog(Struct, frozen=True):

@@ -25,7 +25,7 @@ from node.replication.triggers import CONNECTION_PREFIX
 
 GREETING_MAX_BYTES = 512
 NONCE = bytes(24)
-"""Each key encrypts a single message."""
+"""A fixed nonce is safe, because each key encrypts a single message."""
 MessageT = TypeVar("MessageT")
 
 

@@ -25,32 +25,32 @@ class PeerData(Struct, frozen=True, kw_only=True):
     """Whether the neighbour can be reached, and is able to run containers."""
     details: NoticeDetails = NoticeDetails()
     tolerated_for: float = 0.0
-    """The seconds for which it was already lost, but not yet declared dead."""
+    """The seconds for which the neighbour was already lost, but not yet declared dead."""
     side: Side = Side.UNKNOWN
-    """From its claim to the replicas, if it has one."""
+    """The neighbour's side of a network split, from its claim to the replicas if it has one."""
 
 
 class RevisionInfo(Struct, frozen=True, kw_only=True):
-    """What decides whether a revision needs a restore point."""
+    """The facts that decide whether a revision needs a restore point."""
 
     number: int = 0
     spec: int = 0
-    """A hash of its workloads, without their number and place."""
+    """A hash of the revision's workloads, ignoring their replica counts and preferred devices."""
     runs_jobs: bool = False
-    """Whether it has a job that runs once for each revision."""
+    """Whether the revision has a run-once job."""
     has_failed: bool = False
-    """Whether it has failed or was aborted, so that the data may already have its writes."""
+    """Whether the revision failed or was aborted, so that the data may already have its writes."""
 
 
 class LocalReplicas(Struct, frozen=True, kw_only=True):
     """The state of a unit's replicas on this device."""
 
     is_assigned: bool = False
-    """Whether any of its services is assigned here; for a unit of jobs, any job."""
+    """Whether any of the unit's services is assigned here; for a unit of jobs, any job."""
     is_fully_assigned: bool = False
     term: int = 0
     has_moved: bool = False
-    """Whether a replica that uses the data is past its first term, so that data may exist."""
+    """Whether a replica that uses the data is past its first term, so data may exist elsewhere."""
     is_running: bool = False
     """Whether a container uses the data."""
     is_stopped: bool = False
@@ -65,15 +65,15 @@ class LocalReplicas(Struct, frozen=True, kw_only=True):
     is_prepared: bool = False
     """Whether the images and secrets are here."""
     has_volumes: bool | None = None
-    """Whether Podman has any of its volumes; None until they have been listed."""
+    """Whether Podman has any of the unit's volumes; None until they have been listed."""
     missing_volumes: tuple[str, ...] = ()
     """The named volumes that Podman does not have."""
     removed_volumes: tuple[str, ...] = ()
-    """The volumes of earlier revisions that it does not have any more."""
+    """The volumes of earlier revisions that Podman no longer has."""
     stop_time: float = 0.0
     """The most seconds that the containers may take to stop."""
     start_time: float = 0.0
-    """The longest ``start_period`` of their health checks."""
+    """The longest ``start_period`` of the replicas' health checks."""
     revision: int = 0
     """The highest revision of the deployment's replicas here, including those of other units."""
     writer: int = 0
@@ -89,7 +89,7 @@ class MoveRequest(Struct, frozen=True, kw_only=True):
     """A signed request to move the unit away, or the shutdown of this device."""
 
     number: int
-    """The version of the drain's document, or the revision; 0 for a shutdown."""
+    """The version of the drain's document, or the revision with the move; 0 for a shutdown."""
     target: str = ""
     """The device that the operator chose, or "" for any."""
     is_due: bool = True
@@ -143,20 +143,20 @@ class UnitInput(Struct, frozen=True, kw_only=True):
     owner: str = ""
     """The device that the replicas belong to, or "" if that is unknown."""
     data_users: tuple[str, ...] = ()
-    """The unit's replicas, except those that only accompany the ones with volumes."""
+    """The unit's replicas, except those that have no volumes and are only co-located."""
     owner_term: int = 0
     other_owners: frozenset[str] = frozenset()
-    """The owner, and later ones that the hub, a voter or a neighbour names; never this device."""
+    """The owner, and any later owners that the hub, a voter or a neighbour names; never `me`."""
     is_part: bool = False
-    """Whether the replicas' other volumes still have a history of their own."""
+    """Whether this is only part of a unit, whose other volumes still have a separate history."""
     is_detached: bool = False
-    """Whether the replicas use another record, so that this one only keeps its data."""
+    """Whether the replicas use another record, so that this record only keeps its data."""
     local_original: UnitRecord | None = None
     """For a retired copy: this device's verified original of its volumes."""
     newest: RevisionInfo = RevisionInfo()
     local: LocalReplicas = LocalReplicas()
     peers: tuple[PeerData, ...] = ()
-    """One for each neighbour with a notice."""
+    """One entry for each neighbour that has a notice about the unit."""
     copies: tuple[PeerData, ...] = ()
     """The reachable neighbours' copies, including retired ones."""
     request: MoveRequest | None = None
@@ -169,7 +169,7 @@ class UnitInput(Struct, frozen=True, kw_only=True):
     in_contact: frozenset[str] = frozenset()
     """The neighbours that have been reachable long enough for their notices to be current."""
     heard: frozenset[str] = frozenset()
-    """Those that have been so long enough for a missing notice to mean that they have none."""
+    """The neighbours that have been reachable so long that a missing notice is conclusive."""
     absent_on_purpose: frozenset[str] = frozenset()
     """The neighbours that have announced a reboot, and are within its deadline."""
     shut_down: frozenset[str] = frozenset()
@@ -180,7 +180,7 @@ class UnitInput(Struct, frozen=True, kw_only=True):
     uptime: float = 0.0
     """Seconds since the daemon started."""
     failure_timeout: float = 0.0
-    """The longest failure timeout of the neighbours that have not been seen since then."""
+    """The longest failure timeout of the neighbours not seen since the daemon started."""
     has_met_peers: bool = True
     """Whether the neighbours' gossip has had time to arrive since the daemon started."""
     has_awaited_site: bool = True
@@ -194,11 +194,14 @@ class UnitInput(Struct, frozen=True, kw_only=True):
     side: Side = Side.MAJORITY
     """How well the device is connected now."""
     follows_clients: bool = False
-    """Whether the sides of a network split decide which of two originals stays."""
+    """Whether the side of a network split that clients could reach keeps its original."""
     lacks_lease: bool = False
     """Whether the replicas are ``strict``, and neither this device nor a neighbour may run them."""
     recorded_copies: CopyList | None = None
-    """With their lease: the copies that were current when they last ran, if the voters know."""
+    """The voters' list of the copies that were current when the replicas last ran.
+
+    None unless this device holds the lease and the voters have such a list.
+    """
     has_hub: bool = False
     new_epoch: int = 0
     """A random number, for an epoch that may begin in this step."""
@@ -223,7 +226,7 @@ class UnitInput(Struct, frozen=True, kw_only=True):
 
     @property
     def stored_volumes(self) -> tuple[str, ...]:
-        """Return the unit's named volumes, without those that it has gained since its record."""
+        """Return the unit's named volumes, except those added since its record was saved."""
         held = self.unit.limited_to(self.record.unit.all_volumes) if self.record else self.unit
         return held.volumes or self.unit.volumes
 
@@ -282,20 +285,20 @@ class RecordChange(Struct, frozen=True):
     lag: float | None = None
     """For a takeover: the most seconds of writes that the copy lacks."""
     cause: str = ""
-    """For the event of data that is given up: how it was classified."""
+    """How data that is given up was classified, for the event."""
 
 
 class UnitDecision(Struct, frozen=True, kw_only=True):
     """What to do with a unit whose record stays as it is."""
 
     order: Order | None = None
-    """Started unless the unit has an order in progress."""
+    """The order to start, unless the unit has one in progress."""
     wait: str = ""
     """Why the replicas may not start, or ""."""
     recovery: Condition | None = None
-    """The promotion that would end the wait, if only an operator can; or a restore's state."""
+    """The state of a restore, or the promotion that would end a wait that needs an operator."""
     stop: str = ""
-    """Why they must stop, or ""."""
+    """Why the replicas must stop, or ""."""
     is_waiting: bool = False
     """Whether to ask the neighbours for the data."""
     is_checking: bool = False

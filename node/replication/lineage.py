@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from edge.names import Counter
 
 MAX_ANCESTORS = 32
-"""A copy from a forgotten epoch counts as diverged, which errs on the side of keeping it."""
+"""The most epochs remembered. A copy from an older one counts as diverged, and so is kept."""
 EPOCH_LIMIT = 1 << 63
 EPOCH_STEP_LIMIT = 1 << 40
 EpochId = Annotated[int, Meta(ge=0, le=EPOCH_LIMIT - 1)]
@@ -32,9 +32,9 @@ class Takeover(Struct, frozen=True, array_like=True):
     """The snapshot from which a device started in place of another primary."""
 
     epoch: Counter
-    """Its `epoch_hash`."""
+    """The `epoch_hash` of the snapshot's epoch."""
     sync: Counter = 0
-    """0 if an operator replaced the data of that epoch with another version."""
+    """The sync number; 0 if an operator replaced that epoch's data with another version."""
     lag: Counter | None = None
     """The most seconds of writes that were lost; None if an operator promoted the copy."""
     taken_at: Counter = 0
@@ -51,9 +51,9 @@ class Lineage(Struct, frozen=True, kw_only=True):
     epoch: EpochId = 0
     """A random number."""
     generation: Counter = 0
-    """Of two versions of the data, the one with the higher generation counts."""
+    """Of two versions of the data, the one with the higher generation wins."""
     ancestors: Annotated[tuple[Position, ...], Meta(max_length=MAX_ANCESTORS)] = ()
-    """The newest comes last."""
+    """The snapshots from which the epochs began, the newest last."""
 
     def branch(
         self, sync: int, epoch: int, generation: int, in_use: Container[int] = ()
@@ -68,8 +68,8 @@ class Lineage(Struct, frozen=True, kw_only=True):
     def resume(self, sent: Position | None, random: int, in_use: Container[int]) -> "Lineage":
         """Return the next epoch of the same original, whose disk contains the sync ``sent``.
 
-        With None, this epoch has had no sync. The ID grows by a random step, because copies of one
-        generation are ranked by their epochs.
+        ``sent`` is None if this epoch has had no sync. The epoch's ID grows by a random step,
+        because copies of one generation are ranked by their epochs.
         """
         epoch = (self.epoch + 1 + random % EPOCH_STEP_LIMIT) % EPOCH_LIMIT
         if sent is None:
@@ -84,7 +84,7 @@ class Lineage(Struct, frozen=True, kw_only=True):
         return replace(self, epoch=epoch, ancestors=self.ancestors[: epochs.index(epoch)])
 
     def join(self, other: "Lineage", sync: int, in_use: Container[int]) -> "Lineage":
-        """Return this lineage with the past of another one, up to that one's snapshot ``sync``."""
+        """Return this lineage, with the history of ``other`` up to its snapshot ``sync`` added."""
         past = (*other.ancestors, Position(other.epoch, sync), *self.ancestors)
         return replace(self, ancestors=_trim(past, in_use))
 

@@ -1,7 +1,8 @@
 """Decides how well this device is connected, from its link and the neighbours that it reaches.
 
-A device without carrier has no clients. The exception is a pair that is cabled directly, where the
-loss of one device takes the other's carrier. A pair counts as such unless it had a gateway.
+A device without carrier has no clients. The exception is a pair of devices that are cabled
+directly, where one loses its carrier when the other fails. A pair is assumed to be cabled directly
+unless it had a gateway.
 """
 
 from collections.abc import Container
@@ -32,7 +33,7 @@ class LinkState(Struct, frozen=True, kw_only=True):
 
 
 class LinkReader(Protocol):
-    """Returns the link's state. A gateway with the address of one of the ``neighbours`` is none."""
+    """Returns the link's state. A gateway that is one of the ``neighbours`` does not count."""
 
     def __call__(self, neighbours: Container[str], now: float, *, is_urgent: bool) -> LinkState: ...
 

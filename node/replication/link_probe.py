@@ -19,7 +19,7 @@ MAX_UNANSWERED_PROBES = 3
 
 
 class LinkProbe:
-    """The real `LinkReader`. It never waits: a reply counts at the next call."""
+    """The real `LinkReader`. It never blocks: an ARP reply is read at the next call."""
 
     def __init__(self, on_change: Callable[[], None]) -> None:
         self._on_change = on_change
@@ -38,7 +38,7 @@ class LinkProbe:
             self._refresh()
         if self._route is None or self._route[1] in neighbours:
             return LinkState(has_carrier=self._has_carrier, reaches_gateway=False)
-        if self._arp is None:  # without CAP_NET_RAW, the route has to do
+        if self._arp is None:  # without CAP_NET_RAW, having a route must suffice
             return LinkState(has_carrier=True, reaches_gateway=True)
         if self._arp.read_activity().senders:
             self._unanswered = 0

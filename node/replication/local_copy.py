@@ -1,7 +1,7 @@
 """Decides when a primary updates the copy on its own disk, and when that copy is uploaded.
 
-The *local copy* gets the same syncs as a standby's. A unit without standbys takes its restore
-points from it. A backup uploads it, and nothing may change it meanwhile.
+The *local copy* gets the same syncs as a standby's copy. A unit without standbys takes its restore
+points from it. A backup uploads the local copy, which must not change during the upload.
 """
 
 import hashlib
@@ -20,7 +20,7 @@ FOLDER_PREFIX = "local"
 MAX_BACKUP_DELAY = 600.0
 """Seconds for which a backup waits for replicas that are starting, migrating or unhealthy."""
 BACKUP_SYNC_ATTEMPTS = 3
-"""One failed pause may be due to a burst of writes."""
+"""A backup's sync is retried, because one failed pause may be due to a burst of writes."""
 BACKUP_SYNC_RETRY_DELAY = 3.0
 
 
@@ -32,7 +32,10 @@ def folder_name(unit: Unit, existing: Container[str]) -> str:
 
 
 def replaces_standbys(inputs: UnitInput, record: UnitRecord) -> bool:
-    """Return whether no other copy is expected. A site that has lost its standby still needs it."""
+    """Return whether the local copy is the only copy that the unit is expected to have.
+
+    False at a site that has lost its standby, because it still needs one.
+    """
     if inputs.settings is None or not inputs.keeps_points:
         return False
     history = record.history
@@ -64,7 +67,7 @@ class LocalCopyRules(Struct):
     _retry_at: float = 0.0
 
     def step(self, inputs: UnitInput, marks: Marks, schedule: StandbySchedule) -> LocalCopyPlan:
-        """Decide while the original is in use, and is not moving."""
+        """Plan the next sync or upload. Called while the original is in use and not moving."""
         backup = inputs.backup
         has_ended = self._has_begun and not backup.is_uploading
         if self._copy and (has_ended or not _may_upload(inputs, self._copy.marks, marks)):

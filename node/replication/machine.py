@@ -59,7 +59,7 @@ class UnitMachine(Struct, kw_only=True):
 
     @property
     def is_idle(self) -> bool:
-        """Return whether no order is in progress, nor is a copy about to be inspected."""
+        """Return whether no order is in progress, and no copy is about to be inspected."""
         is_unknown = isinstance(self.state, StandbyRules) and not self.state.is_inspected
         return self.order is None and (bool(self.problem) or not is_unknown)
 
@@ -211,7 +211,8 @@ class UnitMachine(Struct, kw_only=True):
         state = self.state
         if record and record.role != "copy":
             return "has a version of the data that it has not given up yet"
-        # The container of a revision without the volumes runs on while its update waits for them.
+        # The container of an old revision without these volumes keeps running while its update
+        # waits for them.
         lacks_volumes = bool(inputs.unit.volumes) and inputs.local.has_volumes is False
         if inputs.local.is_running and not (lacks_volumes and self.decision.is_waiting):
             return "runs the replicas with data of its own"

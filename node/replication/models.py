@@ -77,13 +77,13 @@ class VolumeSpec(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Marks(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The last boot and update that some data has gone through; zeros from release 0.3.0.
+    """The last boot and update that the data has gone through; all zeros from release 0.3.0.
 
-    Boots or updates form a *series* until one of them has ended well.
+    Consecutive boots, or updates, form a *series*, which lasts until one of them ends well.
     """
 
     boot: EpochId = 0
-    """A random number."""
+    """A random number that identifies the boot."""
     boot_series: EpochId = 0
     is_unverified: bool = False
     """Whether the replicas have not been healthy since that boot."""
@@ -98,14 +98,14 @@ class Marks(Struct, frozen=True, kw_only=True, omit_defaults=True):
     ] = ()
     """The run-once jobs whose output is in the data, with their revisions. 0.4.0 drops it too."""
     is_updating: bool = False
-    """Whether that revision has yet to become healthy, and finish its one-time jobs."""
+    """Whether `revision` has yet to become healthy, and finish its run-once jobs."""
     is_retry: bool = False
-    """Whether the revision before it had failed."""
+    """Whether the revision before `revision` had failed."""
     spec: EpochId = 0
-    """The hash of that revision's workloads."""
+    """The hash of the workloads of `revision`."""
     update_series: EpochId = 0
     salt: EpochId = 0
-    """Keeps apart two series of updates that began from the same workloads."""
+    """Distinguishes two series of updates that began from the same workloads."""
     history: EpochId = 0
     """With `backup`: a random number that changes when the data may lack writes of its backups."""
 
@@ -121,7 +121,7 @@ class Snapshot(Struct, frozen=True, kw_only=True):
     lineage: Lineage
     sync: Counter
     taken_at: float = 0.0
-    """When it was taken, by the wall clock of the device that stores it."""
+    """When the snapshot was taken, by the wall clock of the device that stores it."""
     is_damaged: bool = False
     """For a stored copy: whether something other than a sync has changed its files."""
     marks: Marks = Marks()
@@ -132,7 +132,7 @@ class Snapshot(Struct, frozen=True, kw_only=True):
 
     @property
     def rank(self) -> tuple[int, int, int]:
-        """Return the order in which versions of the data count, the highest first."""
+        """Return the sort key for versions of the data; the highest wins."""
         return self.lineage.generation, self.lineage.epoch, self.sync
 
     def missing_volumes(self, unit: Unit) -> tuple[str, ...]:

@@ -14,9 +14,9 @@ from node.replication.models import Snapshot, SyncMode
 from node.replication.orders import OrderResult
 
 RETRY_DELAYS = (0.3, 0.7, 2.0, 4.0, 8.0, 15.0)
-"""Seconds between rounds over all targets, which outlast a short network break."""
+"""Seconds between rounds of attempts on all targets; together they outlast a short outage."""
 QUICK_COPY = 1.5
-"""Copying is repeated until it takes at most these seconds, so that the last sync is short."""
+"""Copying is repeated until a pass takes at most this many seconds, so the last sync is short."""
 MAX_COPIES = 3
 RECOPY_AFTER = 10.0
 PREPARATION_TIMEOUT = 1800.0
@@ -31,14 +31,14 @@ class MoveGoal(Struct, frozen=True, kw_only=True):
     """Why and where a unit should move. A move starts again if its goal changes."""
 
     cause: Literal["request", "shutdown", "return", "owner"]
-    """``return``: the replicas fail here. ``owner``: they are assigned to another device."""
+    """With ``return`` the replicas fail here; with ``owner`` another device is assigned them."""
     target: str = ""
     """The only possible target, or "" for any."""
     slots: tuple[str, ...] = ()
 
 
 class Move(Struct, kw_only=True):
-    """One attempt to reach a goal."""
+    """One attempt to move a unit to its `MoveGoal`."""
 
     goal: MoveGoal
     target: str = ""
@@ -82,7 +82,7 @@ class Move(Struct, kw_only=True):
         return self.is_stopping and now >= self._deadline
 
     def record(self, result: OrderResult, now: float, name: str) -> None:
-        """Record the end of a sync; ``name`` is the target's."""
+        """Record the end of a sync; ``name`` is the target device's name."""
         if self.is_stopping and result.problem and self._may_start_again(now):
             self._has_started_again = True
             self.is_stopping = False
@@ -100,7 +100,10 @@ class Move(Struct, kw_only=True):
             self._deadline = min(self._deadline, now + PREPARATION_TIMEOUT)
 
     def _may_start_again(self, now: float) -> bool:
-        """Allow a drain one more stop: its target may have restarted, or been drained too."""
+        """Return whether a drain may restart the replicas and try again, which it may do once.
+
+        Its target may have restarted, or been drained too.
+        """
         is_drain = self.goal.cause == "request" and not self.goal.target
         return is_drain and not (self._has_started_again or self.is_overdue(now))
 
@@ -156,7 +159,7 @@ class Move(Struct, kw_only=True):
             self.problem = f"{inputs.name(self.target)}: {standbys.UNREACHABLE}"
         elif self.is_overdue(inputs.now):
             self.problem = "the containers did not stop"
-        elif inputs.local.has_running_job:  # it started just then, and may need the services
+        elif inputs.local.has_running_job:  # the job has just started, and may need the services
             self.is_stopping = False
             self._deadline = inputs.now + PREPARATION_TIMEOUT
         elif inputs.local.is_stopped:

@@ -20,9 +20,9 @@ from node.replication.lineage import Position, Takeover
 from node.replication.models import Unit
 
 NOTICE_KEY_PREFIX, DETAILS_KEY_PREFIX = "data:", "data-details:"
-"""Followed by `Unit.key`."""
+"""Each prefix is followed by `Unit.key`."""
 MAX_VOLUME_HASHES, MAX_VERDICTS = 16, 4
-"""What fits into one entry."""
+"""The most that fit into one gossip entry."""
 DataHold = Literal["", "outdated", "restored", "vanished", "retired"]
 """Why a device does not start from its data.
 
@@ -37,7 +37,7 @@ class Notice(Struct, frozen=True, array_like=True):
     """A device's role for one unit."""
 
     role: Literal["primary", "released", "copy", "none"]
-    """``copy`` means a complete one. An original with a `hold` is ``none``."""
+    """``copy`` means a complete copy. An original with a `hold` is announced as ``none``."""
     generation: Counter = 0
     position: Position = Position()
     parent: Position = Position()
@@ -61,20 +61,20 @@ class Notice(Struct, frozen=True, array_like=True):
     keeps_points: bool = False
     """False from release 0.3.0, which also sends none of the fields below."""
     is_checking: bool = False
-    """Whether the device is still finding out what its data contains, or whether it is current."""
+    """Whether the device is still checking what its data contains, or whether that is current."""
     hold: DataHold = ""
     is_chosen: bool = False
     """Whether an operator has chosen this original to replace one that may be in use."""
     revision: Counter = 0
-    """From a primary: the last revision that may start. From others: the one that waits for it."""
+    """From a primary: the newest revision that may start. From others: the one waiting to start."""
     lost_owner: tuple[int, Counter] | None = None
-    """The `device_hash` and term of the replicas' owner, while that cannot be reached."""
+    """The `device_hash` and term of the replicas' owner, while that owner is unreachable."""
     repeats_jobs: bool = False
     """Whether the data comes from a backup that may lack the work of the run-once jobs."""
 
     @property
     def rank(self) -> tuple[int, int, int]:
-        """Return the order in which versions of the data count, the highest first."""
+        """Return the sort key for versions of the data; the highest wins."""
         return self.generation, self.position.epoch, self.position.sync
 
     @property
@@ -92,7 +92,7 @@ class NoticeDetails(Struct, frozen=True, array_like=True):
 
     volumes: Annotated[tuple[int, ...], Meta(max_length=MAX_VOLUME_HASHES)] = ()
     superseded: Annotated[tuple[int, ...], Meta(max_length=MAX_VERDICTS)] = ()
-    """The `position_hash` of copies from which the original descends."""
+    """The `position_hash` of each copy from which the original descends."""
     diverged: Annotated[tuple[int, ...], Meta(max_length=MAX_VERDICTS)] = ()
     takeovers: tuple[Takeover, ...] = ()
     """From a primary: as many of its data's last takeovers as fit."""
@@ -102,7 +102,7 @@ class NoticeDetails(Struct, frozen=True, array_like=True):
         return frozenset(e for e in volumes if _volume_hash(deployment, e) in self.volumes)
 
     def covers(self, unit: Unit) -> bool:
-        """Return whether the notice is about all of a unit's volumes, as far as it says."""
+        """Return whether the notice is about all of a unit's volumes; True if that is unknown."""
         is_complete = 0 < len(self.volumes) < MAX_VOLUME_HASHES
         return not is_complete or self.select(unit.deployment, unit.volumes) == {*unit.volumes}
 

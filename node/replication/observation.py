@@ -37,7 +37,7 @@ NOTICE_TIMEOUT = 8.0
 
 
 class SiteObservation(Struct, frozen=True, kw_only=True):
-    """What the units of one step have in common."""
+    """The state of the site that all units share during one step."""
 
     agent: Agent
     failover: FailoverInput
@@ -219,7 +219,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         return self.failover.planned.get(slot, ("", 0))
 
     def _owners(self, spec: UnitSpec, announced: Collection[Announcement]) -> Iterator[str]:
-        """Yield the owner, and those of later terms that the hub, voters or neighbours name."""
+        """Yield the owner, and any owners in later terms that the hub, voters or peers name."""
         if spec.unit.is_per_device:
             return
         slot = Slot(spec.anchors[0])
@@ -296,7 +296,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         return False
 
     def _with_revision(self, local: LocalReplicas, deployment: str) -> LocalReplicas:
-        """Add how the deployment's replicas on this device are doing."""
+        """Add the revision and the health of the deployment's replicas on this device."""
         places = [each for each in self.agent.assigned.values() if each.deployment == deployment]
         revision = max((each.version for each in places), default=0)
         current = {e.slot: e for e in self.agent.observed.statuses if e.version == revision}

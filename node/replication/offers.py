@@ -19,7 +19,8 @@ def match_offer(
 ) -> tuple[UnitSpec, SyncOffer]:
     """Return the local unit that has an offer's volumes, and the offer under that unit's name.
 
-    The sender may be at another revision. Raises `TemporaryError`, as documents may be on the way.
+    The sender may be at another revision. A mismatch raises `TemporaryError`, because the documents
+    that resolve it may be on their way.
     """
     sent = offer.snapshot.unit
     deployments = site_units.deployments_in_use(site)
@@ -58,9 +59,9 @@ def require_acceptable(
 
 
 def _may_send(site: SiteObservation, spec: UnitSpec, inputs: UnitInput, sender: str) -> bool:
-    """Only the replicas' device may send, or the one that had the data before.
+    """Return whether the sender owns the replicas, or is the device that had the data before.
 
-    Stopped replicas have no device, so the one that announces the original may send.
+    Stopped replicas have no owner, so the device that announces the original may send.
     """
     owner = inputs.owner or (inputs.primary.device if inputs.primary else "")
     if sender in {owner, inputs.record.peer if inputs.record else ""}:

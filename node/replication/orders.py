@@ -1,4 +1,4 @@
-"""The work that the rules order for a unit, and its results. A unit has one order at a time.
+"""The orders: the work that the state machine starts for a unit, one at a time, and results.
 
 All orders can be repeated after a failure or a power cut.
 """
@@ -13,7 +13,7 @@ from node.replication.records import Cause, Regrouping, Replacement
 
 
 class SyncOffer(Struct, frozen=True, kw_only=True):
-    """What a sender says when it connects; the receiver then accepts or refuses the sync."""
+    """The message with which a sender opens a sync; the receiver then accepts or refuses it."""
 
     snapshot: Snapshot
     mode: SyncMode
@@ -42,13 +42,13 @@ class SendOrder(Struct, frozen=True, kw_only=True):
     peer: str
     offer: SyncOffer
     created: dict[str, str]
-    """As in `UnitRecord`. If it is out of date, nothing is sent."""
+    """`UnitRecord.created`. If the volumes no longer match it, nothing is sent."""
     verify: bool = False
     """Whether the neighbour must read its whole copy, so that any damage is repaired."""
     is_for_point: bool = False
     """Whether an update waits to make this sync a restore point, so quick hashes are confirmed."""
     marker: str = ""
-    """The file in which the sync is noted before the neighbour commits it."""
+    """The marker file in which the sync is recorded before the neighbour commits it."""
     local: LocalSync | None = None
     """Set if ``peer`` is this device."""
 
@@ -83,7 +83,7 @@ class DiskCheck(Struct, frozen=True, kw_only=True):
 
 
 class CompareOrder(Struct, frozen=True):
-    """Compare the stopped original with a sync. If they are equal, the result has the snapshot."""
+    """Compare the stopped original with a sync. The result has a snapshot if they are equal."""
 
     snapshot: Snapshot
     marker: str
@@ -93,11 +93,11 @@ class InspectOrder(Struct, frozen=True):
     """Finish an interrupted sync, and find out what the copy contains."""
 
     regrouping: Regrouping | None = None
-    """Where to fetch the copy from first."""
+    """A move of the copy from another unit's folder, to perform first."""
 
 
 class GatherOrder(Struct, frozen=True):
-    """Clear the copy away, and move the volumes that an operator chose to the staging folder."""
+    """Remove the copy or set it aside, and stage the volumes that an operator chose."""
 
     replacement: Replacement
     cause: Cause
@@ -143,7 +143,7 @@ Order = SendOrder | ReceiveOrder | LocalOrder
 
 
 class OrderResult(Struct, frozen=True, kw_only=True):
-    """The end of an order."""
+    """The result of an order."""
 
     problem: str = ""
     is_remote: bool = False
@@ -151,18 +151,18 @@ class OrderResult(Struct, frozen=True, kw_only=True):
     unsynced_for: float = 0.0
     """For a `CompareOrder`: the seconds for which the volumes were written after the last sync."""
     has_pause_failed: bool = False
-    """Whether a pause gave no snapshot, or was left out as hopeless."""
+    """Whether pausing the containers gave no snapshot, or was skipped as it would take too long."""
     is_refused: bool = False
     """Whether the neighbour will not take the data until something about it changes."""
     snapshot: Snapshot | None = None
     """After a `SendOrder`: what was sent. After a `ReceiveOrder` or `InspectOrder`: the copy."""
     taken_at: float | None = None
-    """When that state was current, in seconds since boot; None if unknown or unchanged."""
+    """When `snapshot` was current, in seconds since boot; None if unknown or unchanged."""
     created: dict[str, str] | None = None
-    """The volumes' identities, if a `SendOrder` found other ones."""
+    """The volumes' current identities, if they differ from `SendOrder.created`."""
     check: DiskCheck | None = None
     notes: tuple[str, ...] = ()
-    """What the user should know, such as the names of diverged volumes."""
+    """Messages for the user, such as the names of diverged volumes."""
 
 
 class Driver(Protocol):

@@ -1,8 +1,8 @@
 """What a device knows about data that is newer than its own, and whether it may still start.
 
-There is proof and there is suspicion. A neighbour's notice proves that newer data exists. A later
-owner of the replicas may or may not have written, which its own notice shows once it is reachable.
-Both are stored, because the neighbours may all be off after the next boot.
+A neighbour's notice can prove that newer data exists. A later owner of the replicas is only a
+suspicion: it may or may not have written, and its own notice settles that once it is reachable.
+Both proof and suspicion are stored, because all neighbours may be off after the next boot.
 """
 
 from msgspec.structs import replace
@@ -14,7 +14,7 @@ from node.replication.records import History, UnitRecord
 
 
 def learn_as_primary(inputs: UnitInput, record: UnitRecord) -> History:
-    """Return an original's history with the news of this step."""
+    """Return an original's history, updated with what this step shows about newer data."""
     history = record.history
     newer = newer_peers(inputs, record)
     generation = record.lineage.generation
@@ -36,7 +36,7 @@ def learn_as_primary(inputs: UnitInput, record: UnitRecord) -> History:
 
 
 def learn_as_copy(inputs: UnitInput, record: UnitRecord, copy: Snapshot) -> History:
-    """Return a copy's history with the news of this step."""
+    """Return a copy's history, updated with what this step shows about newer data."""
     history = record.history
     primary = inputs.primary
     lineage = copy.lineage
@@ -60,7 +60,8 @@ def as_current(inputs: UnitInput, history: History) -> History:
 def with_former_owner(record: UnitRecord, device: str) -> UnitRecord:
     """Return a renamed original's record, given the device that had the original before.
 
-    A hub that has missed the takeover assigns the new name to that device, which is no later owner.
+    A hub that has missed the takeover assigns the renamed replicas to that device. It must not
+    count as a later owner for that reason.
     """
     history = record.history
     if record.role != "primary" or not device or device in history.later_owners:
@@ -69,7 +70,7 @@ def with_former_owner(record: UnitRecord, device: str) -> UnitRecord:
 
 
 def newer_peers(inputs: UnitInput, record: UnitRecord) -> list[PeerData]:
-    """Return the neighbours whose data would count instead of an original."""
+    """Return the neighbours whose data is newer than this device's original."""
     return [each for each in inputs.peers if _is_newer(each, record.lineage, record.sync)]
 
 
@@ -80,19 +81,19 @@ def newer_device(inputs: UnitInput, history: History) -> str:
 
 
 def awaits_owner(inputs: UnitInput, history: History) -> bool:
-    """Return whether a later owner has not announced yet what it has."""
+    """Return whether a later owner has yet to announce which data it has."""
     return not all(_has_answered(inputs, each) for each in history.later_owners)
 
 
 def next_generation(inputs: UnitInput, own: int) -> int:
-    """Return a generation above all that are known, and above those of unheard later owners."""
+    """Return a generation above all known ones, and any that unreachable later owners may have."""
     history = inputs.record.history if inputs.record else History()
     unknown = sum(each not in inputs.reachable for each in history.later_owners)
     return max(inputs.highest_generation, history.newer_generation, own) + unknown + 1
 
 
 def _unheard(inputs: UnitInput, history: History, newer: set[str]) -> tuple[str, ...]:
-    """Return the devices without whose answer the replicas have run after a boot."""
+    """Return the devices that had not answered when the replicas ran after a boot."""
     devices = set(history.unheard)
     if history.marks.is_unverified:
         devices |= inputs.names.keys() - inputs.reachable - {inputs.me}

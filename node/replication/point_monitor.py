@@ -25,7 +25,7 @@ CHECK_INTERVAL = 60.0
 
 
 class PointMonitor(Struct):
-    """Points outlive their unit's record, so they are looked after for the whole device."""
+    """Maintains the restore points of the whole device, as they outlive their units' records."""
 
     coordinator: DataCoordinator
     run_job: Callable[[str, Job], Awaitable[JobResult]]
@@ -64,7 +64,7 @@ class PointMonitor(Struct):
         return points
 
     async def _check(self) -> None:
-        with suppress(EdgeError):  # it is repeated
+        with suppress(EdgeError):  # the next check tries again
             points = await self.list_points()
             await self._remove_unused_local_copies()
             await self._remove_abandoned_exports()
@@ -75,7 +75,10 @@ class PointMonitor(Struct):
                 self.coordinator.loop.store.disk.save(HISTORY_FILE, None)
 
     async def _remove_unused_local_copies(self) -> None:
-        """Delete a copy at the second check, as an edit may leave it unused for a moment."""
+        """Delete a local copy that is unused at two checks in a row.
+
+        One check is not enough, because an edit of the manifest may leave it unused for a moment.
+        """
         existing = await self.list_local_copies()
         unused = set(existing)
         for inputs in self.coordinator.inputs.values():

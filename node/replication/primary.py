@@ -44,15 +44,15 @@ from node.replication.waiting import CHECKING
 SYNC_NUMBER_BLOCK = 1 << 24
 """How many sync numbers are reserved with one write, so that an idle volume writes nothing."""
 CONFLICT_SETTLE_TIME = 15.0
-"""Seconds for which a rival must not run before this device declares its own data the newest."""
+"""Seconds that another primary must be stopped before this device declares its data the newest."""
 START_TIMEOUT, CRASH_TIMEOUT = 120.0, 15.0
 """Seconds after a move for the replicas to become healthy; less if they keep failing."""
 RESEND_DELAY = 30.0
 """Seconds before the data is offered again to a neighbour that waits for it."""
 RECORD_LINGER = 120.0
-"""Seconds for which the record of an unreplicated unit outlasts its purpose, for late news."""
+"""Seconds that an unreplicated unit's record is kept after its last use, for late notices."""
 VERIFY_TIME = 20.0
-"""Seconds for which the replicas must be healthy after a boot; a crash loop is, for a moment."""
+"""Seconds that the replicas must stay healthy after a boot; a crash loop is briefly healthy."""
 CHECK_RETRY_DELAY = 5.0
 CHECK_ATTEMPTS = 4
 MAX_TRACKED_COPIES = 16
@@ -64,7 +64,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     schedule: StandbySchedule
     since: float
     next_sync: int = 0
-    """0 until a block of numbers has been reserved."""
+    """The number of the next sync; 0 until a block of numbers has been reserved."""
     move: Move | None = None
     has_failed: bool = False
     has_begun: bool = False
@@ -72,7 +72,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     unused_copy: Snapshot | None = None
     """The copy from which this original was promoted, until a replica has started on it."""
     is_boot_pending: bool = False
-    """Whether a boot has to be marked, even if the replicas start first."""
+    """Whether a boot must be recorded in the `Marks`, even if the replicas start first."""
     start_condition: UnitDecision | None = None
     """What keeps the replicas from starting, whether or not the record can be saved."""
     forks: ForkDetector = field(default_factory=ForkDetector)
@@ -100,7 +100,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         return self._copy_list.update(inputs, self.schedule, inputs.settings)
 
     def side(self, inputs: UnitInput) -> Side:
-        """Return the side of a network split by which this original competes with another."""
+        """Return this original's side of a network split, to rank it against another original."""
         return self._sides.side if inputs.follows_clients else Side.UNKNOWN
 
     def step(
@@ -179,7 +179,8 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         elif order.peer not in inputs.reachable or order.peer not in inputs.receivers:
             return False
         if order.offer.mode == "snapshot":
-            # It would otherwise pass the new revision's writes off as the state before them.
+            # An outdated sync would present the new revision's writes as the state before the
+            # update.
             sent = order.offer.snapshot.marks
             marks = inputs.record.history.marks if inputs.record else Marks()
             is_current = sent.revision == marks.revision and not 0 < sent.writer < marks.writer
@@ -228,7 +229,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     def _update_marks(
         self, inputs: UnitInput, record: UnitRecord, updates: UpdateGate
     ) -> RecordChange | None:
-        """Note that a revision may start, or that the data has proved itself after a boot."""
+        """Record that a revision may start, or that the replicas stayed healthy after a boot."""
         marks = record.history.marks
         if inputs.settings:
             can_sync = not (self.move or record.peer)
@@ -283,7 +284,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         return None
 
     def _is_updating_after_win(self, inputs: UnitInput, rival: PeerData) -> bool:
-        """Return whether an update restarts the replicas that have outlasted their rival."""
+        """Return whether an update is restarting replicas that won against another primary."""
         has_won = self._rival_since is not None and not rival.notice.is_running
         is_restarting = inputs.local.is_updating and not inputs.local.is_running
         return has_won and is_restarting and inputs.owner == inputs.me
@@ -437,7 +438,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     def _forget_if_unneeded(
         self, inputs: UnitInput, record: UnitRecord
     ) -> RecordChange | UnitDecision | None:
-        """Drop the record of an unreplicated unit. That of a deleted deployment stays for reuse."""
+        """Drop an unreplicated unit's record. A deleted deployment's record stays for reuse."""
         local = inputs.local
         has_history = record.standbys or record.history.marks.history
         is_dormant = not inputs.exists and has_history and local.has_volumes is not False
@@ -513,7 +514,7 @@ def _start_condition(inputs: UnitInput, record: UnitRecord) -> UnitDecision | No
 
 
 def _is_outranked(inputs: UnitInput, record: UnitRecord) -> bool:
-    """Return whether a neighbour's original counts instead of this one."""
+    """Return whether a neighbour's original takes precedence over this one."""
     rival = inputs.primary
     lineage = record.lineage
     history = record.history
@@ -535,14 +536,18 @@ def _describe_new_hold(old: UnitRecord, new: UnitRecord, condition: UnitDecision
 
 
 def _answering(inputs: UnitInput, record: UnitRecord) -> tuple[str, ...]:
-    """Return the standbys to sync to. Some syncs depend on the release that a notice shows."""
+    """Return the standbys to sync to now.
+
+    Some syncs depend on the standby's release, so they wait until its notice has had time to
+    arrive.
+    """
     if not (record.history.marks.is_unverified or record.unit.unmounted):
         return record.standbys
     return tuple(e for e in record.standbys if inputs.notice_of(e) or e in inputs.heard)
 
 
 def _lacks_points(inputs: UnitInput, record: UnitRecord, device: str) -> bool:
-    """Return whether a sync would replace a copy with unverified data, and keep nothing of it."""
+    """Return whether a sync of unverified data would replace a copy without a restore point."""
     return record.history.marks.is_unverified and inputs.is_old_release(device)
 
 
@@ -564,7 +569,8 @@ def record_failure(
 def _is_needed_by_neighbour(inputs: UnitInput, record: UnitRecord) -> bool:
     """Return whether the other device of a move still has to learn where the original is.
 
-    That is a target whose assignment may arrive late, or a source that was lost after its release.
+    That device is either a target whose assignment may arrive late, or a source that was lost after
+    it released the data.
     """
     target = inputs.notice_of(record.failure.target) if record.failure else None
     has_source = any(each.notice.role == "released" for each in inputs.peers)

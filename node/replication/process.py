@@ -23,7 +23,10 @@ class ReplicationProcess:
     """Starts the process when it is needed, and runs jobs in it."""
 
     def __init__(self, notes: Path, *, is_unit: bool) -> None:
-        """``notes`` lists paused containers. With ``is_unit``, systemd starts the process."""
+        """Create the client; the folder ``notes`` lists the paused containers.
+
+        With ``is_unit``, systemd starts the process.
+        """
         self._is_unit = is_unit
         self._worker = SocketWorker((*COMMAND, str(notes)), UNIT_SOCKET if is_unit else "")
         self._jobs = 0
@@ -38,7 +41,7 @@ class ReplicationProcess:
         on_pause: Callable[[bool], None] = lambda _: None,
         on_start: Callable[[socket.socket], None] = lambda _: None,
     ) -> JobResult:
-        """Run a job. ``on_start`` gets a socket, whose shutdown for writing cancels the job."""
+        """Run a job. ``on_start`` gets a socket; shutting it down for writing cancels the job."""
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         ours.setblocking(False)  # noqa: FBT003 - the socket API
         self._jobs += 1

@@ -1,10 +1,12 @@
 """Stores the units' records in three files, so that a device can go back to earlier releases.
 
-The file of 0.3.0 has the records without their `History`, and decides which records exist. That of
-0.4.0 is written first, and has both the old and the new records in full. A history counts only
-while the rest of its record is unchanged, so 0.3.0 cannot leave a wrong one behind.
+The file that 0.3.0 reads has the records without their `History`, and decides which records exist.
+The file that 0.4.0 added is written before it, and has both the old and the new records in full. A
+history is valid only while the rest of its record is unchanged, so 0.3.0 cannot leave a wrong one
+behind.
 
-The third file has each `Divergence`. That counts only in its epoch, and 0.4.0 begins a new one.
+The third file has each record's `Divergence`. That is valid only in its epoch, and 0.4.0 begins a
+new epoch when it starts.
 """
 
 from collections.abc import Collection
@@ -74,7 +76,7 @@ def _write_divergences(store: FailoverStore, records: Collection[UnitRecord]) ->
         if known or store.disk.exists(FORKS_FILE.name):
             store.disk.save_if_changed(FORKS_FILE, known)
     except StoreError:
-        store.disk.save(FORKS_FILE, None)  # an outdated file could pass a fork off as a tail
+        store.disk.save(FORKS_FILE, None)  # an outdated file could make a fork look like a tail
         raise
 
 

@@ -36,7 +36,7 @@ class Cause(Struct, frozen=True, omit_defaults=True):
     """Identifies the volumes that belong together."""
     reason: str = ""
     is_partial: bool = False
-    """With the fields below: as in `node.containers.set_aside.SetAside`."""
+    """This field and the next two are as in `node.containers.set_aside.SetAside`."""
     tail: Tail | None = None
     is_replaced: bool = False
 
@@ -47,14 +47,14 @@ class Divergence(Struct, frozen=True, kw_only=True, omit_defaults=True):
     is_fork: bool = True
     """False while an original is known to have no more writes than a takeover may lose."""
     min_rank: tuple[int, int, int] = (0, 0, 0)
-    """That holds only for a takeover from a copy of at least this `Snapshot.rank`."""
+    """The lowest `Snapshot.rank` of a copy for whose takeover ``is_fork = False`` is valid."""
     takeovers: tuple[Takeover, ...] = ()
-    """The last ones in the data's history, the newest last."""
+    """The last takeovers in the data's history, the newest last."""
     common: Snapshot | None = None
     """In a demotion: the successor's first state, until the volumes have been compared with it."""
     tail: Tail | None = None
     is_replaced: bool = False
-    """With ``tail``: what the volumes are that are being set aside."""
+    """Together with ``tail``, this classifies the volumes that are being set aside."""
 
 
 UNKNOWN_DIVERGENCE = Divergence()
@@ -83,13 +83,13 @@ class History(Struct, frozen=True, kw_only=True, omit_defaults=True):
     is_linked: bool = False
     """Whether the record has followed every change of the manifest."""
     is_retired: bool = False
-    """Whether another record has taken over its volumes."""
+    """Whether another record has taken over this record's volumes."""
     regrouping: Regrouping | None = None
     marks: Marks = Marks()
     marker: str = ""
     """The name of the file with the last sync that the volumes contain; "" if there is none."""
     marker_base: Position = Position()
-    """What that file contained when the epoch began."""
+    """The position in the marker file when the epoch began."""
     copy_epochs: dict[str, int] = {}
     """Device → the epoch of its copy, which the lineage must not forget."""
     newer_on: str = ""
@@ -100,7 +100,10 @@ class History(Struct, frozen=True, kw_only=True, omit_defaults=True):
     former_owners: tuple[str, ...] = ()
     """The devices that were still on record as owners when this data was current."""
     unheard: tuple[str, ...] = ()
-    """The devices that were away when the original started. It does not yield to their copies."""
+    """The devices that were away when the replicas started on this original.
+
+    The original does not yield to their copies.
+    """
     vanished: tuple[str, ...] = ()
     """The volumes that have lost all their files across a boot."""
     finished: int = 0
@@ -131,11 +134,11 @@ class UnitRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
     role: Role
     lineage: Lineage = Lineage()
     sync: int = 0
-    """For a primary: no sync has this number or a higher one yet, unless since this start."""
+    """For a primary: the end of the block of sync numbers that is reserved for use."""
     snapshot: Snapshot | None = None
     """The data that has been released, or is changing its role."""
     peer: str = ""
-    """The other device: a copy's sender, a move's target, or its source until the move succeeds."""
+    """The other device: a copy's sender, a move's target, or an unfinished move's source."""
     standbys: tuple[str, ...] = ()
     created: dict[str, str] = {}
     """Volume name → its `volume_identity`, to notice a volume that was deleted and recreated."""
@@ -144,7 +147,7 @@ class UnitRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
     may_return: bool = False
     """Whether the target of a move sends the data back if the replicas do not become healthy."""
     return_reason: str = ""
-    """For data that is being sent back: why."""
+    """Why the data is being sent back to the source of its move, or ""."""
     failure: MoveFailure | None = None
     declined: int = 0
     """For a copy: the number of a final sync that this device has promised never to promote."""

@@ -27,7 +27,7 @@ class Regroup(Struct, frozen=True):
     old: tuple[str, ...]
     new: tuple[UnitRecord, ...]
     is_ready: bool = True
-    """False while the neighbours may still have news that changes it."""
+    """False while notices that would alter this change may still arrive."""
 
 
 class Grouping(Struct, frozen=True, kw_only=True):
@@ -135,7 +135,7 @@ class Grouping(Struct, frozen=True, kw_only=True):
         return replace(change, is_ready=record.history.is_linked or self.has_met_peers)
 
     def _make_way(self, record: UnitRecord, unit: Unit) -> Regroup | None:
-        """Keep a record whose replicas now mount other volumes, unless those have a history."""
+        """Give a record a spare ID if its replicas now mount other volumes that have a history."""
         for each in self.announcements:
             if each.notice.has_data and each.is_about(unit) and not each.is_about(record.unit):
                 return self._evict(record)

@@ -81,7 +81,7 @@ def _describe_copy(notice: Notice, machine: UnitMachine, record: UnitRecord) -> 
 
 
 def build_details(machine: UnitMachine, inputs: UnitInput) -> NoticeDetails:
-    """Return a unit's volumes and, from a primary, what becomes of the copies that get no syncs."""
+    """Return a unit's volumes and, from a primary, which surplus copies to delete or set aside."""
     record = inputs.record
     state = machine.state
     # The replicas of an unreplicated workload have different data under the same names.
@@ -172,7 +172,7 @@ def _with_hold(
     if decision.hold == "vanished":
         status = replace(status, has_local_copy=inputs.keeps_points)
         return replace(status, role="none", hold="vanished", problem=decision.wait)
-    if record.role == "primary":  # it has more than its own copies, unless its disk was restored
+    if record.role == "primary":  # it is newer than its copies, unless its disk was restored
         sync = 0 if decision.hold == "restored" else record.sync
         status = replace(status, role="copy", generation=record.lineage.generation, sync=sync)
     name = inputs.name(decision.newer_on)
@@ -180,7 +180,7 @@ def _with_hold(
 
 
 def _with_lineage(status: DataStatus, machine: UnitMachine, record: UnitRecord) -> DataStatus:
-    """Add what shows the hub that an original lacks the syncs of a standby which is off."""
+    """Add the lineage, from which the hub sees if an original lacks an offline standby's syncs."""
     lineage = record.lineage
     if machine.copy:
         lineage = machine.copy.lineage

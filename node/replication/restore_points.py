@@ -1,7 +1,7 @@
 """Decides when a standby takes a restore point, and which points it keeps.
 
-A point is the copy as it was before the first sync with other `Marks`. So a standby that was off
-during an update takes its point too, from the last sync that it got.
+A restore point is the copy as it was before the first sync with different `Marks`. So a standby
+that was off during an update takes its point too, from the last sync that it received.
 """
 
 import hashlib
@@ -15,9 +15,9 @@ from edge.units import DAY
 from node.replication.models import Snapshot, VolumeSpec
 
 MAX_AGE = 7 * DAY
-"""Seconds of the device's running time. The wall clock may jump, so it expires nothing."""
+"""Seconds of the device's running time for which a point is kept; the wall clock may jump."""
 MAX_SERIES = 3
-"""How many series of each reason keep their first point."""
+"""How many series of updates, and how many series of boots, keep their first point."""
 MAX_UNPROVEN_BOOTS = 6
 """How many points the last series of boots keeps: any of its power cuts may have done the harm."""
 NO_POINT = "cannot keep a restore point, so syncs wait until the workload is healthy"
@@ -60,7 +60,8 @@ def by_priority(points: Sequence[RestorePoint]) -> list[RestorePoint]:
         own = [each for each in reversed(points) if each.reason == reason]
         first_of_series = list({each.series: each for each in own}.values())
         last_good += first_of_series[:1]
-        # A series goes on after an undo, whose writes are in none of the earlier points.
+        # A series continues after an undo, but none of its earlier points has the writes since that
+        # undo.
         newest += [each for each in own if not each.is_retry][:1]
         newest += own[:1]
         earlier += first_of_series[1:MAX_SERIES]
@@ -70,7 +71,7 @@ def by_priority(points: Sequence[RestorePoint]) -> list[RestorePoint]:
 
 
 def guarding_point(points: Sequence[RestorePoint], new: Snapshot) -> RestorePoint | None:
-    """Return the point that a sync of unverified data must not push out."""
+    """Return the last good state before a boot, which a sync of unverified data must keep."""
     series = (e for e in points if e.reason == "boot" and e.series == new.marks.boot_series)
     return next(series, None)
 

@@ -51,7 +51,7 @@ def usable_volumes(unit: Unit, backup: Snapshot) -> tuple[VolumeSpec, ...]:
 
 
 def repeats_jobs(inputs: UnitInput) -> bool:
-    """Return whether earlier runs of one-time jobs, such as migrations, do not count."""
+    """Return whether run-once jobs, such as migrations, must run again on restored data."""
     if inputs.record is None:
         return _needs_restore(inputs) and inputs.local.has_moved
     history = inputs.record.history

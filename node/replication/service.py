@@ -46,7 +46,7 @@ ADMISSION_TIMEOUT = 3.0
 ADMISSION_POLL_INTERVAL = 0.05
 MAX_HANDSHAKES = 16
 IDLE_TIMEOUT = 30.0
-"""Seconds after which the replication process exits on a device without any data role."""
+"""Idle seconds after which the replication process exits, on a device without any data role."""
 REPORTS_PER_INTERVAL = 10
 
 
@@ -265,7 +265,7 @@ class ReplicationService(OptionalService):
 
     async def _make_room_for_points(self, unit: Unit) -> None:
         """Free the space for the base that restore points need once their copy is promoted."""
-        with suppress(EdgeError):  # the takeover matters more
+        with suppress(EdgeError):  # the takeover matters more than the points
             needed = (await self.require(unit.key, jobs.CloneSizeJob())).needed_bytes
             await self._pruner.make_room(tails.MIN_FREE.size + tails.HEADROOM + needed)
 
@@ -480,7 +480,7 @@ class ReplicationService(OptionalService):
         )
 
     def _note_pause(self, slots: Iterable[str], is_paused: bool) -> None:
-        """Keep health checks from counting while containers are paused."""
+        """Make health checks ignore failures while containers are paused."""
         until = float("inf") if is_paused else self._loop.clock()
         self._agent.paused_until.update(dict.fromkeys(slots, until))
 
@@ -499,7 +499,7 @@ class ReplicationService(OptionalService):
 
 
 def _lacks_local_space(result: OrderResult) -> bool:
-    """Return whether an order failed for lack of space, by the engine's or Podman's words."""
+    """Return whether an order failed for lack of space, by the engine's or Podman's error text."""
     signs = (NO_SPACE, "no space left on device", "disk is full", "disk was too full")
     return not result.is_remote and any(each in result.problem.lower() for each in signs)
 

@@ -1,7 +1,8 @@
-"""Which side of a network split an original ran on, and so how likely clients were to reach it.
+"""Tracks which side of a network split an original ran on, and so whether it had clients.
 
-A link returns some seconds before the neighbours do, and fails before they are missed. So the side
-that counts is the one on which the replicas have spent the most time since the split began.
+A link fails some seconds before the neighbours are missed, and returns some seconds before they do.
+So the side that counts is the one on which the replicas have spent the most time since the split
+began.
 """
 
 from msgspec import Struct, field
@@ -13,12 +14,12 @@ from node.replication.inputs import UnitInput
 SETTLE_TIME = 10.0
 """Seconds with a majority and without another original, after which a split is over.
 
-A sync ends it sooner. Otherwise its side would still count in a fault that follows at once.
+A sync ends the split sooner. Otherwise its side would still count in a fault that follows at once.
 """
 SETTLED_WEIGHT = 1.0
-"""The seconds that the time before a split counts for; less than any takeover takes."""
+"""The weight, in seconds, of all the time before a split; less than any takeover takes."""
 UNOBSERVED_WEIGHT = 5.0
-"""The seconds that count for replicas which ran while the daemon was stopped."""
+"""The weight, in seconds, of the time in which the replicas ran while the daemon was stopped."""
 MAX_STEP_INTERVAL = 10.0
 """After more seconds than this between two steps, the daemon was hung or suspended."""
 
@@ -27,10 +28,11 @@ class SideTracker(Struct):
     """Adds up the time that a unit's replicas have run on each kind of side."""
 
     is_confirmed: bool = False
-    """Whether more than its early boot speaks for the original.
+    """Whether there is evidence for this original, beyond its device having booted first.
 
-    Either a standby has accepted a sync, or it had the gateway and has met a running rival.
-    Failover then decides, and a rival that has lost must not look like one that is still booting.
+    Either a standby has accepted a sync, or this device reached the gateway and has met another
+    primary that runs. Failover then decides between the two, and a primary that has lost must not
+    be mistaken for one that is still booting.
     """
     _seconds: dict[Side, float] = field(default_factory=dict)
     _current: Side | None = None
@@ -66,7 +68,7 @@ class SideTracker(Struct):
         self.is_confirmed |= synced_at > 0 or (has_running_rival and self.side >= Side.GATEWAY)
 
     def _is_counting(self, inputs: UnitInput) -> bool:
-        """Return False once a rival is back, so that the result stays while the two settle it."""
+        """Return False once another primary is back, which fixes the side for the conflict."""
         local = inputs.local
         has_served = local.is_healthy or bool(self._seconds)
         return local.is_running and has_served and inputs.primary is None

@@ -68,7 +68,8 @@ def find_units(
 def _is_unmounted(unit: Unit, deployments: Mapping[str, Deployment]) -> bool:
     """Return whether an edit or a rollback has unmounted all of a unit's volumes.
 
-    Their records stay, as after a deletion, so that a later revision finds the newest data.
+    The unit's record then stays, as after a deletion, so that a later revision finds the newest
+    data.
     """
     if unit.deployment not in deployments:
         return False
@@ -111,7 +112,7 @@ def combine_revisions(newest: Deployment, running: list[tuple[Deployment, Worklo
     replicated = [each for each in running if each[1].replication]
     with_data = [each for each in running if volumes.named_volumes(each[1])]
     latest, _ = (replicated or with_data or running)[-1]
-    if not newest.fallback:  # it is due at once, and may ask for a move
+    if not newest.fallback:  # the newest applies at once, and may ask for a move
         return latest if replicated and not units.groups_alike(latest, newest) else newest
     if latest.together:
         return latest

@@ -1,10 +1,10 @@
-"""The rules for a device that has a copy of a unit, or nothing although its replicas are there.
+"""The rules for a device that has a copy of a unit, or has its replicas but no data.
 
 A copy becomes the original in three ways: its source has released the data to this device, an
 operator promotes it, or the original has been lost for ``failover_after`` and no intact, reachable
-copy is newer. In the last case it must not be outdated, nor lack more than ``max_lag``, and
-``strict`` replicas must have their lease. Otherwise the original could return to be set aside in
-favour of a copy that never started.
+copy is newer. In the last case the copy must not be outdated, nor lack more than ``max_lag``.
+``strict`` replicas must also have their lease. Otherwise a returning original could be set aside in
+favour of a copy on which nothing ever started.
 """
 
 from msgspec import Struct
@@ -30,7 +30,7 @@ from node.replication.waiting import CHECKING, OriginalTracker
 ASSIGNMENT_TIMEOUT = 20.0
 """Seconds for which the target of a move waits for the hub, while the replicas run nowhere."""
 UNUSED_COPY_DELAY = 2.0
-"""Seconds after a sync in which a copy stays, because the sender's gossip may lag."""
+"""Seconds after a sync in which a copy is not deleted, because the sender's gossip may lag."""
 CLOCK_RECHECK_INTERVAL = 30.0
 
 
@@ -334,7 +334,7 @@ def _is_better(peer: PeerData, copy: Snapshot, me: str) -> bool:
     if notice.generation != copy.lineage.generation:
         return notice.generation > copy.lineage.generation
     if notice.role == "none":
-        return notice.hold == "outdated"  # then so is a copy of that original
+        return notice.hold == "outdated"  # a copy of an outdated original is outdated too
     is_usable = peer.is_present and notice.role == "copy" and not notice.is_damaged
     return is_usable and (notice.rank, peer.device) > (copy.rank, me)
 

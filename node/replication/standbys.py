@@ -15,18 +15,18 @@ from node.replication.orders import OrderResult
 from node.replication.restore_points import NO_POINT
 
 NEW_STANDBY_TIMEOUT, STANDBY_TIMEOUT = 6.0, 180.0
-"""Seconds of failures after which another device is tried: before and after a complete copy.
+"""Seconds of failures until a standby is replaced, without and with a complete copy.
 
-A new standby may still lack the deployment, and an established one may be rebooting. One that
-refuses, for example because it is drained or full, is replaced as soon as a new one.
+A new standby may still lack the deployment, and an established one may be rebooting. A standby that
+refuses syncs, for example because it is drained or full, gets the shorter timeout.
 """
 RETRY_CANDIDATE_AFTER, RETRY_REFUSAL_AFTER = 30.0, 120.0
-"""Seconds until a device that failed or refused is tried again, if the standby fails too."""
+"""Seconds until a failed or refusing device is tried again, if its replacement fails too."""
 MAX_RETRY_DELAY = 30.0
 MAX_PAUSE_RETRY_DELAY = 300.0
-"""Seconds between syncs whose pause keeps failing, and so until copies resume at the latest."""
+"""The longest back-off in seconds between syncs whose pause fails, unless ``every`` is longer."""
 MISSING_COPY_TIMEOUT = 10.0
-"""Seconds for which a standby's gossip may lack its copy, because it lags or the daemon starts."""
+"""Seconds for which a standby's gossip may omit its copy, as gossip lags or its daemon starts."""
 UNREACHABLE = "cannot be reached"
 NO_VOLUMES = "its volumes have not been created yet"
 """Not reported while the replica is starting, because its own state says more."""
@@ -36,13 +36,13 @@ class StandbyState(Struct):
     """The outcome of the syncs to one device."""
 
     taken_at: float | None = None
-    """When the data in its copy was current."""
+    """When the data in the standby's copy was current."""
     retry_at: float = 0.0
     failures: int = 0
     failed_pauses: int = 0
     problem: str = ""
     failing_since: float | None = None
-    """Set only for problems that another standby would not have."""
+    """When the failures began; set only for problems that another standby would not have."""
     is_refused: bool = False
     missing_since: float | None = None
     """Since when the device has not announced the copy that it had."""

@@ -1,7 +1,8 @@
-"""How a primary takes up its original, and whether the replicas may start from it.
+"""Checks a primary's original at start-up, and decides whether the replicas may start on it.
 
-Before a standby commits a sync, its number is written to a *marker* on the volumes' own disk. So a
-restored disk has an old marker, and its next epoch does not descend from the later syncs.
+Before a standby commits a sync, the primary writes the sync's number to a *marker* on the volumes'
+own disk. So a restored disk has an old marker, and its next epoch does not descend from the later
+syncs.
 """
 
 import hashlib
@@ -17,7 +18,7 @@ from node.replication.orders import CheckOrder, DiskCheck
 from node.replication.records import UnitRecord
 
 STANDBY_CHECK_TIMEOUT = 60.0
-"""Seconds after the daemon's start for which it waits while a standby inspects its copy."""
+"""Seconds after its start for which a primary waits for a standby to inspect its copy."""
 
 
 def check_order(record: UnitRecord, *, is_boot: bool) -> CheckOrder:
@@ -65,7 +66,7 @@ def find_hold(inputs: UnitInput, record: UnitRecord) -> UnitDecision | None:
 
 
 def is_checking(inputs: UnitInput, record: UnitRecord) -> bool:
-    """Return whether news of newer data may be about to arrive."""
+    """Return whether a notice about newer data may be about to arrive."""
     if not inputs.has_awaited_site or outdated.awaits_owner(inputs, record.history):
         return True
     present = (each.notice for each in inputs.peers if each.is_present)

@@ -9,7 +9,7 @@ from node.replication.notices import device_hash
 from node.replication.orders import Order, OrderResult, ReceiveOrder, SendOrder
 
 TRIAL_SYNC_INTERVAL = 20.0
-"""The most seconds between syncs to a standby in a downtime, whose trial may wait for one."""
+"""The most seconds between syncs to a standby in a downtime, as its upgrade trial may await one."""
 LONG_SYNC = 60.0
 """Seconds after which a running sync counts as working: a large volume may outlast the trial."""
 
@@ -36,7 +36,7 @@ class SyncHealth(Struct):
 
 
 def expects_sync(inputs: UnitInput, *, may_have_old_primary: bool) -> bool:
-    """Return whether a unit has a reachable partner, with which it syncs during a trial."""
+    """Return whether a unit has a reachable primary or standby to sync with during a trial."""
     record = inputs.record
     primary = inputs.primary
     if record is None or inputs.settings is None:

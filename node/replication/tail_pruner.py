@@ -24,11 +24,11 @@ CHECK_INTERVAL = 2.0
 RETRY_DELAY = 30.0
 """Seconds between attempts that free too little, because each of them starts Podman."""
 MIN_GAIN = tails.HEADROOM // 8
-"""The bytes to free after a job has failed, which does not know how much more it needs."""
+"""The bytes to free after a job has run out of space; the job does not know how many it needs."""
 
 
 class TailPruner(Struct):
-    """Forks, and volumes that an operator or an earlier release set aside, are never tails."""
+    """Removes tails, but never forks or volumes that an operator or older release set aside."""
 
     coordinator: DataCoordinator
     volumes: PodmanVolumes
@@ -47,12 +47,12 @@ class TailPruner(Struct):
             self.is_watching = False
 
     async def make_room_after_failure(self) -> None:
-        """Free some space for the next attempt of a job that found too little."""
+        """Free some space for the next attempt of a job that ran out of it."""
         with suppress(OSError, EdgeError):
             await self.make_room((await self._read_stats()).available.size + MIN_GAIN)
 
     async def make_room(self, free_bytes: int = 0) -> bool:
-        """Remove tails until the usual space and ``free_bytes`` are free; return if they are."""
+        """Remove tails until the usual space and ``free_bytes`` are free; return success."""
         async with self._lock:
             try:
                 if self._stored_tails() and not await self._has_room(free_bytes):

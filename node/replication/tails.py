@@ -12,7 +12,7 @@ from node.containers.stored_volumes import StoredVolume
 from node.disk.rules import Space
 
 MIN_FREE = Space(256 * MIB, 2000)
-"""With less, a copy stops growing, and restore points are dropped."""
+"""With less free space than this, a copy stops growing, and restore points are dropped."""
 HEADROOM = 64 * MIB
 """Bytes that workloads and syncs can write between two checks."""
 MAX_TAIL_VOLUMES = 1000
@@ -28,11 +28,11 @@ class StoredTail(Struct, frozen=True):
 
 
 class TailLog(Struct, frozen=True):
-    """The newest tails. One may be removed before the hub is back, and must still notify."""
+    """The newest tails. One that is removed while the hub is away must still be reported."""
 
     entries: tuple[StoredTail, ...] = ()
     removing: str = ""
-    """The ID of the tail whose removal has begun last, to finish it after a power cut."""
+    """The ID of the last tail whose removal began, so that it is finished after a power cut."""
 
     @property
     def last_number(self) -> int:
@@ -61,7 +61,10 @@ class TailLog(Struct, frozen=True):
         )
 
     def removed_numbers(self, deployment: str) -> frozenset[int]:
-        """Return the numbers in volume names that are not reused, as notifications name them."""
+        """Return the numbers in removed tails' volume names.
+
+        They are not reused, because notifications mention those names.
+        """
         removed = (e for e in self.statuses(()) if e.deployment == deployment)
         return frozenset(int(each.volume.rpartition("-")[2]) for each in removed)
 

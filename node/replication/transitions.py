@@ -1,4 +1,4 @@
-"""The rules for the roles that only pass: a released original, and data that is being renamed."""
+"""The rules for the temporary roles: a released original, and data that is being renamed."""
 
 from msgspec.structs import replace
 

@@ -27,7 +27,7 @@ from node.replication.models import Unit
 
 
 class UnitSpec(Struct, frozen=True, kw_only=True):
-    """A unit, with what its revision says about it."""
+    """A unit, with its workloads and replication settings from its revision."""
 
     unit: Unit
     workloads: Mapping[str, Workload] = {}
@@ -35,7 +35,7 @@ class UnitSpec(Struct, frozen=True, kw_only=True):
     settings: Replicate | None = None
     is_part: bool = False
     is_detached: bool = False
-    """Both as in `UnitInput`."""
+    """This field and ``is_part`` are as in `UnitInput`."""
 
     @property
     def anchors(self) -> tuple[str, ...]:
@@ -50,7 +50,7 @@ class UnitSpec(Struct, frozen=True, kw_only=True):
         return next((slot for slot, each in self.workloads.items() if each is owner), "")
 
     def uses_data(self, slot: str) -> bool:
-        """Return False for a replica that only accompanies those with the replicated volumes."""
+        """Return False for a replica that is only co-located with those that have the volumes."""
         workload = self.workloads.get(slot)
         return not (workload and self.settings) or bool(volumes.named_volumes(workload))
 
@@ -145,7 +145,7 @@ def describe_revision(deployment: Deployment, site: str) -> RevisionInfo:
 
 
 def _values_for_site(workload: Workload, site: str) -> dict[str, ValueTable]:
-    """Drop the other sites' values. Those of devices stay, as their names show no site."""
+    """Drop the other sites' values. Per-device values stay, as a device's name shows no site."""
     return {
         key: replace(table, site={site: table.site[site]} if site in table.site else {})
         for key, table in workload.value_tables.items()

@@ -1,8 +1,8 @@
 """Holds a new revision back until the standbys have the state from before it.
 
 The primary syncs, changes its `Marks`, and only then lets the revision start. The next sync makes
-each standby keep its copy as a restore point. A neighbour with other replicas of the deployment,
-such as a migration job, asks for the same through its notice.
+each standby keep its copy as a restore point. A neighbour that runs other replicas of the
+deployment, such as a migration job, requests that restore point through its notice.
 """
 
 from msgspec import Struct
@@ -15,9 +15,9 @@ from node.replication.records import UnitRecord
 from node.replication.standbys import StandbySchedule
 
 SYNC_TIMEOUT, UPDATE_TIMEOUT = 25.0, 28.0
-"""Seconds for which a primary, and a neighbour, hold an update. Both stay below the stated 30."""
+"""Seconds for which a primary, and a neighbour, delay an update; below the documented 30 s."""
 SERIES_TIMEOUT = 6 * HOUR
-"""For how long the old revision must be healthy again until the next update counts as no retry."""
+"""Seconds that the old revision must be healthy again before an update begins a new series."""
 WAITING = "saving a restore point before the update"
 
 
@@ -36,9 +36,9 @@ class UpdateGate(Struct):
     """One device's wait for a unit's restore point."""
 
     marked_revision: int = 0
-    """On a primary: the last revision before which a sync was marked, since the daemon started."""
+    """On a primary: the last revision whose restore point was marked since the daemon started."""
     lag: float | None = None
-    """How old that sync was; None if that is unknown."""
+    """The age in seconds of the sync that became that restore point; None if it is unknown."""
     _revision: int = 0
     _since: float = 0.0
     _has_failed: bool = False
@@ -122,7 +122,10 @@ class UpdateGate(Struct):
         return not (marks.is_updating or self._has_failed)
 
     def _series(self, marks: Marks, new: RevisionInfo) -> int:
-        """Name the series after the last good revision. A retry or an undo continues it."""
+        """Return the update's series, named after the last good revision.
+
+        A retry or an undo continues the present series.
+        """
         is_undo = new.spec ^ marks.salt == marks.update_series
         is_continued = not self._has_succeeded(marks) or is_undo or new.spec == marks.spec
         return marks.update_series if is_continued else marks.spec ^ marks.salt

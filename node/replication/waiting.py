@@ -1,4 +1,4 @@
-"""What a device without the original knows about it, and why its replicas wait."""
+"""Tracks a unit's original from a device that lacks it, and explains why the replicas wait."""
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -10,13 +10,16 @@ from node.replication.inputs import UnitDecision, UnitInput
 from node.replication.models import Snapshot
 
 MIN_UPTIME = 10.0
-"""Seconds after the daemon's start without a takeover, in which a whole site boots."""
+"""Seconds without takeovers after the daemon starts; a whole site boots within this time."""
 SHUTDOWN_GRACE = 600.0
 """Seconds for which a device that was shut down cleanly is expected back."""
 CHECKING = "checking whether another device has newer data"
 DAMAGED = "is damaged, because its files were changed after the last sync"
 BRIEF_ISOLATION = 5.0
-"""Seconds. If each pause of a third device restarted the wait, the takeover might never come."""
+"""An isolation of fewer seconds than this does not restart the wait for a takeover.
+
+Otherwise a third device that keeps stalling could delay the takeover for ever.
+"""
 
 
 class OriginalTracker(Struct, kw_only=True):
@@ -25,7 +28,7 @@ class OriginalTracker(Struct, kw_only=True):
     lost_at: float | None
     """Since when no reachable device has the original; None while one has."""
     writes_ended_at: float | None
-    """Like `lost_at`, but a device that returns and does not start the replicas does not count."""
+    """Like `lost_at`, but not reset by a primary that returns without starting the replicas."""
     holder: str = ""
     _isolated_since: float = float("inf")
 
@@ -61,7 +64,7 @@ class OriginalTracker(Struct, kw_only=True):
         delay = (inputs.settings or Replicate()).failover_after
         delay = max(delay, SHUTDOWN_GRACE) if self.holder in inputs.shut_down else delay
         if any(each.is_present and each.notice.hold == "restored" for each in inputs.peers):
-            delay = 0.0  # the original is back, and has less than the copy
+            delay = 0.0  # the original is back, but is older than the copy
         min_uptime = max(MIN_UPTIME, inputs.failure_timeout)
         return max(self.lost_at + delay, inputs.now - inputs.uptime + min_uptime)
 
@@ -109,7 +112,7 @@ def wait_for_promotion(summary: str, remedy: str, promotion: Promotion) -> UnitD
 
 
 def wait_while_outdated(inputs: UnitInput, device: str, *, is_proven: bool) -> UnitDecision:
-    """Return why the data here does not start, given the device that has newer data."""
+    """Return why the replicas do not start on the data here, given the device with newer data."""
     notice = inputs.notice_of(device)
     if notice and notice.role == "copy" and (best := better_copy(inputs, None)):
         summary = f"the data here is older than the copy on {best}"

@@ -63,13 +63,13 @@ class Growth(NamedTuple):
 
 
 class TreeChecksum(msgspec.Struct, frozen=True):
-    """The field that the snapshot file has besides those of the snapshot."""
+    """The extra field that the snapshot file has besides those of `Snapshot`."""
 
     tree_checksum: int | None = None
 
 
 class JournalWriter:
-    """Writes a journal: batches, the snapshot, each with its length, and a checksum of all."""
+    """Writes a journal: length-prefixed batches, then the snapshot, then a checksum of both."""
 
     def __init__(self, path: Path) -> None:
         self._file = path.open("wb")
@@ -246,7 +246,7 @@ class CopyStore:
         (self.folder / PARTIAL_JOURNAL_FILE).unlink(missing_ok=True)
 
     def delete(self) -> None:
-        """Delete the copy. It stops counting before its first file is gone."""
+        """Delete the copy. It is marked incomplete before its first file is removed."""
         self.drop_journal()
         if self.folder.exists():
             files.remove(self.folder / JOURNAL_FILE)
@@ -291,8 +291,8 @@ class CopyStore:
             self._overwrite_snapshot(snapshot)
         else:
             self.set_snapshot(snapshot)
-        # If a power cut undoes this, the journal is only applied again: whatever changes the copy
-        # next syncs the folder first.
+        # If a power cut undoes this unlink, the journal is only applied again. That is safe,
+        # because the next change to the copy syncs the folder first.
         (self.folder / JOURNAL_FILE).unlink()
         return problem
 

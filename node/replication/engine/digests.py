@@ -22,7 +22,7 @@ class VolumesDigest(Struct, frozen=True, array_like=True):
     file_times: int
     """A checksum of the files' sizes and times, which reveals most changes without reading."""
     contents: bytes
-    """After a power cut, a file may have new contents and its old time."""
+    """A digest of the contents. After a power cut, a changed file may still have its old time."""
 
 
 def digest_index(index: CopyIndex) -> VolumesDigest:

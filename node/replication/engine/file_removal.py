@@ -52,5 +52,5 @@ def _find(
 
 
 def _matches(name: str, pattern: str) -> bool:
-    """As in a shell, a wildcard does not match a leading dot."""
+    """Return whether a name matches. As in a shell, a wildcard does not match a leading dot."""
     return fnmatchcase(name, pattern) and name.startswith(".") == pattern.startswith(".")

@@ -48,7 +48,7 @@ class SendJob(Struct, frozen=True, kw_only=True, tag=True):
 
 
 class ReceiveJob(Struct, frozen=True, kw_only=True, tag=True):
-    """Update the local copy; it is ``snapshot`` if the sender commits."""
+    """Update this device's copy, which contains ``snapshot`` if the sender commits."""
 
     key: bytes
     snapshot: Snapshot
@@ -139,7 +139,7 @@ class SealJob(Struct, frozen=True, tag=True):
 
 
 class RenameJob(Struct, frozen=True, tag=True):
-    """Move a folder over a missing or empty one. If the source is missing, that is done already."""
+    """Rename a folder over a missing or empty one. A missing source counts as already renamed."""
 
     source: str
     target: str
@@ -213,16 +213,16 @@ class PointInfo(Struct, frozen=True, kw_only=True, array_like=True):
 
 
 class JobResult(Struct, frozen=True, kw_only=True, tag=True):
-    """The end of a job."""
+    """The result of a job."""
 
     problem: str = ""
     """Why the job failed, or ""."""
     is_remote: bool = False
     """Whether the problem is the neighbour's or the network's."""
     has_pause_failed: bool = False
-    """Whether a pause gave no snapshot, or was left out as hopeless."""
+    """Whether pausing the containers gave no snapshot, or was skipped as it would take too long."""
     snapshot: Snapshot | None = None
-    """The local copy's contents after the job, even a failed one."""
+    """The contents of this device's copy after the job, even if the job failed."""
     taken_at: float | None = None
     """When the synced state was current, in seconds since boot; None if nothing was committed."""
     paused: float = 0.0
@@ -238,7 +238,7 @@ class JobResult(Struct, frozen=True, kw_only=True, tag=True):
     """For `CheckJob`: the volumes that had files in the previous marker, and have none."""
     is_unchanged: bool = False
     unsynced_for: float = 0.0
-    """Both for `CompareJob`; see `markers.unsynced_seconds`."""
+    """This field and ``is_unchanged`` are for `CompareJob`; see `markers.unsynced_seconds`."""
     needed_bytes: int = 0
     """For `CloneSizeJob`."""
     points: tuple[PointInfo, ...] = ()
@@ -247,4 +247,4 @@ class JobResult(Struct, frozen=True, kw_only=True, tag=True):
     """For `ExportJob`: the volumes that were written."""
     matches: tuple[str, ...] = ()
     match_count: int = 0
-    """Both for `RemoveFilesJob`."""
+    """This field and ``matches`` are for `RemoveFilesJob`."""

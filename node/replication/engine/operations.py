@@ -71,7 +71,7 @@ class Write(_Operation, frozen=True, tag=1):
 
 
 class SetAttributes(_Operation, frozen=True, tag=2):
-    """Follows all other operations on an entry, which would change its time."""
+    """Set an entry's attributes. It comes after other operations, which would change the time."""
 
     attributes: Attributes
 
@@ -88,7 +88,7 @@ class Digests(_Operation, frozen=True, tag=4):
 
 
 class Cut(_Operation, frozen=True, tag=5):
-    """Only a restore point has these: it needs no more of its base's entry than ``size`` bytes."""
+    """Only in restore points: the point needs at most ``size`` bytes of its base's entry."""
 
     size: Offset
 

@@ -29,7 +29,7 @@ from node.replication.engine.operations import (
 from node.replication.engine.quick_hashes import QuickHashes
 
 SETTLE_NS = 1_000_000_000
-"""An entry that changed this recently may change again with the same time, so it is read again."""
+"""An entry changed this recently is read again, as another change may leave its timestamp as is."""
 CLOCK_REALTIME_COARSE = 5
 """The clock of file times, which advances only every few milliseconds."""
 SETTLE_POLL_NS = 20_000_000
@@ -38,7 +38,8 @@ SETTLE_POLL_NS = 20_000_000
 class Settler:
     """Waits until files have settled, so that a pause does not have to read them again.
 
-    Files of up to ``allowed_bytes`` in a pass are not waited for: a database's log never settles.
+    Each pass reads up to ``allowed_bytes`` of files without waiting, because a database's log never
+    settles.
     """
 
     def __init__(self, allowed_bytes: int, wait_ns: int) -> None:
@@ -221,7 +222,7 @@ class ScanPass:
 
 
 def _wait_for_next_tick() -> int:
-    """Return a time that is at least that of all past changes, and less than that of later ones."""
+    """Return a time that separates the timestamps of all past file changes from later ones."""
     now = time.time_ns()
     while 0 <= now - time.clock_gettime_ns(CLOCK_REALTIME_COARSE) < SETTLE_NS:
         time.sleep(0.0005)
@@ -243,5 +244,5 @@ def _stamp(status: os.stat_result) -> str:
 
 
 def _is_old(status: os.stat_result) -> bool:
-    """Return whether another change would give an entry another time, even after a clock jump."""
+    """Return whether another change would alter an entry's timestamp, even after a clock jump."""
     return abs(time.time_ns() - status.st_ctime_ns) > SETTLE_NS

@@ -22,7 +22,7 @@ SPARE_BYTES = 16 * 1024
 
 
 class SlotFile(Struct, frozen=True):
-    """Methods raise `OSError`."""
+    """A file with two slots of ``slot_bytes`` each. Methods raise `OSError`."""
 
     path: Path
     slot_bytes: int

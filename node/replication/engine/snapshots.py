@@ -21,7 +21,7 @@ from node.replication.engine.quick_hashes import QuickHashes
 from node.replication.engine.scanner import ScanPass, Settler
 
 PAUSE_MAX_BYTES = 32 * MIB
-"""The most changes that a pause may find. Passes are repeated to get its reading below it too."""
+"""The most bytes of changes in one pause. Passes are also repeated until they read less."""
 REPEAT_PASS_FILES = 1000
 """A pass that read this many files is repeated: each file takes time, however small it is."""
 MAX_REPEATED_PASSES = 3
@@ -34,7 +34,7 @@ ItemT = TypeVar("ItemT", bound=Operation | ListingItem | Cut)
 
 
 class PauseError(TemporaryError):
-    """A pause gave no snapshot, or was left out because it would give none."""
+    """Pausing the containers gave no snapshot, or was skipped as it would take too long."""
 
 
 def seconds_since_boot() -> float:
@@ -129,7 +129,7 @@ class SnapshotTaker(Struct, kw_only=True):
         self._emit_all(changes)
 
     def confirm(self) -> None:
-        """Compare the chunks that were skipped by their digests too, while the containers run."""
+        """Verify the chunks that quick hashes skipped by their digests, while containers run."""
         if self._quick_hashes:
             self._quick_hashes.confirm(self.volumes, self.check)
 

@@ -36,10 +36,13 @@ OPEN, RESET, LISTING, READY, CHANGES, END, DONE, ERROR = (bytes([each]) for each
 """The kinds of frames."""
 HANDSHAKE_TIMEOUT = 60.0
 FRAME_TIMEOUT = 3600.0
-"""Seconds, so long because of large files. The daemon cancels a sync with a lost device earlier."""
+"""Seconds to wait for a frame, which large files can delay.
+
+The daemon cancels a sync with a lost device earlier.
+"""
 ERROR_DELIVERY_TIMEOUT = 5.0
 MAX_CLOCK_DRIFT = 0.0002
-"""By how much the clocks of two devices may differ in speed."""
+"""The largest relative difference between the speeds of two devices' clocks."""
 MAX_LISTING_ITEMS = 20_000_000
 VERIFY_INTERVAL = 86_400.0
 """Seconds after which a copy is read again, to find damage on the standby's disk."""
@@ -49,9 +52,10 @@ class End(Struct, frozen=True, array_like=True):
     """Ends the changes."""
 
     taken_after: Annotated[float, Meta(ge=0, le=1e9)] | None
-    """Seconds from `READY` to the snapshot; None if the changes are no snapshot yet.
+    """Seconds from `READY` to the snapshot; None if the changes do not form a snapshot yet.
 
-    An age would make the copy look newer than it is, by the time that this frame is under way.
+    Sending the snapshot's age instead would make the copy look newer than it is, by the time that
+    this frame is in transit.
     """
     is_unchanged: bool = False
     """Whether the copy is current as it is, and nothing needs to be written."""
@@ -65,7 +69,7 @@ class SenderState(Struct):
     listed_at: float = 0.0
     """When the index was built from the copy's contents, in seconds since boot."""
     committed: Position | None = None
-    """The last sync that the index was brought up to."""
+    """The last committed sync that the index describes."""
 
     def clear(self) -> None:
         self.committed = None
@@ -76,12 +80,12 @@ class SenderState(Struct):
 
 
 class ReceiverState(Struct):
-    """A local copy, and the token of the sender whose index describes it."""
+    """This device's copy, and the token of the sender whose index describes it."""
 
     store: CopyStore
     token: bytes = b""
     fingerprint: int | None = None
-    """The copy's after the last sync, to notice that another program has changed it."""
+    """The copy's fingerprint after the last sync, to notice that another program has changed it."""
 
 
 class Sender(Struct, kw_only=True):

@@ -1,8 +1,8 @@
 """The list of a deployment's restore points on one device, and of what each is made from.
 
-Each volume has chains of layers. The newest layer's delta turns the chain's base into its point,
-and each older delta goes back from there. A chain is *attached* while its base is a copy, and
-*frozen* once it has a base of its own.
+Each volume has chains of layers, one layer for each point. The newest layer's delta turns the
+chain's base into that layer's point, and each older delta goes one point further back. A chain is
+*attached* while its base is a copy, and *frozen* once it has a base of its own.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator
@@ -18,7 +18,7 @@ from node.replication.models import Snapshot, VolumeSpec
 from node.replication.restore_points import RestorePoint
 
 REPORT_DURATION = DAY
-"""For how long a point that was dropped early is still listed."""
+"""Seconds for which a point that was dropped early is still listed."""
 MAX_REPORTED = 128
 DISK_FULL = "the disk was too full to keep it"
 TOO_LARGE = "the restore points would have been larger than the volume"
@@ -30,18 +30,18 @@ class Layer(Struct, frozen=True, array_like=True):
     """One volume of a restore point."""
 
     point: RestorePoint
-    """Its ``volumes`` are only this one."""
+    """The restore point, with only this volume in its ``volumes``."""
     delta: Delta
     digest: bytes
-    """Of the volume in that state. Each export is compared with it."""
+    """The digest of the volume at this point. Each export is compared with it."""
     size: int
     created_at: float
-    """By the catalogue's clock."""
+    """When the layer was created, by `Catalogue.clock`."""
     initial_age: float
     is_kept: bool = True
     """False for a dropped point whose delta has yet to be merged into the older one."""
     apparent_size: int = 0
-    """Unlike `size`, it includes holes, like the listed size of the volume's other versions."""
+    """The size including holes, as it is listed for the volume's other versions."""
 
 
 class Chain(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -58,7 +58,7 @@ class Chain(Struct, frozen=True, kw_only=True, omit_defaults=True):
     base_checksum: int | None = None
     """None while the base is being changed."""
     next_base: str = ""
-    """A folder that is the base as soon as it exists, so that a rename can commit the change."""
+    """A folder that becomes the base as soon as it exists, so that a rename commits the change."""
 
     @property
     def volume(self) -> VolumeSpec:
@@ -107,7 +107,7 @@ class Catalogue(Struct, frozen=True, kw_only=True):
         return names
 
     def points(self, volumes: Collection[str]) -> list[RestorePoint]:
-        """Return the points that have any of some volumes, the oldest first."""
+        """Return the points that include any of these volumes, the oldest first."""
         layers = sorted(kept_layers(self.chains_of(volumes)), key=lambda each: each.created_at)
         return list({each.point.id: each.point for each in layers}.values())
 
@@ -159,7 +159,7 @@ class Catalogue(Struct, frozen=True, kw_only=True):
         )
 
     def drop_layers(self, layers: Iterable[Layer], reason: str) -> "Catalogue":
-        """Drop some layers, and their points' other volumes: a part of a point is inconsistent."""
+        """Drop some layers and the rest of their points, as a partial point is inconsistent."""
         lost = {each.delta.name for each in layers if each.is_kept}
         points = {
             (c.copy, e.point.id) for c in self.chains for e in c.layers if e.delta.name in lost
@@ -186,7 +186,7 @@ class Catalogue(Struct, frozen=True, kw_only=True):
         return replace(kept, dropped=tuple(reported))
 
     def listing(self) -> list[PointInfo]:
-        """Return the points, the oldest first. A base counts for its volume's newest point."""
+        """Return the points, the oldest first. A base's size is added to its newest point's."""
         rows = [(each.layer, 0, each.reason) for each in self.dropped]
         bases = {each.volume.name: each.base_size for each in self.chains if each.base}
         for chain in reversed(self.chains):

@@ -1,7 +1,7 @@
 """A reverse delta: the operations that turn a volume back into an earlier state.
 
 The file is a sequence of compressed, checksummed batches, and is only appended to. The catalogue
-says how many of its bytes count, so an interrupted append changes nothing.
+records how many of its bytes are valid, so an interrupted append changes nothing.
 """
 
 import errno
@@ -105,7 +105,7 @@ def append_records(folder: Path, delta: Delta, records: Iterable[Record], spared
 
 
 def undo_operations(folder: Path, delta: Delta) -> Iterator[Operation]:
-    """Yield the operations that turn the following state into the delta's."""
+    """Yield the operations that turn the next newer state into the delta's state."""
     for record in read_records(folder, delta):
         if isinstance(record, Cut) and record.size:
             yield Put(record.path, Shape("file", record.size))

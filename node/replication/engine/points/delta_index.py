@@ -1,7 +1,8 @@
 """Finds out what a delta has to save before its base is changed.
 
-A delta keeps the first value that it sees of each entry and block. So whatever it lacks still has
-its old value in the base, and the delta is valid before, during and after the change.
+A delta keeps the first value that it sees of each entry and block. Anything that the delta lacks
+therefore still has its old value in the base, and the delta is valid before, during and after the
+change.
 """
 
 import os
@@ -36,7 +37,7 @@ its entries do. ``saved`` has a bit for each block."""
 
 
 class DeltaIndex:
-    """What one delta contains, in a scratch database. It includes all records that it yields."""
+    """An index of one delta, in a scratch database. Each record that it yields is added to it."""
 
     def __init__(self, folder: Path) -> None:
         self._db = index.open_scratch_database(folder, SCHEMA)
@@ -45,7 +46,7 @@ class DeltaIndex:
         self._db.close()
 
     def missing_records(self, records: Iterable[Record]) -> Iterator[Record]:
-        """Yield the part of the following delta that this one needs, to do without it."""
+        """Yield the records of the next newer delta that this one needs in order to replace it."""
         added = None
         for record in records:
             if isinstance(record, SetAttributes):
@@ -159,7 +160,10 @@ class DeltaIndex:
         self._db.execute("INSERT INTO entries VALUES (?, ?)", (path, shared))
 
     def _is_reachable(self, path: bytes) -> bool:
-        """Return whether a path's folder depends on the base. Subfolders are cut before it is."""
+        """Return whether a path's folder depends on the base.
+
+        Checking the parent is enough, because subfolders are cut before their folder.
+        """
         folder = path.rpartition(b"/")[0]
         return not folder or bool(self._shared(folder))
 

@@ -36,7 +36,7 @@ from node.replication.engine.slot_file import SlotFile
 CATALOGUE_FILE = "catalogue"
 BOOT_ID_PATH = "/proc/sys/kernel/random/boot_id"
 MIN_BUDGET = MIB
-"""The deltas of a smaller volume may take this much."""
+"""The least bytes that a volume's deltas may take, however small the volume is."""
 MIN_DELETIONS = 4096
 BYTES_PER_DELETION = 256
 """A delta is compacted when it has gained `MIN_DELETIONS`, and one for this many of its bytes."""
@@ -44,7 +44,10 @@ STORAGE_ERRORS = (OSError, EdgeError, sqlite3.Error)
 
 
 class PointFolder:
-    """Methods raise `STORAGE_ERRORS`. Those that change points must be called inside `locked`."""
+    """One deployment's restore points.
+
+    Methods raise `STORAGE_ERRORS`. Those that change points must be called inside `locked`.
+    """
 
     def __init__(self, store: Path, deployment: str) -> None:
         self.store = store
@@ -99,7 +102,7 @@ class PointFolder:
         return list(self._spares.values())
 
     def spare_purpose(self, copy: str, volume: str) -> Purpose | None:
-        """Return what to prepare a base for. Of several copies of a volume, the last gets one."""
+        """Return what to prepare a base for. Only the last of a volume's copies gets one."""
         saved = self.saved
         attached = [each for each in saved.chains_of({volume}) if not each.base]
         if not attached or attached[-1].copy != copy:
@@ -116,7 +119,7 @@ class PointFolder:
         return replace(chain, layers=(*chain.layers[:-1], replace(chain.layers[-1], delta=delta)))
 
     def trim(self, draft: Catalogue, volumes: Collection[str]) -> Catalogue:
-        """Drop the points of some volumes that are not worth keeping or exceed their size."""
+        """Drop these volumes' points that are not worth keeping, or take more than the volumes."""
         points = draft.points(volumes)
         kept = [each.id for each in restore_points.by_priority(points)]
         draft = self.merge_dropped(draft.drop_points({e.id for e in points} - set(kept), volumes))
@@ -196,7 +199,7 @@ class PointFolder:
     def _merge(self, older: Delta, newer: Delta) -> Delta:
         if not (older.length and newer.length):
             return newer if newer.length else older
-        # It frees at least as much as it writes, so it may borrow most of the reserve.
+        # A merge frees at least as much as it writes, so it may borrow most of the reserve.
         borrowed = Growth(-copy_store.RESERVED_BYTES * 3 // 4, -copy_store.RESERVED_INODES)
         if newer.name in self._failed_merges:  # trying at each sync would wear out the disk
             copy_store.require_space(self.path, Growth(borrowed.size + newer.length))
@@ -243,7 +246,7 @@ class PointFolder:
         return replace(delta_file.append_records(self.path, Delta(), needed, spared), deletions=0)
 
     def _is_over_budget(self, chains: list[Chain]) -> bool:
-        """Names and attributes count neither for the volumes nor for the deltas."""
+        """Return whether the deltas are larger than the volumes, counting only file contents."""
         used = sum(min(e.delta.length, e.delta.data_bytes) for c in chains for e in c.layers)
         sizes = {each.volume.name: 0 for each in chains}
         for chain in chains:
@@ -260,7 +263,7 @@ class PointFolder:
 
 
 def describe_loss(error: Exception) -> str:
-    """Return the reason to report for points that an error has cost."""
+    """Return the reason to report for points that were lost because of an error."""
     if copy_store.is_out_of_space(error):
         return catalogue.DISK_FULL
     detail = error.strerror if isinstance(error, OSError) else type(error).__name__

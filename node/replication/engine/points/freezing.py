@@ -1,7 +1,8 @@
 """Gives restore points a base of their own before their copy is promoted or deleted.
 
-A volume has at most one frozen base. If it has one already, that is brought up to date like a copy:
-its own points save what the changes overwrite. Usually `preparing` has done the slow part already.
+A volume has at most one frozen base. If it has one already, that base is updated to match the copy,
+and its existing points save what the update overwrites. Usually `preparing` has done the slow part
+already.
 """
 
 from collections.abc import Callable, Iterator
@@ -176,7 +177,7 @@ def _update_base(folder: PointFolder, copy: CopyStore, volume: str) -> None:
 def _change_base(
     folder: PointFolder, volume: str, spool_folder: Path, spool: Delta, spared: Growth
 ) -> None:
-    """Apply changes to a frozen base. Its points are valid wherever this is interrupted."""
+    """Apply changes to a frozen base. Its points stay valid even if this is interrupted."""
     draft = folder.draft()
     chains = draft.frozen_chains(volume)
 
@@ -193,7 +194,10 @@ def _change_base(
 def _rebase(
     draft: Catalogue, copy: CopyStore, volume: str, base: str, prepared: PreparedBase | None = None
 ) -> Catalogue:
-    """Move a volume's chains to a base, once its folder exists. By default it equals the copy."""
+    """Move a volume's chains to a base, effective once the base's folder exists.
+
+    Without ``prepared``, the base is taken to be equal to the copy.
+    """
     size = prepared.size if prepared else trees.volume_size(copy.data, volume)
     checksum = prepared.checksum if prepared else trees.volume_checksum(copy.data, volume)
     for chain in draft.chains_of({volume}):

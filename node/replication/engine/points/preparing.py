@@ -42,7 +42,10 @@ def prepare(folder: PointFolder, copy: CopyStore) -> None:
 
 
 def clone_size(folder: PointFolder, copy: CopyStore) -> int:
-    """Return 0 if all bases are prepared. Otherwise all count, as making room drops the spares."""
+    """Return the bytes that a promotion needs for the points' bases; 0 if all are prepared.
+
+    If any base is missing, all of them count, because making room deletes the prepared ones.
+    """
     volumes = [each.volume.name for each in folder.saved.attached_to(copy.folder.name)]
     for spare in map(folder.spare, volumes):
         purpose = folder.spare_purpose(copy.folder.name, spare.volume)
@@ -93,7 +96,7 @@ def _is_wanted(folder: PointFolder, copy: CopyStore, spare: Spare, purpose: Purp
 
 
 def _read_copy(folder: PointFolder, copy: CopyStore, spare: Spare, purpose: Purpose) -> None:
-    """Do the slow part, which changes only the spare's folder and so keeps no sync waiting."""
+    """Read the copy, which is slow. This changes only the spare's folder, so it blocks no sync."""
 
     def check() -> None:
         if not _is_wanted(folder, copy, spare, purpose):

@@ -22,14 +22,17 @@ from node.replication.engine.points.delta_file import Delta
 FOLDER_PREFIX = "spare-"
 SPOOL_FILE = "changes"
 ROOM_TO_KEEP = Growth(1280 * MIB - copy_store.RESERVED_BYTES, 10_000)
-"""For workloads and image pulls, which cannot ask for space. `disk-filling` fires at 1 GiB."""
+"""The space that a spare base leaves for workloads and image pulls, which cannot ask for any.
+
+The alert `disk-filling` fires at 1 GiB.
+"""
 ROOM_TO_CREATE = Growth(ROOM_TO_KEEP.size + 256 * MIB, 2 * ROOM_TO_KEEP.inodes)
 RETRY_DELAY = 6 * HOUR
 """Seconds until a spare that was given up is written again, which limits the wear of flash."""
 
 
 class Purpose(Struct, frozen=True):
-    """What a base is prepared for. It is outdated when any of this changes."""
+    """What a base is prepared for. The base is outdated when any of these fields changes."""
 
     copy: str
     point: str
@@ -59,7 +62,10 @@ PREPARED_FILE = StateFile("prepared.json", PreparedBase, on_damage="ignore")
 
 
 class Spare:
-    """Files are changed only under ``lock``, whose holder must not wait for another lock."""
+    """One volume's spare base.
+
+    Its files are changed only under ``lock``, whose holder must not wait for another lock.
+    """
 
     def __init__(self, points: Path, volume: str) -> None:
         self.volume = volume
@@ -70,7 +76,7 @@ class Spare:
         self.is_preparing = False
         self.is_cancelled = False
         self.retry_at = 0.0
-        """In seconds since boot."""
+        """When the base may be prepared again, in seconds since boot."""
 
     @property
     def takes_space(self) -> bool:

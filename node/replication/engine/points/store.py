@@ -26,7 +26,10 @@ ResultT = TypeVar("ResultT")
 
 
 class PointStore:
-    """Methods raise `STORAGE_ERRORS`. Listing and making room never wait for a sync or export."""
+    """All restore points of a device.
+
+    Methods raise `STORAGE_ERRORS`. Listing and making room never wait for a sync or an export.
+    """
 
     def __init__(self, store: Path) -> None:
         self._store = store
@@ -83,7 +86,7 @@ class PointStore:
             self.give_up_spares()
 
     def retry_without_spares(self, write: Callable[[], ResultT]) -> ResultT:
-        """Call a function, and again if it lacked space that the spare bases were taking."""
+        """Call ``write``; if it runs out of space, delete the spare bases and call it again."""
         try:
             return write()
         except NoSpaceError:
@@ -92,7 +95,10 @@ class PointStore:
         return write()
 
     def make_room(self, growth: Growth, spared: Collection[str] = ()) -> None:
-        """Drop points, except the ``spared`` IDs, until a copy can grow; none if that is futile."""
+        """Drop points, except the ``spared`` IDs, until a copy can grow.
+
+        No point is dropped if that could not free enough space.
+        """
         while not copy_store.has_space(self._store, growth):
             if not (self._can_free(growth, spared) and self.drop_least_valuable(spared=spared)):
                 return
@@ -150,7 +156,7 @@ class PointStore:
 
 
 def drop_unusable(folder: PointFolder, draft: Catalogue) -> Catalogue:
-    """Drop the points whose base or deltas are gone, as far as that shows without reading them."""
+    """Drop the points whose base or deltas are missing, without reading their contents."""
     for name in sorted({each.copy for each in draft.chains if not each.base}):
         copy = CopyStore(folder.store / name)
         if not copy.is_interrupted():

@@ -1,7 +1,7 @@
 """Takes and keeps restore points while a copy receives a sync.
 
-Old blocks are saved before the sync's journal counts. Applying the journal, again after a power cut
-or by an older release, therefore never has to know about restore points.
+Old blocks are saved before the sync's journal is committed. So the code that applies the journal
+needs no knowledge of restore points, even after a power cut or in an older release.
 """
 
 import time
@@ -71,7 +71,7 @@ class PointTaker:
             self._copy.commit(snapshot)
 
     def freeze(self) -> None:
-        """Do the work of a promotion early. What fails is left to the promotion."""
+        """Freeze the points ahead of a promotion. If that fails, the promotion does it."""
         with self._folder.locked(), suppress(*STORAGE_ERRORS):
             self._drop_unusable()
             self._folder.save(self._add_due_points(self._folder.draft()))

@@ -174,7 +174,7 @@ class TreeWriter(NamedTuple):
 
     folder: Path
     spared: Growth = Growth()
-    """What else has to stay free."""
+    """The space that must stay free besides the reserve."""
     check: Callable[[], None] = lambda: None
     """Raises if the job was cancelled."""
 
