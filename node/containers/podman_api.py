@@ -1,9 +1,7 @@
 """A minimal client for Podman's API socket, with all its error handling.
 
-This is the only module that imports podman-py, and it uses only the Unix socket session
-(`podman.api.client`). The library's domain objects would cost 4 MiB of memory and 150
-ms at startup. Each request opens its own connection, because an open one would keep a
-socket-activated Podman from exiting when idle.
+This is the only module that calls podman-py; `podman_library` imports it. Each request opens its
+own connection, because an open one would keep a socket-activated Podman from exiting when idle.
 
 Requests block, so `run_in_thread` gives each a daemon thread (0.1 ms). A pool would
 fill up with slow pulls and block crash recovery, keep its memory when idle, and delay
@@ -11,17 +9,12 @@ the process's exit.
 """
 
 import asyncio
-import importlib.util
 import re
 import shutil
-import ssl
-import sys
-import warnings
 from collections import deque
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from threading import Thread
-from types import ModuleType, SimpleNamespace
 from typing import IO, TYPE_CHECKING, Any, NamedTuple, ParamSpec, TypeVar
 
 import msgspec
@@ -29,8 +22,8 @@ import msgspec
 from edge import decoding
 from edge.debug_log import debug
 from edge.errors import RuntimeFailure, Unreachable
-from edge.install import extras
 from edge.model import MIB
+from node.containers import podman_library
 
 if TYPE_CHECKING:
     from podman.api.client import APIClient, APIResponse
@@ -48,15 +41,6 @@ MAX_ERROR_LENGTH = 500
 DISK_FULL = "no space left on device"
 MISSING_PATH_PATTERN = re.compile(r"statfs (/.{0,400}): no such file or directory")
 """Podman's error for a host path in `volumes` that does not exist."""
-UNUSED_HTTP_MODULES = (
-    "chardet",
-    "charset_normalizer",
-    "backports.zstd",
-    "compression.zstd",
-    "bz2",
-    "lzma",
-)
-"""Optional dependencies of `requests` and `urllib3`. Not importing them saves over 3 MiB."""
 HTTP_BAD_REQUEST = 400
 HTTP_NOT_FOUND = 404
 
@@ -131,7 +115,8 @@ class PodmanApi:
     def preload_client_library(self) -> None:
         """Import podman-py in advance, which saves the first request 0.1 s."""
         if self._session is None:
-            self._session = _client_class()(base_url=self.url, version=API_VERSION)
+            client_class = podman_library.import_client_class()
+            self._session = client_class(base_url=self.url, version=API_VERSION)
 
     def send_request(self, request: PodmanRequest, *, missing_is_fine: bool = False) -> PodmanReply:
         """Send one request and return the response.
@@ -272,41 +257,6 @@ def _root_cause(error: BaseException) -> BaseException:
         error = cause
         cause = cause.__cause__ or cause.__context__
     return error
-
-
-def _http_stubs() -> dict[str, object]:
-    """Return stubs for what `requests` imports but a Unix socket never uses; they save 1 MiB."""
-    return {
-        **dict.fromkeys(UNUSED_HTTP_MODULES),
-        **extras.lazy_stubs("getpass", "mimetypes"),
-        "certifi": SimpleNamespace(where=lambda: ssl.get_default_verify_paths().openssl_cafile),
-        "idna": SimpleNamespace(),
-        "importlib.metadata": SimpleNamespace(version=None),  # only for HTTP/2
-        "zipfile": SimpleNamespace(),
-    }
-
-
-def _client_class() -> "type[APIClient]":
-    """Return podman-py's API session without importing its domain objects.
-
-    ``import podman`` would import the whole library. Registering empty stub packages lets Python
-    import only ``podman.api.client``.
-    """
-    for name in ("podman", "podman.api"):
-        if name not in sys.modules:
-            spec = importlib.util.find_spec(name)
-            package = ModuleType(name)
-            package.__path__ = list((spec and spec.submodule_search_locations) or [])
-            package.__spec__ = spec  # keeps find_spec working
-            sys.modules[name] = package
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore")  # requests warns that they are missing
-        # Other versions of the libraries may need more, and get it from the import below.
-        with suppress(ImportError, AttributeError, TypeError):
-            extras.import_with_stubs("podman.api.client", _http_stubs())
-    from podman.api.client import APIClient
-
-    return APIClient
 
 
 P = ParamSpec("P")

@@ -50,8 +50,8 @@ def test_idle_daemon_imports_no_unused_service_or_archive_library() -> None:
 
 def test_podman_client_loads_if_its_libraries_need_more_than_the_stubs() -> None:
     script = """
-from node.containers import podman_api
-podman_api._http_stubs = lambda: {"importlib.metadata": object()}
+from node.containers import podman_api, podman_library
+podman_library._http_stubs = lambda: {"importlib.metadata": object()}
 podman_api.PodmanApi("unix:///nonexistent").get("/info")
 """
     done = subprocess.run([sys.executable, "-c", script], capture_output=True, check=False)

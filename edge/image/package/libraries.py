@@ -19,7 +19,7 @@ UNUSED_MODULES = (
     "backports.zstd.tarfile",
     "backports.zstd.zipfile",
     "cffi",  # builds extension modules, which need only `_cffi_backend` to run
-    "charset_normalizer",  # see `node.containers.podman_api.UNUSED_HTTP_MODULES`
+    "charset_normalizer",  # see `node.containers.podman_library.UNUSED_HTTP_MODULES`
     "pycparser",  # for cffi
     *(f"sqlalchemy.dialects.{name}" for name in ("mssql", "mysql", "oracle")),
     *(f"sqlalchemy.ext.{name}" for name in ORM_EXTENSIONS),
