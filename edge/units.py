@@ -34,6 +34,17 @@ def parse_seconds(text: str) -> float:
     return float(match[1]) * MILLISECONDS_BY_UNIT[match[2]] / 1000
 
 
+def try_parse_size(text: str) -> int | None:
+    """Return a size such as ``1.5GiB`` or ``20 MB`` in bytes, or None for any other text."""
+    match = re.fullmatch(r"([0-9]{1,15})(?:\.([0-9]{1,9}))? ?([KMG])(i?)B", text)
+    if match is None:
+        return None
+    whole, decimals, prefix, binary = match.groups("")
+    unit: int = (KIB if binary else 1000) ** ("KMG".index(prefix) + 1)
+    scale: int = 10 ** len(decimals)
+    return int(whole + decimals) * unit // scale
+
+
 def format_exact_size(count: int) -> str:
     """Format bytes in the largest unit that is exact: ``32MiB``."""
     for unit, name in SIZE_UNITS:

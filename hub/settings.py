@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 
 from edge import files
 from edge.errors import ConfigError
-from edge.names import HOST_SPELLING
+from edge.names import COUNTER_MAX, HOST_SPELLING
 from edge.settings import (
     FILE_BYTES_MAX,
     PORT_MAX,
@@ -21,7 +21,7 @@ from edge.settings import (
     parse_number,
 )
 from edge.text_utils import format_host_for_url
-from edge.units import DAY, GIB, HOUR, MIB
+from edge.units import DAY, GIB, HOUR, MIB, try_parse_size
 
 SETTINGS_FILE = "hub.toml"
 DEFAULT_STATE_FOLDER = Path("/var/lib/tutti-hub")
@@ -368,14 +368,12 @@ def _parse_days(key: str, value: object, source: str) -> float:
 
 
 def _parse_size(key: str, value: object, source: str) -> int:
-    from edge.manifest import scalars  # noqa: PLC0415 - it loads the whole manifest parser
-
-    is_digits = isinstance(value, str) and re.fullmatch(r"[0-9]{1,18}", value)
-    try:
-        return scalars.size_parser(MIB)(int(str(value)) if is_digits else value)
-    except ValueError as error:
+    text = str(value)
+    size = int(text) if re.fullmatch(r"[0-9]{1,18}", text) else try_parse_size(text)
+    if size is None or not MIB <= size <= COUNTER_MAX:
         advice = 'write a size of at least 1MiB, such as "20GiB"'
-        raise invalid_setting_error(key, value, source, advice) from error
+        raise invalid_setting_error(key, value, source, advice)
+    return size
 
 
 def _parse_retention(key: str, value: object, source: str) -> float:

@@ -12,7 +12,7 @@ from decimal import Decimal
 from typing import TypeGuard, TypeVar
 
 from edge.text_utils import closest_match
-from edge.units import DURATION_PATTERN, GIB, KIB, MIB, MILLISECONDS_BY_UNIT
+from edge.units import DURATION_PATTERN, MILLISECONDS_BY_UNIT, try_parse_size
 
 L = TypeVar("L", bound=str)
 
@@ -22,9 +22,7 @@ MAX_TEXT_CHARS = 4096  # `edge.names.Text`
 MAX_SAFE_INT = 2**53 - 1  # the largest integer that every JSON parser can hold
 
 # Digits are bounded: int() of a very long number is slow, and Python rejects it.
-_SIZE = re.compile(r"(\d{1,15}(?:\.\d{1,9})?) ?([KMG]i?B)", re.ASCII)
 _DURATION = re.compile(DURATION_PATTERN)
-_BYTES = {"KiB": KIB, "MiB": MIB, "GiB": GIB, "KB": 10**3, "MB": 10**6, "GB": 10**9}
 
 
 def is_integer(value: object) -> TypeGuard[int]:
@@ -127,10 +125,10 @@ def size_parser(low: int) -> Callable[[object], int]:
 def _size(value: object) -> int:
     if is_integer(value):
         return value
-    match = _SIZE.fullmatch(value) if isinstance(value, str) else None
-    if match is None:
+    count = try_parse_size(value) if isinstance(value, str) else None
+    if count is None:
         raise invalid_value_error(value, 'write a size such as "32MiB" (KiB MiB GiB, KB MB GB)')
-    return int(Decimal(match[1]) * _BYTES[match[2]])
+    return count
 
 
 def duration_parser(low: float, high: float) -> Callable[[object], float]:
