@@ -15,6 +15,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from msgspec.structs import replace
 
+from edge import conditions
 from edge.documents import Report
 from edge.model import ReplicaPlace, ReplicaStatus, Workload
 from edge.names import NodeName, Slot, matches_site
@@ -90,13 +91,23 @@ def reported_failovers(
         owner = owners.get(Slot(replica.slot))
         known_term = owner.term if owner else 0
         is_newer = known_term < replica.term <= known_term + VERSION_JUMP_MAX
-        if not is_newer or replica.state in NOT_RUNNING_REPLICA_STATES:
+        if not (is_newer and _is_settled(replica)):
             continue
         plan = ledger.plans.get(ledger.site_of(report.device))
         planned = [each.version for each in plan.slots if each.slot == replica.slot] if plan else []
         specs = (targets.spec_for_replica(replica.slot, version) for version in (0, *planned))
         if any(spec and _may_hold(ledger, owner, report, replica.slot, spec[1]) for spec in specs):
             yield replica
+
+
+def _is_settled(replica: ReplicaStatus) -> bool:
+    """Return whether a replica's ownership no longer depends on a lease, data or a neighbour.
+
+    One that waits only for a dependency counts, because it may need an update to start at all.
+    """
+    holds = {each.code for each in replica.conditions if each.kind == conditions.HOLD}
+    is_dependant = replica.state == "waiting" and holds == {"needs"}
+    return is_dependant or replica.state not in NOT_RUNNING_REPLICA_STATES
 
 
 def highest_reported_terms(reports: Iterable[Report]) -> dict[Slot, int]:
