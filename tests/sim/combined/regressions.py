@@ -19,6 +19,8 @@ class _Outcome:
     in_force: Deployment
     informed: frozenset[str]
     """The devices that were in contact with the hub while the deployment settled."""
+    slots: frozenset[str]
+    """The replicas that have settled. A stopped one has yet to be updated, or to fail."""
 
 
 class RegressionMonitor:
@@ -40,7 +42,8 @@ class RegressionMonitor:
         informed = frozenset(facts.devices.keys() - facts.disturbed_since(facts.now))
         for name, newest in facts.newest.items():
             if in_force := self._settled_revision(newest, informed):
-                self._outcomes[name] = _Outcome(newest, in_force, informed)
+                slots = frozenset(slot for slot, _ in facts.slots(in_force))
+                self._outcomes[name] = _Outcome(newest, in_force, informed, slots)
         facts.simulation.kernel.after(1.0, self._poll)
 
     def _settled_revision(self, newest: Deployment, informed: frozenset[str]) -> Deployment | None:
@@ -93,6 +96,8 @@ class RegressionMonitor:
         if outcome is None or outcome.newest is not facts.newest.get(name):
             return
         if run.node not in outcome.informed or facts.controls[name, outcome.newest.version]:
+            return
+        if run.slot not in outcome.slots:
             return
         workload = dict(facts.slots(outcome.in_force)).get(run.slot)
         if workload and run.attempt is None and not facts.has_content(run, workload):
