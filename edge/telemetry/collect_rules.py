@@ -12,7 +12,7 @@ from edge.telemetry import collect_payloads
 from edge.telemetry.collect_payloads import ABSENT, ItemKeys
 from edge.telemetry.excursions import matches_sensor
 from edge.telemetry.series import READING_AGE_MAX, READING_LEAD_MAX
-from edge.units import DAY, KIB, MINUTE
+from edge.units import DAY, HOUR, KIB, MINUTE
 
 TOPIC_PART = "+"
 KEYS_PART = "*"
@@ -28,6 +28,8 @@ CLOCK_TOLERANCE = MINUTE
 
 Otherwise a sensor's slow clock would put current readings into windows that are already closed.
 """
+ZONE_ERROR_MAX = 15 * HOUR
+"""A time up to this far ahead is taken for a wrong time zone, which must not hide an alarm."""
 INVALID_JSON = "the message is invalid JSON"
 NO_FIELDS = "the message has none of the fields in `values`"
 _WORD = re.compile(r"[A-Za-z][A-Za-z _-]{0,23}")
@@ -140,10 +142,13 @@ def _read_item(
             reason = f"the time of {sensor} in {entry.time} {error}; using the time of receipt"
             yield CollectFault("time", reason)
     if stated_at is not None and not _is_current(stated_at, time):
-        if problem := _check_time(stated_at, time):
+        if 0 < stated_at - time.now <= ZONE_ERROR_MAX:
+            yield CollectFault("time", f"the clock of {sensor} is ahead; using the time of receipt")
+        elif problem := _check_time(stated_at, time):
             yield CollectFault("time", f"the time of {sensor} is {problem}", metrics)
             return
-        at = stated_at
+        else:
+            at = stated_at
     for metric, content in fields.items():
         value = collect_payloads.to_number(content, entry.words)
         if value is None:
@@ -183,7 +188,7 @@ def _is_current(at: float, time: ReceiptTime) -> bool:
 
 def _check_time(at: float, time: ReceiptTime) -> str:
     if at >= time.now + READING_LEAD_MAX:
-        return f"more than {READING_LEAD_MAX / MINUTE:g} minutes in the future"
+        return "in the future"
     if at <= time.now - READING_AGE_MAX + CLOCK_TOLERANCE:
         return f"more than {READING_AGE_MAX / DAY:g} days in the past"
     return ""

@@ -19,6 +19,7 @@ from edge.telemetry.series import SeriesKey
 from edge.text_utils import pluralise
 from edge.units import KIB, MINUTE
 from node.readings.recorder import Reading
+from node.readings.slow_clocks import SlowClocks
 
 QUEUE_MAX = 256
 STEPS_BEFORE_YIELD = 32
@@ -115,6 +116,7 @@ class ReadingSink:
         self._steps = 0
         self._newest: dict[tuple[str, str], tuple[float, float]] = {}
         """The time and value that each series has last had in a message."""
+        self._slow_clocks = SlowClocks()
         self._topic_incidents: dict[str, _Incident] = {}
         self._overloaded = asyncio.Event()
         self._flooded_at = 0.0
@@ -219,9 +221,20 @@ class ReadingSink:
         if all(each.stated_at is None for each in values):
             return values
         values = self._without_repeats(values)
+        if not message.retain:
+            values = self._correct_slow_clocks(message, values, time.now)
         for reason in collect_rules.describe_stale_sensors(values, time.now, self.stale_after):
             self._skip(message, MISTIMED, reason)
         return collect_rules.in_time_order(values, time.now)
+
+    def _correct_slow_clocks(
+        self, message: MqttMessage, values: list[CollectedValue], now: float
+    ) -> list[CollectedValue]:
+        slow = self._slow_clocks.find(values, now, self.stale_after, self._recorder.series_max)
+        for sensor in sorted({sensor for sensor, _ in slow}):
+            reason = f"the clock of {sensor} is behind; using the time of receipt"
+            self._skip(message, MISTIMED, reason)
+        return [each._replace(at=None) if each.series in slow else each for each in values]
 
     async def _count_step(self) -> None:
         self._steps += 1

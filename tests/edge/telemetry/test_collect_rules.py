@@ -96,10 +96,10 @@ def test_repeated_hour_is_the_one_nearer_to_now(offset):
         (NOW - 59, SYNCHRONISED, [("top", 1, None)]),
         (NOW + 599, SYNCHRONISED, [("top", 1, None)]),
         (NOW - 31 * HOUR, SYNCHRONISED, [("top", 1, NOW - 31 * HOUR)]),
-        *((each, SYNCHRONISED, ["time"]) for each in (NOW + 600, NOW - 14 * DAY, -1, 10**400)),
+        *((each, SYNCHRONISED, ["time"]) for each in (NOW + DAY, NOW - 14 * DAY, -1, 10**400)),
         *(
             (e, SYNCHRONISED, ["time", ("top", 1, None)])
-            for e in (None, "noon", "2027-01-03 11:00")
+            for e in (NOW + 600, None, "noon", "2027-01-03 11:00")
         ),
         # A program on the device has read its wrong system clock.
         (617, ReceiptTime(NOW, wall=620), [("top", 1, None)]),

@@ -191,6 +191,16 @@ async def test_stale_reading_is_recorded_at_its_time_and_reported():
     assert subscriber.problems().keys() == {collect_sink.MISTIMED}
 
 
+async def test_sensor_with_a_slow_clock_gets_the_time_of_receipt(monkeypatch):
+    subscriber = tag_list()
+    start = int(time.time())
+    for now in (start, start + 120):
+        monkeypatch.setattr(time, "time", lambda now=now: now)
+        message = [{"id": "a", "v": 1, "t": now - 3600}]
+        await subscriber.receive("z/tags", json.dumps(message).encode())
+    assert [each.at for each in subscriber.readings] == [start - 3600, None]
+
+
 async def test_huge_list_lets_other_tasks_run_and_its_repetition_is_limited():
     subscriber = Subscriber(path=".", each="*")
     payload = json.dumps([1] * 50_000).encode()

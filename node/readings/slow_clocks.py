@@ -1,0 +1,49 @@
+"""Distinguishes a sensor whose clock is behind from one that sends old readings.
+
+Stale readings start no alert, so a wrong clock or time zone would hide every alarm. Only with such
+a clock does the age of the readings stay the same: a repeated message gets older, and a backlog
+catches up.
+"""
+
+from collections import Counter
+from typing import NamedTuple
+
+from edge.telemetry.collect_rules import CollectedValue
+from edge.units import MINUTE
+
+STEADY_PERIOD = MINUTE
+AGE_TOLERANCE = STEADY_PERIOD / 3
+
+
+class _Lag(NamedTuple):
+    since: float
+    age: float
+    is_steady: bool = False
+
+
+class SlowClocks:
+    """The series of one subscription whose readings are stale when they arrive."""
+
+    def __init__(self) -> None:
+        self._lags: dict[tuple[str, str], _Lag] = {}
+
+    def find(
+        self, values: list[CollectedValue], now: float, stale_after: float, series_max: int
+    ) -> set[tuple[str, str]]:
+        """Return the series of a message whose clock is behind. A series' history never counts."""
+        counts = Counter(each.series for each in values)
+        slow = set()
+        for value in values:
+            lag = self._lags.pop(value.series, None)
+            if value.at is None or now - value.at <= stale_after or counts[value.series] > 1:
+                continue
+            age = now - value.at
+            if lag is None or abs(age - lag.age) > AGE_TOLERANCE:
+                lag = _Lag(now, age)
+            elif lag.is_steady or now - lag.since >= STEADY_PERIOD:
+                lag = _Lag(now, age, is_steady=True)  # the clock may drift further
+                slow.add(value.series)
+            self._lags[value.series] = lag
+            if len(self._lags) > 2 * series_max:
+                del self._lags[next(iter(self._lags))]
+        return slow
