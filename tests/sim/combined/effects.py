@@ -140,7 +140,9 @@ def _must_still_run(facts: Facts, run: ContainerRun) -> bool:
     if newest is None or "@" in run.slot or facts.has_failed(newest):
         return False
     workload = dict(facts.slots(newest)).get(run.slot)
-    return workload is not None and not _may_be_paused(facts, newest, workload, facts.now)
+    if workload is None or is_bad(workload):  # a drain waits only for replicas that were healthy
+        return False
+    return not _may_be_paused(facts, newest, workload, facts.now)
 
 
 def sole_services(facts: Facts) -> list[ContainerRun]:
