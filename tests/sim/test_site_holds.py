@@ -277,3 +277,18 @@ def test_removed_operators_unseen_hold_is_kept_after_a_review(world, monkeypatch
     world.replace_device("n2")
     world.run_for(60)
     assert builds(world) == {"a": "2", "b": "1", "c": "2"}
+
+
+@long
+@three_sites
+@pytest.mark.parametrize("rollout", [BY_SITE, None], ids=["waves", "at-once"])
+def test_hold_waits_only_for_its_own_offline_site(world, rollout) -> None:
+    settings = {"rollout": rollout} if rollout else {}
+    assert deploy(world, {"web": app(1)}, **settings) == ExitCode.OK
+    assert deploy(world, {"web": app(2)}, **settings) == ExitCode.OK
+    world.nodes["n3"].cut_power()
+    assert hold(world.run_for(120), "b") == ExitCode.OK
+    assert hold(world, "b", "--off") == ExitCode.OK
+    assert hold(world, "b", "--to 1") == ExitCode.OK
+    assert builds(world) == {"a": "2", "b": "1"}
+    assert hold(world, "c") == ExitCode.TIMED_OUT

@@ -184,7 +184,9 @@ def hold(  # noqa: PLR0913 - one parameter for each option
         if draft:
             confirmation.confirm_deploy(draft, is_yes=yes)
             submission.sign_and_submit_deploy(fleet, draft)
-            submission.wait_for_deploy(fleet, draft, timeout, allow_unplaced=False)
+            submission.wait_for_deploy(
+                fleet, draft, timeout, allow_unplaced=False, changed_site=site
+            )
             signed = draft.deployment
         else:
             signed = current_revision.fetch_current(fleet, fleet.ledger.deployments[name]).effective

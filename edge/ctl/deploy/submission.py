@@ -134,13 +134,14 @@ def report_missing_secrets(fleet: Fleet, draft: PreparedDeploy) -> None:
         fleet.ui.print_message(f"  waiting for secret {title}: run `{command}`")
 
 
-def wait_for_deploy(
+def wait_for_deploy(  # noqa: PLR0913 - three are options of the steps
     fleet: Fleet,
     draft: PreparedDeploy,
     timeout: float | None,
     *,
     allow_unplaced: bool,
     explained: Collection[str] = (),
+    changed_site: str = "",
 ) -> Status:
     """Wait until a submitted deploy has succeeded; raise on any other outcome.
 
@@ -155,5 +156,6 @@ def wait_for_deploy(
         is_new=draft.plan.is_new_version,
         before=draft.before,
         explained=explained,
+        changed_site=changed_site,
     )
     return watch.wait_for_revision(fleet, steps, timeout, is_verbose=fleet.is_verbose)

@@ -65,6 +65,8 @@ class Update(RevisionStep, kw_only=True):
     view: RolloutView | None = None
     """The rollout as last seen."""
     allow_unplaced: bool = False
+    changed_site: str = ""
+    """The only site that the revision changes, if any. Offline devices elsewhere do not count."""
     was_healthy: bool = False
     """Whether all services were seen to work before the revision reached any of them."""
     _started: frozenset[str] = frozenset()
@@ -156,9 +158,13 @@ class Update(RevisionStep, kw_only=True):
     def _derive_view(self, rows: DeploymentRows, elapsed: float) -> RolloutView | None:
         if self.is_staged:
             return rows.rollout
+        status = rows.status
+        if site := self.changed_site:
+            awaited = (e for e in status.replicas if e.state != "unknown" or e.site == site)
+            status = replace(status, replicas=tuple(awaited))
         if self.tracker:
-            return self.tracker.review(rows.status, elapsed)
-        return all_at_once.rollout_from_status(rows.status, self.deployment.workloads)
+            return self.tracker.review(status, elapsed)
+        return all_at_once.rollout_from_status(status, self.deployment.workloads)
 
     def _check_finished(self, view: RolloutView, status: Status, elapsed: float) -> Progress:
         if left := self._reconnect_time_left(view, elapsed):
@@ -367,11 +373,17 @@ def deploy_steps(  # noqa: PLR0913 - three are flags
     is_new: bool = False,
     before: Deployment | None = None,
     explained: Collection[str] = (),
+    changed_site: str = "",
 ) -> list[RevisionStep]:
     """Return the steps of a deploy, with the rotation of secrets that it supplies or hands over."""
     tracker = StabilityTracker(workloads=deployment.workloads, is_compose=is_compose, is_new=is_new)
     steps = [
-        Update(deployment=deployment, tracker=tracker, allow_unplaced=allow_unplaced),
+        Update(
+            deployment=deployment,
+            tracker=tracker,
+            allow_unplaced=allow_unplaced,
+            changed_site=changed_site,
+        ),
         Scheduling(deployment=deployment, allow_unplaced=allow_unplaced, explained=explained),
     ]
     is_handover = before is not None and before.scope != deployment.scope
