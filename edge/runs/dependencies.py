@@ -132,6 +132,12 @@ def is_run_once_job(name: str, workloads: Mapping[str, Workload]) -> bool:
     return trigger is not None and trigger.is_once
 
 
+def may_run_until_stopped(name: str, workloads: Mapping[str, Workload]) -> bool:
+    """Return whether a job may be a daemon: it runs once, with retries and without a timeout."""
+    run = workloads[name].run if name in workloads else None
+    return bool(run and run.retries and not run.has_timeout and is_run_once_job(name, workloads))
+
+
 def is_port_wanted_by_dependency(
     ports: Iterable[Port], name: str, workloads: Mapping[str, Workload], local: Iterable[str] = ()
 ) -> bool:

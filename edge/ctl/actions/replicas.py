@@ -1,6 +1,6 @@
 """Restarts replicas and runs jobs."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 
 from msgspec import Struct
 
@@ -11,10 +11,14 @@ from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.remote import call_client, targets
 from edge.ctl.remote.stream import DeviceStream
+from edge.errors import EdgeError
+from edge.model import Workload
 from edge.remote.bodies import RestartRequest, RunJobRequest
-from edge.text_utils import to_single_line
+from edge.runs import dependencies
+from edge.text_utils import join_truncated, to_single_line
 
 WARNING_LENGTH_MAX = 500
+IDLE_JOB_STATES = frozenset({"ready", "done", "failed"})
 
 
 class JobRun(Struct, frozen=True, kw_only=True):
@@ -27,17 +31,74 @@ class JobRun(Struct, frozen=True, kw_only=True):
     """The failed run whose input is used again."""
 
 
-def prepare_restart(fleet: Fleet, name: str, site: str = "") -> tuple[ReplicaRow, ...]:
+def prepare_restart(
+    fleet: Fleet, name: str, site: str = "", *, recreate: bool = False
+) -> tuple[ReplicaRow, ...]:
     """Return the replicas to restart, in order. Without a name, these are a site's services."""
     rows = call_client.candidate_replicas(fleet, name)
     if site:
         sites.require_site(fleet.snapshot.nodes(), site)
         rows = sites.replicas_at(rows, site)
-    if name:
-        return targets.matching_replicas(rows, name)
-    if services := [e for e in rows if e.node and e.job is None and not conditions.is_paused(e)]:
-        return tuple(sorted(services, key=lambda each: names.slot_order(each.slot)))
-    raise not_found(f"cannot find a running service at site {site}; see `edgectl ps --site {site}`")
+    if not name:
+        active = [each for each in rows if each.node and not conditions.is_paused(each)]
+        active.sort(key=lambda each: names.slot_order(each.slot))
+        if services := _without_jobs(fleet, active, keep_daemons=not recreate):
+            return services
+        advice = f"see `edgectl ps --site {site}`"
+        raise not_found(f"cannot find a running service at site {site}; {advice}")
+    matches = targets.matching_replicas(rows, name)
+    if len({each.full_workload_name for each in matches}) == 1:
+        return _without_idle_jobs(fleet, matches)
+    if services := _without_jobs(fleet, matches, keep_daemons=not recreate):
+        return services
+    raise EdgeError(f"cannot restart {name}: it has only jobs")
+
+
+def _without_jobs(
+    fleet: Fleet, rows: Sequence[ReplicaRow], *, keep_daemons: bool
+) -> tuple[ReplicaRow, ...]:
+    """Leave out jobs. A daemon with Compose's `restart: on-failure` is a job that can restart."""
+    kept = []
+    jobs = set()
+    for row in rows:
+        if _is_job(fleet, row) and not (keep_daemons and _is_daemon(fleet, row)):
+            jobs.add(row.full_workload_name)
+        else:
+            kept.append(row)
+    if jobs:
+        listed = join_truncated(sorted(jobs))
+        fleet.ui.print_message(f"skipping jobs: {listed}; start a job with `edgectl run`")
+    return tuple(kept)
+
+
+def _workloads(fleet: Fleet, row: ReplicaRow) -> Mapping[str, Workload]:
+    revision = fleet.snapshot.newest_revision(row.deployment)
+    return revision.workloads_by_name if revision else {}
+
+
+def _is_job(fleet: Fleet, row: ReplicaRow) -> bool:
+    """A row has no ``job`` until its device has reported on it."""
+    if row.job or row.state == "running":
+        return row.job is not None
+    workload = _workloads(fleet, row).get(row.workload)
+    return bool(workload and workload.run)
+
+
+def _is_daemon(fleet: Fleet, row: ReplicaRow) -> bool:
+    is_active = row.state in {"starting", "running", "backing-off"}
+    return is_active and dependencies.may_run_until_stopped(row.workload, _workloads(fleet, row))
+
+
+def _without_idle_jobs(fleet: Fleet, rows: Sequence[ReplicaRow]) -> tuple[ReplicaRow, ...]:
+    """Return those replicas of one workload that have something to restart; raise if none has."""
+    idle = [each.slot for each in rows if each.job and each.state in IDLE_JOB_STATES]
+    if len(idle) == len(rows):
+        job = idle[0] if len(idle) == 1 else f"{rows[0].full_workload_name} --all"
+        problem = f"cannot restart {join_truncated(idle)}: the job is not running"
+        raise EdgeError(f"{problem}; start it with `edgectl run {job}`")
+    if idle:
+        fleet.ui.print_message(f"skipping jobs that are not running: {join_truncated(idle)}")
+    return tuple(each for each in rows if each.slot not in idle)
 
 
 def submit_restart(fleet: Fleet, row: ReplicaRow, *, recreate: bool) -> None:

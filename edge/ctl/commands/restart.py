@@ -21,10 +21,11 @@ def restart(opts: GlobalOptions, workload: str, site: str, *, recreate: bool) ->
 
     WORKLOAD is a deployment (web), a workload (web/nginx) or a replica (web/nginx.2).
     Waits until each replica is healthy, and stops with exit code 1 at one that keeps failing.
-    With --site alone, restarts all services at that site.
+    With --site alone, restarts all services at that site. A deployment's or site's jobs are
+    skipped; start those with `edgectl run`.
     """
     if not (workload or site):
         raise click.UsageError("name a workload, or a site with --site")
     with open_fleet(opts.context) as fleet:
-        for row in replicas.prepare_restart(fleet, workload, site):
+        for row in replicas.prepare_restart(fleet, workload, site, recreate=recreate):
             replicas.submit_restart(fleet, row, recreate=recreate)

@@ -25,6 +25,7 @@ from edge.ctl.secrets import (
     approval_prompt,
     eligibility,
     export,
+    job_warnings,
     new_values,
     recipients,
     removal,
@@ -308,6 +309,8 @@ def _report_rotation(
     for name in sorted({secret_values.secret_of(each).partition("/")[2] for each in sent}):
         for line in rotation_status.login_warnings(deployment, name, affected):
             terminal.print_message(line)
+    for line in job_warnings.stale_job_warnings(deployment, sent, replicas, _device_sites(fleet)):
+        terminal.print_message(f"warning: {line}")
     _require_delivered(result)
     names = set(result.sealed)  # with unchanged values, so that a repeated command checks them too
     _check_older_users(fleet, deployment, names, is_waiting=is_waiting)
@@ -320,8 +323,11 @@ def _report_rotation(
 def _replicas_using(
     fleet: Fleet, deployment: Deployment, names: set[str], replicas: Iterable[ReplicaRow]
 ) -> list[ReplicaRow]:
-    sites = {node: device.site for node, device in fleet.snapshot.devices().items()}
-    return rotation_status.replicas_using_values(deployment, names, replicas, sites)
+    return rotation_status.replicas_using_values(deployment, names, replicas, _device_sites(fleet))
+
+
+def _device_sites(fleet: Fleet) -> dict[str, str]:
+    return {node: device.site for node, device in fleet.snapshot.devices().items()}
 
 
 def _check_older_users(

@@ -11,6 +11,10 @@ from edge.units import format_exact_duration
 DEFAULT_BACKOFF_LIMIT = 6
 INIT_RETRIES = 5
 """Kubernetes retries an init container forever. Five retries end before a rollout's deadline."""
+INIT_JOB_ADVICE = (
+    "A rollback, a restart or a changed secret does not repeat such a job, but `edgectl run` does."
+    " After it has run again, also for an edit, `edgectl restart` a service that reads its output."
+)
 INJECTION_ANNOTATIONS = {
     "k8s.v1.cni.cncf.io/networks": 'uses Multus: write network = "host" to join the LAN',
     "vault.hashicorp.com/agent-inject": "gets files from Vault: add them to `secrets`",
@@ -103,9 +107,7 @@ def _chain_init_jobs(deployment: DeploymentDraft, pod: PodDraft) -> None:
             job.set_value("run", {"retries": INIT_RETRIES}, at)
         first = pod.init_jobs[0]
         first.comment("run", "Runs once for each revision, with its own IP address.")
-        first.comment(
-            "run", "After you deploy an edit of such a job, `edgectl restart` its service."
-        )
+        first.comment("run", INIT_JOB_ADVICE)
     if (pod.is_job or len(pod.init_jobs) > 1) and not pod.is_per_device:
         deployment.together_reasons.append(f"the jobs of {pod.name} run in order")
 

@@ -11,6 +11,7 @@ from edge.errors import ConfigError, StoreError
 
 FILE_MODE = 0o666  # before the umask
 EXECUTABLE_MODE = 0o777
+IGNORE_EVERYTHING = b"*\n"
 
 
 def manifest_path(imported: ImportedDeployment, into: Path) -> Path:
@@ -32,18 +33,33 @@ def write_deployment(imported: ImportedDeployment, into: Path, secrets_into: Pat
         problem = f"cannot write secrets into {into}, from where they could be committed"
         raise ConfigError(f"{problem}; pass a folder outside it to --secrets-into")
     folders = [into / imported.name] if imported.files else []
-    for path in (manifest, *folders, *secrets.values()):
+    private = {path: imported.secrets[name] or b"" for name, path in secrets.items()}
+    if secrets_into and secrets:
+        private = _missing_gitignore(secrets_into / imported.name, into) | private
+    for path in (manifest, *folders, *private):
         if os.path.lexists(path):
             advice = "remove it, or import into another folder and compare"
             raise ConfigError(f"cannot create {path}: it already exists; {advice}")
     with ExitStack() as undo:
-        for name, path in secrets.items():
-            _create(undo, path, imported.secrets[name] or b"", files.PRIVATE_MODE)
+        for path, content in private.items():
+            _create(undo, path, content, files.PRIVATE_MODE)
         for name, file in imported.files.items():
             mode = EXECUTABLE_MODE if file.is_executable else FILE_MODE
             _create(undo, into / name, file.content, mode)
         _create(undo, manifest, imported.manifest.encode(errors="replace"), FILE_MODE)
         undo.pop_all()
+
+
+def _missing_gitignore(folder: Path, into: Path) -> dict[Path, bytes]:
+    """Return the file that hides the secrets from Git, unless an earlier import left it."""
+    if _real_path(into).is_relative_to(_real_path(folder)):
+        problem = f"cannot write the manifest into {folder}, which Git will ignore"
+        raise ConfigError(f"{problem}; pass another folder to --secrets-into")
+    path = folder / ".gitignore"
+    with suppress(OSError):
+        if path.read_bytes() == IGNORE_EVERYTHING:
+            return {}
+    return {path: IGNORE_EVERYTHING}
 
 
 def _real_path(path: Path) -> Path:

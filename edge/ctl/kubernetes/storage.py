@@ -10,6 +10,7 @@ from edge.ctl.kubernetes.fields import ObjectField
 from edge.ctl.kubernetes.objects import KubernetesObject
 from edge.ctl.kubernetes.projections import ProjectionTranslator, VolumeMount
 from edge.manifest.mounts import SHM_PATH
+from edge.text_utils import join_truncated
 
 TOKEN_VOLUME_PREFIX = "kube-api-access-"  # noqa: S105 - the API server adds it to every pod
 PROVISIONER_ANNOTATION = "pv.kubernetes.io/provisioned-by"
@@ -312,18 +313,55 @@ def _translate_empty_dir(
         else:
             on_disk.append(mount)
             mount.workload.comment("volumes", "A volume that was an emptyDir is never emptied.")
-            if is_shared and mount.workload in pod.init_jobs and not mount.is_read_only:
-                problem = f"{mount.workload.name} writes to an emptyDir, which is no longer emptied"
-                advice = "check that it can run again over its earlier files"
-                deployment.report.unresolved(mount.at, f"{problem}: {advice}")
+        if is_shared and mount.workload in pod.init_jobs and not mount.is_read_only:
+            _report_init_output(deployment, mount, mounts)
     name = volume["name"].text()
     if on_disk and pod.replicas > 1:
         problem = f"replicas of {pod.name} on one device would share the emptyDir {name}"
-        deployment.report.unresolved(volume, f"{problem}: move it to `tmpfs`, or remove it")
+        advice = "keep one replica while it is a volume" if shared else "move it to `tmpfs`"
+        deployment.report.unresolved(volume, f"{problem}: {advice}")
     if on_disk and is_memory:
-        deployment.report.warn(f"{volume.location}: {name} is now on disk, because it is shared")
+        problem = (
+            f"the Memory emptyDir {name} of {pod.name} is shared, so its content would be on disk,"
+            " and with `replicate` also on standbys and in restore points"
+        )
+        advice = "accept that, or write and read it in one container, with the folder in `tmpfs`"
+        deployment.report.unresolved(volume, f"{problem}: {advice}")
+        for mount in on_disk:
+            mount.workload.comment("volumes", f"{name} was in memory, and is now on disk.")
     stem = name if name.startswith(pod.name) else f"{pod.name}-{name}"
     _add_volumes(deployment, stem, on_disk, names)
+
+
+def _report_init_output(
+    deployment: DeploymentDraft, output: VolumeMount, mounts: list[VolumeMount]
+) -> None:
+    """Report an init job that writes to a shared emptyDir, which a pod fills at every start."""
+    pod = output.pod
+    job = output.workload
+    readers = [
+        each.workload
+        for each in mounts
+        if each.workload not in pod.init_jobs and _shared_sub_paths([output, each])
+    ]
+    if pod.is_job or not readers:  # the init jobs of a job are steps of every run
+        problem = f"{job.name} writes to an emptyDir, which is no longer emptied"
+        advice = "check that it can run again over its earlier files"
+        deployment.report.unresolved(output.at, f"{problem}: {advice}")
+        return
+    names = join_truncated(dict.fromkeys(each.name for each in readers))
+    problem = (
+        f"{job.name} prepares an emptyDir for {names}, but is not repeated by a rollback, a"
+        " restart, a changed secret or a failover with data, so a bad edit can keep the service"
+        " down"
+    )
+    advice = (
+        f"run its command in the `entrypoint` of {names} before `exec`, with the folder in `tmpfs`"
+    )
+    if any(each.table["image"] != job.table["image"] for each in readers):
+        advice += " and an image that has the programs of both"
+    deployment.report.unresolved(output.at, f"{problem}: {advice}")
+    job.comment("run", f"{problem}. To avoid that, {advice}.")
 
 
 def _set_shared_memory(deployment: DeploymentDraft, mount: VolumeMount, *, is_shared: bool) -> None:

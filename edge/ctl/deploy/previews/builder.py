@@ -38,6 +38,8 @@ from edge.documents import Deployment, SiteNetwork
 from edge.model import Workload
 from edge.names import workload_of
 from edge.revision_diff import diff_revisions
+from edge.runs import dependencies
+from edge.text_utils import join_truncated
 
 
 def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision) -> PreparedDeploy:
@@ -111,7 +113,10 @@ def _add_running_changes(plan: DeployPlan, planned: PlannedRevision) -> DeployPl
         return plan
     after = overrides.without_records(planned.deployment)
     parts = diff_revisions(overrides.without_records(running), after)
-    changes = brief_text.summarise_changes(parts) or "changes nothing"
+    workloads = after.workloads_by_name
+    jobs = join_truncated(e for e in workloads if dependencies.is_run_once_job(e, workloads))
+    without_changes = f"has the same settings, but runs {jobs} again" if jobs else "changes nothing"
+    changes = brief_text.summarise_changes(parts) or without_changes
     note = f"compared with the running revision {running.version}, this {changes}"
     return replace(plan, call_notes=(*plan.call_notes, note))
 

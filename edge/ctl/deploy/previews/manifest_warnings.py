@@ -14,7 +14,7 @@ from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.deploy.revisions import overrides, site_checks, unverified
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
-from edge.ctl.secrets import handover
+from edge.ctl.secrets import handover, job_warnings
 from edge.names import NodeName, Slot, replica_of, workload_of
 from edge.substitution import NODE_LABEL
 from edge.text_utils import join_truncated
@@ -56,6 +56,11 @@ def _warnings(
     progress = rotation_status.rotation_progress(request.name, rows.replicas)
     if progress.failed and not draft.changed_secrets:
         yield f"{progress.summary}; run {progress.advice}"
+    if draft.changed_secrets and not draft.plan.is_new_version:
+        # A Compose file sets only fleet-wide values, so the devices' sites do not matter.
+        yield from job_warnings.stale_job_warnings(
+            draft.deployment, draft.changed_secrets, rows.replicas, {}
+        )
     yield from hub_images.unsupported_device_warnings(request.workloads, rows.nodes, rows.labels)
     yield from job_timeouts.outdated_device_warnings(request.workloads, draft.plan, rows.nodes)
 

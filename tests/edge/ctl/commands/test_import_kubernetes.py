@@ -72,12 +72,34 @@ def assert_no_password(output):
 def test_an_import_writes_a_valid_manifest_its_files_and_private_secrets(edgectl):
     output = edgectl("import", "-", *OPTIONS, stdin=APP)
     assert "edgectl secret set shop/db-password --from-file secrets/shop/db-password" in output
-    assert read_tree("secrets") == {"shop/db-password": PASSWORD.encode()}
+    assert read_tree("secrets") == {
+        "shop/.gitignore": b"*\n",
+        "shop/db-password": PASSWORD.encode(),
+    }
     assert stat.S_IMODE(Path("secrets/shop/db-password").stat().st_mode) == 0o600
     assert Path("fleet/shop/conf/run.sh").read_text() == OBJECTS[2]["data"]["run.sh"]
     assert os.access("fleet/shop/conf/run.sh", os.X_OK)
     edgectl("validate", "fleet")
     assert_no_password(output)
+
+
+def test_git_adds_the_manifest_and_no_secret(edgectl):
+    edgectl("import", "-", *OPTIONS[:-1], ".", stdin=APP)
+    subprocess.run(["git", "init", "--quiet"], check=True)
+    added = subprocess.check_output(["git", "add", "--dry-run", "."], text=True)
+    assert "fleet/shop.toml" in added
+    assert "db-password" not in added
+
+
+def test_the_gitignore_of_an_earlier_import_is_not_in_the_way(edgectl):
+    edgectl("import", "-", *OPTIONS, stdin=APP)
+    Path("secrets/shop/db-password").unlink()
+    edgectl("import", "-", *OPTIONS, "--into", "second", stdin=APP)
+
+
+def test_the_manifest_cannot_go_into_the_ignored_folder(edgectl):
+    edgectl("import", "-", *OPTIONS, "--into", "secrets/shop/fleet", stdin=APP, code=1)
+    assert not read_tree()
 
 
 def test_an_empty_seed_does_not_send_the_manifests_folder(edgectl):
@@ -112,7 +134,14 @@ def test_secrets_cannot_go_into_the_manifests_folder(edgectl, folder):
 
 
 @pytest.mark.parametrize(
-    "name", ["fleet/shop.toml", "fleet/shop/x", "secrets/shop/db-password", "fleet"]
+    "name",
+    [
+        "fleet/shop.toml",
+        "fleet/shop/x",
+        "secrets/shop/db-password",
+        "secrets/shop/.gitignore",
+        "fleet",
+    ],
 )
 def test_a_file_in_the_way_leaves_everything_as_it_was(edgectl, name):
     Path(name).parent.mkdir(parents=True, exist_ok=True)
@@ -279,5 +308,5 @@ def test_copies_of_a_secret_stay_out_of_the_manifest_and_its_files(edgectl):
         code=1,
     )
     assert_no_password(output)
-    assert len(read_tree("secrets")) == 3
+    assert len(list(Path("secrets/shop").glob("[!.]*"))) == 3
     assert read_tree("fleet/shop") == {"conf/b": b"plain"}

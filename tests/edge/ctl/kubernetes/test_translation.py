@@ -400,6 +400,21 @@ def test_no_route_reaches_the_port_of_another_service(targets, serves):
     assert "web.shop.internal:80" not in str(result.files)
 
 
+INIT_WRITER = {"initContainers": [container("i", volumeMounts=MOUNT)]}
+
+
+@pytest.mark.parametrize(
+    "mount", [{}, {"mountPath": "/tmp"}, {"mountPath": "/dev/shm"}, {"subPath": "a"}]
+)
+@pytest.mark.parametrize("volume", [EMPTY_DIR, {"emptyDir": {"medium": "Memory"}}])
+def test_files_from_an_init_container_get_a_remedy_that_stays_as_a_comment(volume, mount):
+    web = mounting(volume, mount=mount, pod=INIT_WRITER, spec={"replicas": 2})
+    result = translate(web, is_resolved=False)
+    assert sum("`entrypoint`" in line for line in result.unresolved) == 1
+    assert not any("move it to `tmpfs`" in line for line in result.unresolved)
+    assert "`entrypoint`" in result.imported.manifest.partition("[workload.web-i]")[2]
+
+
 UNRESOLVED = {
     "NFS": [mounting({"nfs": {"server": "nas", "path": "/"}})],
     "claim data": [mounting(USES_CLAIM)],
@@ -410,7 +425,14 @@ UNRESOLVED = {
     "downwardAPI": [mounting({"downwardAPI": {"items": []}})],
     "/var/lib/kubelet": [mounting({"hostPath": {"path": "/var/lib/kubelet"}})],
     "privileged": [workload(securityContext={"privileged": True})],
-    "emptied": [mounting(EMPTY_DIR, pod={"initContainers": [container("i", volumeMounts=MOUNT)]})],
+    "rollback": [mounting(EMPTY_DIR, pod=INIT_WRITER)],
+    "emptied": [mounting(EMPTY_DIR, pod=INIT_WRITER) | {"kind": "Job"}],
+    "on disk": [
+        mounting(
+            {"emptyDir": {"medium": "Memory"}},
+            pod={"containers": [container(name, volumeMounts=MOUNT) for name in "ab"]},
+        )
+    ],
     "emptyDir v": [mounting(EMPTY_DIR, spec={"replicas": 2})],
     "subPath": [
         mounting(USES_CLAIM),
