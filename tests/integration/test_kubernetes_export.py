@@ -103,6 +103,7 @@ def test_a_password_of_a_live_export_goes_only_to_the_secrets_folder(cluster, tm
     exported = export(cluster, "shop")
     assert PASSWORD in exported
     messages = import_from_pipe(tmp_path / "live", "shop", exported)
-    assert list(read_files(tmp_path / "live/secrets").values()) == [PASSWORD]
+    secrets = read_files(tmp_path / "live/secrets")
+    assert secrets == {"shop/.gitignore": "*\n", "shop/db-password": PASSWORD}
     written = [path.read_text() for path in tmp_path.glob("live/fleet/**/*") if path.is_file()]
     assert PASSWORD not in "".join((messages, *written))
