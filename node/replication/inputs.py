@@ -53,6 +53,8 @@ class LocalReplicas(Struct, frozen=True, kw_only=True):
     """Whether a replica that uses the data is past its first term, so data may exist elsewhere."""
     is_running: bool = False
     """Whether a container uses the data."""
+    has_container: bool = False
+    """Whether such a container exists in any state, or is being started or removed."""
     is_stopped: bool = False
     """Whether no container runs, and the reconciler has confirmed that it will start none."""
     is_healthy: bool = False

@@ -247,6 +247,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         failing = (e for e in statuses.values() if e.state in FAILING_STATES)
         checks = (each.health for each in spec.workloads.values() if each.health)
         is_busy = not observed.busy.isdisjoint(slots)
+        with_container = {*observed.busy, *(each.slot for each in observed.containers)}
         local = LocalReplicas(
             is_assigned=any(each in places and each in slots for each in spec.anchors),
             is_fully_assigned=all(each in places for each in spec.anchors),
@@ -255,6 +256,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             writer=self._writer(spec),
             finished_jobs=_finished_jobs(spec, statuses),
             is_running=any(spec.uses_data(each.slot) for each in running),
+            has_container=any(spec.uses_data(e) for e in slots if e in with_container),
             is_stopped=is_confirmed and not (running or is_busy or self._has_predecessor(spec)),
             is_healthy=all(observed.healthy_revision(each) for each in services),
             is_updating=any(_is_updating(statuses.get(e), places[e].version) for e in services),

@@ -108,7 +108,9 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     ) -> RecordChange | UnitDecision:
         """Decide about a unit whose role is ``primary``."""
         self._sides.observe(inputs, self.schedule.newest_sync_at(self.schedule.states))
-        if inputs.local.is_running or inputs.local.problem or inputs.local.has_running_job:
+        local = inputs.local
+        # A container may have run and ended while the daemon was paused.
+        if local.is_running or local.has_container or local.problem or local.has_running_job:
             self.unused_copy = None
         self.has_begun |= record.lineage.epoch == self._epoch
         new = record
