@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterable
 from msgspec import Struct
 from msgspec.structs import replace
 
+from edge import substitution
 from edge.model import ReplicaPlace
 from edge.names import deployment_of, workload_of
 from edge.placement import colocation
@@ -228,7 +229,7 @@ def refused_takeovers(slots: Collection[str], rules: PlacementRules) -> dict[str
     groups = {}
     for slot in slots:
         candidates = takeover_candidates(slot, 0, rules)
-        obstacles = [find_obstacle(each, None, rules) for each in candidates]
+        obstacles = [find_obstacle(e, None, rules) or _missing_value(e, rules) for e in candidates]
         problems = [each.problem for each in obstacles if each and each.code != "failed"]
         place = candidates[-1].place
         newest = rules.deployments.get(place.deployment)
@@ -242,6 +243,14 @@ def refused_takeovers(slots: Collection[str], rules: PlacementRules) -> dict[str
         if newest.together and (signed is None or replica_spec(slot, 0, {}, signed)):
             groups[_group_of(slot)] = refused[slot]
     return {slot: groups[_group_of(slot)] for slot in slots if _group_of(slot) in groups} | refused
+
+
+def _missing_value(candidate: Candidate, rules: PlacementRules) -> Obstacle | None:
+    """The failover rules check only the newest revision, which may have added the value."""
+    workload = rules.workload(candidate.place)
+    if workload and (key := substitution.missing_value(workload, rules.device)):
+        return Obstacle("invalid", substitution.describe_missing_value(key, rules.device.site))
+    return None
 
 
 def _group_of(slot: str) -> tuple[str, str]:
