@@ -167,6 +167,20 @@ def delete_counters(connection: Connection, keys: Iterable[SeriesKey]) -> None:
 
 
 def _find_resumable_day(connection: Connection, counter: Counter, until: int) -> PeriodTotal | None:
+    """Like `_find_checkpoint`, but go back further if that reading may be part of a spike."""
+    day = _find_checkpoint(connection, counter, until)
+    if day is None or day.checkpoint is None:
+        return day
+    at, value = day.checkpoint.reading
+    end = at + totals.GLITCH_MAX
+    following = tables.read_points(connection, counter.series, at, end)
+    following += tables.read_points(connection, counter.series, end, COUNTER_MAX, limit=1)
+    if all(point.last >= value for point in following):
+        return day
+    return _find_checkpoint(connection, counter, min(until, at - int(totals.GLITCH_MAX)))
+
+
+def _find_checkpoint(connection: Connection, counter: Counter, until: int) -> PeriodTotal | None:
     """Return the day whose checkpoint precedes ``until``, or None to begin with the first point.
 
     If points after that checkpoint have expired, a later one must do. A late point before it is

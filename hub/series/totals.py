@@ -4,6 +4,7 @@ The last value of a window counts as read at the window's end. The increase betw
 is spread evenly over the time between them, so the totals always add up to the counter's increase.
 """
 
+from collections import deque
 from collections.abc import Iterable, Iterator
 from datetime import datetime, time, timedelta, tzinfo
 from typing import NamedTuple
@@ -18,7 +19,11 @@ from edge.units import HOUR
 GAP_MIN = DEFAULT_STALE_AFTER
 """Splitting a longer time between two readings makes an estimate."""
 GLITCH_MAX = HOUR
-"""How long a counter may repeat a lower value, such as 0, before that counts as a fall."""
+"""How long a counter may repeat a wrong value, such as 0, before that counts."""
+SPIKE_TOLERANCE = 0.25
+"""The share of a jump by which a counter may move during a spike."""
+JUMP_MIN = 100
+"""A counter that doubles in one step may have been replaced, unless it is this small."""
 DECIMALS = 6
 """Rounding hides the error of subtracting large floats."""
 
@@ -85,18 +90,50 @@ class Calendar(NamedTuple):
         return PeriodTotal(at, end, self.name, is_estimated=at != start)
 
 
+class _PointQueue:
+    """Points in order, with a lookahead."""
+
+    def __init__(self, points: Iterable[SeriesPoint]) -> None:
+        self._unread = iter(points)
+        self._ahead: deque[SeriesPoint] = deque()
+
+    def pop(self) -> SeriesPoint | None:
+        return self._ahead.popleft() if self._ahead else next(self._unread, None)
+
+    def skip_spike(self, level: Reading, first: SeriesPoint) -> bool:
+        """If the counter stays near ``first`` and then returns to ``level``, skip to its return."""
+        tolerance = (first.last - level.value) * SPIKE_TOLERANCE
+        seen = []
+        while point := self.pop():
+            seen.append(point)
+            if _to_reading(point).at <= _to_reading(first).at:
+                continue
+            if 0 <= point.last - level.value <= tolerance:
+                is_estimated = point.is_approximate or _is_reset(first.last, point.last)
+                self._ahead.appendleft(point._replace(is_approximate=is_estimated))
+                return True
+            if abs(point.last - first.last) > tolerance or point.at - first.at >= GLITCH_MAX:
+                break
+        self._ahead.extendleft(reversed(seen))
+        return False
+
+
 def find_increases(points: Iterable[SeriesPoint], level: Reading | None) -> Iterator[Increase]:
     """Yield the increases after the reading ``level``; the points are ordered by their end.
 
     A fall waits for the following points. It is ignored if the counter returns to its level.
+    So is a spike, but that counts until the counter has returned.
     """
     fallen: list[SeriesPoint] = []
-    for point in points:
+    queue = _PointQueue(points)
+    while point := queue.pop():
         reading = _to_reading(point)
         if level is None:
             level = reading
             continue
         if reading.at <= (_to_reading(fallen[-1]) if fallen else level).at:
+            continue
+        if point.last > level.value > 0 and queue.skip_spike(level, point):
             continue
         if fallen and point.last < level.value:
             if point.last == fallen[0].last and point.at - fallen[0].at < GLITCH_MAX:
@@ -184,10 +221,16 @@ def _add_share(total: PeriodTotal, increase: Increase) -> None:
 def _increase(level: Reading, point: SeriesPoint) -> Increase:
     reading = _to_reading(point)
     if point.last >= level.value:
-        return Increase(level.at, reading, point.last - level.value, point.is_approximate)
-    is_reset = 0 <= point.last < level.value / 2
+        amount = point.last - level.value
+        is_jump = level.value > 0 and amount > max(level.value, JUMP_MIN)
+        return Increase(level.at, reading, amount, point.is_approximate or is_jump)
+    is_reset = _is_reset(level.value, point.last)
     amount = max(point.high - level.value, 0) + point.last if is_reset else 0.0
     return Increase(level.at, reading, amount, is_estimated=True)
+
+
+def _is_reset(before: float, after: float) -> bool:
+    return 0 <= after < before / 2
 
 
 def _to_reading(point: SeriesPoint) -> Reading:

@@ -81,6 +81,22 @@ def test_days_are_complete_even_if_points_expire_at_once(meter, seed):
     assert meter.rows(12 * DAY) == list_rows(points, "day", until=12 * DAY)
 
 
+@pytest.mark.parametrize("start", [100, 142, 144, 145, 287])
+def test_a_spike_is_taken_out_of_stored_days(meter, start):
+    values = [1000 + n + 500 * (start <= n < start + 4) for n in range(433)]
+    points = readings(*values, every=600)
+    meter.store(points[:start])
+    for point in points[start : start + 6]:
+        meter.store([point])
+        meter.maintain()
+    meter.store(points[start + 6 :])
+    rows = meter.rows(4 * DAY)
+    assert [each.value for each in rows] == [144, 144, 144]
+    assert {each.value for each in meter.rows(4 * DAY, "hour", since=2 * DAY)} == {6}
+    meter.maintain(END)
+    assert meter.rows(4 * DAY) == rows
+
+
 def test_points_wait_for_their_days_unless_the_file_is_far_too_large(meter):
     meter.store(readings(*range(49)))
     meter.database.trim(END, GIB)

@@ -65,6 +65,25 @@ def test_a_meter_that_reports_zero_while_it_boots_counts_nothing_twice():
     assert describe(list_rows(readings(900, 901, 0, 0, 0, 905, 906, every=600))) == "6"
 
 
+@pytest.mark.parametrize(
+    ("values", "expected"),
+    [
+        ((1300, 1301, 91302, 91303, 1304, 1305, 1306), "~6"),
+        ((1300, 1301, 1802, 1303, 1304, 1305, 1306), "6"),
+        ((1300, 0, 91302, 1303, 1304, 1305, 1306), "~6"),
+        ((1300, None, None, None, 1900, 1901, 1902), "602"),
+        ((1300, 1301, 5000, 5001, 5002, 5003, 5004), "~3704"),
+        ((1300, 1301, 1900, 1, 2, 3, 4), "~604"),
+        ((1, 3, 5, 7, 1, 3, 5), "~11"),
+        ((0, 6, 6, 0, 0, 1, 2), "~8"),
+        ((1300, *[1900] * 7, 1301, 1302, 1303, 1304, 1305), "600 ~4"),
+    ],
+    ids=["spike", "small", "boot", "gap", "replaced", "reset", "resets", "from-zero", "lasting"],
+)
+def test_a_jump_counts_unless_the_counter_soon_returns(values, expected):
+    assert describe(list_rows(readings(*values, every=600))) == expected
+
+
 def test_a_reset_within_a_window_keeps_what_was_counted_before_it():
     points = readings(100, 2, 5, seconds=HOUR)
     points[1] = points[1]._replace(low=0, high=103)
