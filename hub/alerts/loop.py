@@ -117,7 +117,8 @@ class AlertEvaluator(Struct, kw_only=True):
         with suppress(StoreError):  # an unreadable database must not stop the alert about it
             await self.writer.roll_back()
         now = self.writer.clock()
-        rows = await self.sensors.complete_rows(self.writer, self._collect_rows(now))
+        rows = self._collect_rows(now)
+        rows = await self.sensors.complete_rows(self.writer, rows, self.state.alerts)
         problems = health.find_problems(rows)
         detected = self._detect_problems(problems, rows, self.state.alerts)
         state = lifecycle.update_alerts(self.state, detected, now)

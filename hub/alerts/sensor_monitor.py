@@ -11,10 +11,12 @@ from edge import conditions, names
 from edge.api.nodes import ReplicaRow
 from edge.errors import StoreError
 from edge.health import FleetRows
-from edge.health.rows import SeriesExcursion
+from edge.health.rows import SeriesExcursion, SilentSensor
 from edge.model import Workload
 from edge.telemetry import sources
-from edge.telemetry.series import hold_time
+from edge.telemetry.excursions import format_series
+from edge.telemetry.series import SeriesKey, hold_time
+from hub.alerts.models import AlertList
 from hub.alerts.silent_sensors import SilenceDetector, SilenceInput
 from hub.intake.writer import StateWriter
 from hub.series import excursion_tables
@@ -37,7 +39,9 @@ class SensorMonitor:
         self._silence = SilenceDetector()
         self._failed_at = 0.0
 
-    async def complete_rows(self, writer: StateWriter, rows: FleetRows) -> FleetRows:
+    async def complete_rows(
+        self, writer: StateWriter, rows: FleetRows, alerts: AlertList
+    ) -> FleetRows:
         service = writer.series
         failure = service.failure
         if failure:
@@ -47,7 +51,7 @@ class SensorMonitor:
         if is_ready and not service.clock_guard.has_jumped:
             try:
                 async with asyncio.timeout(DATABASE_TIMEOUT):
-                    rows = await self._evaluate(writer, rows)
+                    rows = await self._evaluate(writer, rows, alerts)
                 self.has_results = True
             except (StoreError, TimeoutError) as error:
                 failure = str(error) or "the database is too slow"
@@ -57,7 +61,7 @@ class SensorMonitor:
             problems += service.incidents.problems(rows.devices, rows.now)
         return replace(rows, series_problems=problems)
 
-    async def _evaluate(self, writer: StateWriter, rows: FleetRows) -> FleetRows:
+    async def _evaluate(self, writer: StateWriter, rows: FleetRows, alerts: AlertList) -> FleetRows:
         service = writer.series
         database = service.database
         lookup = RuleLookup(writer.state, service.revisions)
@@ -98,7 +102,7 @@ class SensorMonitor:
         )
         silent = self._silence.find_silent_sensors(inputs)
         active = {each.key: each.excursion for each in excursions if not each.excursion.ended_at}
-        missing = frozenset(each.key for each in silent if each.is_overdue)
+        missing = _missing_series(silent, alerts)
         service.set_alerts(SeriesAlerts(workloads, active, missing, frozenset(replicas)))
         return replace(rows, excursions=excursions, silent_sensors=silent)
 
@@ -109,6 +113,12 @@ async def mark_notified(writer: StateWriter, rows: Sequence[SeriesExcursion]) ->
         mark = partial(excursion_tables.mark_notified, rows=rows)
         async with asyncio.timeout(DATABASE_TIMEOUT):
             await writer.series.run_in_database(mark)
+
+
+def _missing_series(silent: Sequence[SilentSensor], alerts: AlertList) -> frozenset[SeriesKey]:
+    """A new device or a restarted hub gets time to deliver, but an open alert stays open."""
+    subjects = {s for each in alerts.open if each.kind == "metric-missing" for s in each.subjects}
+    return frozenset(e.key for e in silent if e.is_overdue or format_series(e.key) in subjects)
 
 
 def _end_if_outdated(

@@ -426,6 +426,25 @@ async def test_a_hub_that_was_down_gives_devices_time_to_deliver(room):
     assert [each.state for each in room.rows()] == ["missing"]
 
 
+@pytest.mark.parametrize("change", ["replica", "hub"])
+async def test_a_series_stays_missing_while_its_alert_is_open(room, change, monkeypatch):
+    await room.deploy(missing_for=180.0)
+    await room.live(curve(0, 2))
+    await room.wait(12)
+    assert room.notified("metric-missing")
+    if change == "hub":
+        await room.restart()
+    else:  # as between the removal of a device and the start of its replacement
+        with monkeypatch.context() as patch:
+            patch.setattr("hub.alerts.sensor_monitor._should_record", lambda _: False)
+            await room.evaluator.evaluate()
+    await room.wait(13)
+    assert [each.state for each in room.rows()] == ["missing"]
+    await room.live({13: COLD})
+    await room.evaluator.evaluate()
+    assert [each.state for each in room.rows()] == ["ok"]
+
+
 async def test_an_unreachable_site_keeps_its_excursion_and_goes_missing(room):
     await room.deploy(above=-15.0, missing_for=600.0)
     await room.live({0: WARM})
@@ -739,6 +758,18 @@ async def test_old_payload_time_starts_no_alert_until_a_current_reading(room, co
     await room.live({5: WARM, 6: WARM})
     assert room.periods()[-1][1] == 0
     assert [each.state for each in room.rows()] == ["above"]
+
+
+@pytest.mark.parametrize("duration", [0, 2])
+async def test_a_clock_that_steps_back_a_little_delays_the_alert_by_its_lag(room, duration):
+    await room.deploy(above=-15.0, duration=duration * 60.0, collect=TIMED)
+    await room.live(curve(0, 10))
+    for minute in range(10, 50):
+        await room.wait(minute + 1)
+        await room.send({minute - 5: WARM})
+        if minute > 10 + 5 + duration:
+            assert [each.state for each in room.rows()] == ["above"]
+            assert room.periods()[-1][1] == 0
 
 
 async def test_sensor_whose_clock_is_behind_notifies_once(room):
