@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 
 import click
@@ -328,6 +329,7 @@ def _remove_key(
         raise CommandExit(ExitCode.NOT_ALLOWED, f"{problem}; {advice}")
     if _local_key(fleet) == removed.key:
         _share_secrets(fleet, document.operators)
+    _warn_of_share_links(fleet, removed, is_yes=is_yes)
     _warn_of_sole_copies(fleet, removed, is_yes=is_yes)
     signed = _find_leftovers(fleet, removed.key)
     certificates = [] if signed is None else _certificate_lines(fleet, removed)
@@ -341,6 +343,25 @@ def _remove_key(
             advice += f", and deploy {join_truncated(signed.deployments)} again unchanged"
     terminal.print_message(f"{name} may no longer sign{advice}")
     return signed, certificates
+
+
+def _warn_of_share_links(fleet: Fleet, leaving: Operator, *, is_yes: bool) -> None:
+    """Name the links that the removal revokes. The hub no longer lists them afterwards."""
+    if leaving.scope.name or not fleet.trusted_keys.hubs:
+        return
+    warning = f"warning: the share links that {leaving.name} created stop working"
+    links = None
+    with suppress(EdgeError):  # the removal needs only the root key
+        links = fleet.hub.list_dashboard_links() if _local_key(fleet) else None
+    if links is None:
+        advice = "create new ones with `edgectl dashboard --phone` or `--wall`"
+        terminal.print_message(f"{warning}, and this machine cannot list them; {advice}")
+    elif revoked := [each for each in links if each.operator == leaving.name]:
+        terminal.print_message(f"{warning}; afterwards, create new ones and send out their URLs:")
+        for link in revoked:
+            terminal.print_message(f"  {leftovers.share_link_command(link)}")
+        question = f"Remove {leaving.name}, and revoke {pluralise(len(revoked), 'share link')}?"
+        terminal.confirm_or_abort(question, is_yes=is_yes)
 
 
 def _warn_of_sole_copies(fleet: Fleet, leaving: Operator, *, is_yes: bool) -> None:

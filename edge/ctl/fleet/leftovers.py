@@ -7,17 +7,20 @@ Likewise, a deployment keeps running when permissions change, but its next revis
 This module lets edgectl warn about that early.
 """
 
+import shlex
 from collections.abc import Iterable
 
 import msgspec
 
 from edge import documents, envelope, trust
 from edge.api.access import CertificateRow
+from edge.api.links import ALL_SERIES, LinkRow
 from edge.documents import Deployment
 from edge.errors import WireError
 from edge.text_utils import join_truncated
 from edge.trust import Ledger, authority, grants
 from edge.trust.approvals import known_approvals
+from edge.units import DAY
 
 
 class RemovedOperatorResources(msgspec.Struct, frozen=True, kw_only=True):
@@ -77,6 +80,19 @@ def mqtt_certificates_to_revoke(rows: Iterable[CertificateRow], operator: str) -
     """
     valid = (row for row in rows if not row.is_revoked)
     return sorted({r.name for r in valid if operator in r.operators or not r.operators})
+
+
+def share_link_command(link: LinkRow) -> str:
+    """Return the command that creates a share link with the same name, access and lifetime."""
+    is_phone = bool(link.site) or link.shows == "all"
+    words = ["edgectl", "dashboard", "--phone" if is_phone else "--wall", "--name", link.name]
+    if link.site:
+        words += ["--site", link.site]
+    words += ["--for", f"{max(round((link.ends_at - link.made_at) / DAY), 1)}d"]
+    if link.series != ALL_SERIES:
+        for pattern in link.series or ("none",):
+            words += ["--series", pattern]
+    return shlex.join(words)
 
 
 def devices_of_token(ledger: Ledger, token: str) -> tuple[str, ...]:
