@@ -218,6 +218,7 @@ class Snapshot:
 
     def fetch_enrolment(self, node: str) -> None:
         """Fetch the enrolment of a device, which may have joined while the command was running."""
+        self.trusted_keys()  # a new operator may have signed its join token
         if device := self.ledger.names.get(node):
             self._report(self.fetch("voucher/", "revocation", f"member/{device}"))
         else:

@@ -65,6 +65,15 @@ def test_each_part_is_requested_once(fleet):
     assert fleet.hub.requests == ["trust", "deployment/", "nodes"]
 
 
+def test_a_device_with_a_new_operators_token_is_found(fleet):
+    device = a.Device("n1")
+    listings = {"voucher/": [a.signed(a.voucher(), BOB)], "member/": [a.signed(a.member(device))]}
+    fleet.hub.key_lists = (a.signed(WITH_BOB),)
+    fleet.hub.list_signed_documents = lambda prefix: listings.get(prefix, [])
+    fleet.snapshot.fetch_enrolment("n1")
+    assert fleet.ledger.member_named("n1")
+
+
 def test_a_refresh_shows_a_newer_revision(fleet):
     fleet.snapshot.deployments()
     fleet.hub.revision = a.signed(a.deployment("web", 2))
