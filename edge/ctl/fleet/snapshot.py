@@ -221,7 +221,7 @@ class Snapshot:
         self.trusted_keys()  # a new operator may have signed its join token
         if device := self.ledger.names.get(node):
             self._report(self.fetch("voucher/", "revocation", f"member/{device}"))
-        else:
+        if not device or self.ledger.is_revoked(device):  # a replacement takes over the name
             self._report(self.fetch(*DEVICE_DOCUMENT_PREFIXES))
 
     def fetch(self, *prefixes: str) -> list[str]:

@@ -74,6 +74,19 @@ def test_a_device_with_a_new_operators_token_is_found(fleet):
     assert fleet.ledger.member_named("n1")
 
 
+def test_a_replacement_is_found_under_a_remembered_name(fleet):
+    old, new = a.Device("old"), a.Device("n1")
+    fleet.ledger.names["n1"] = old.id
+    listings = {
+        "voucher/": [a.signed(a.voucher(replaces="n1"))],
+        "revocation": [a.signed(a.revocation(devices=(old.id,)))],
+        "member/": [a.signed(a.member(new))],
+    }
+    fleet.hub.list_signed_documents = lambda prefix: listings.get(prefix, [])
+    fleet.snapshot.fetch_enrolment("n1")
+    assert fleet.ledger.member_named("n1").member.device == new.id
+
+
 def test_a_refresh_shows_a_newer_revision(fleet):
     fleet.snapshot.deployments()
     fleet.hub.revision = a.signed(a.deployment("web", 2))
