@@ -40,7 +40,7 @@ def test_the_operators_links_are_listed_before_the_question(tmp_path, monkeypatc
     monkeypatch.setattr(terminal, "is_interactive", lambda: True)
     monkeypatch.setattr(click, "confirm", decline)
     with pytest.raises(click.Abort):
-        operator._remove_key(fleet, "anna", None, is_yes=False, is_deleting=False)
+        operator._remove_key(fleet, "anna", None, is_yes=False, is_deleting=False)  # noqa: SLF001
     printed = capsys.readouterr().err
     assert leftovers.share_link_command(links[0]) in printed
     assert "lobby" not in printed
