@@ -43,6 +43,7 @@ _CHECKS = (
     expiry.check_join_tokens,
     signers.check_documents,
     devices.check_states,
+    devices.check_replacements,
     devices.check_faults,
     devices.check_reconnects,
     devices.check_clocks,

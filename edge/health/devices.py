@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from edge import disk_space, legacy_status
 from edge.api.nodes import NodeRow, ReplicaRow
-from edge.health.problems import HUB, Kind, Problem, Severity, device_subject
+from edge.health.problems import HUB, Kind, Problem, Severity, Subject, device_subject
 from edge.health.rows import FleetRows
 from edge.model import WELL
 from edge.text_utils import join_truncated
@@ -72,6 +72,18 @@ def check_states(rows: FleetRows) -> Iterator[Problem]:
                 ADVICE_BY_STATE.get(row.state, DEFAULT_ADVICE).format(name=name),
                 code=row.state,
             )
+
+
+def check_replacements(rows: FleetRows) -> Iterator[Problem]:
+    """Yield the sites that wait for their only device. They have no replica to raise an alert."""
+    for site, name in rows.awaited_replacements.items():
+        yield Problem(
+            Kind.REPLACEMENT_AWAITED,
+            Subject(name, site=site),
+            "warning",
+            f"site {site} runs nothing until the replacement for {name} joins",
+            f"edgectl node replace {name}; if the site is closed, revoke its join token",
+        )
 
 
 def _lost_replicas(rows: FleetRows) -> Mapping[str, Sequence[ReplicaRow]]:

@@ -57,6 +57,7 @@ class Kind(Enum):
     DEVICE_DEAD = _Names("devices", "device-gone")
     DEVICE_OFFLINE = _Names("devices", "device-gone")
     DEVICE_REBOOTING = _Names("devices", "device-gone")
+    REPLACEMENT_AWAITED = _Names("devices", "device-gone")
     IDENTITY_ALARM = _Names("devices")
     RUNTIME_FAILED = _Names("devices")
     DEVICE_DEGRADED = _Names("devices", "device-degraded")

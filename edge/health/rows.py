@@ -169,6 +169,26 @@ class FleetRows(Struct, frozen=True, kw_only=True, dict=True):
         return group_by_site(self.devices.values())
 
     @cached_property
+    def awaited_replacements(self) -> Mapping[str, str]:
+        """Return the sites without any device, each with the name of one that is being replaced."""
+        ledger = self.ledger
+        if not ledger.counts_uses:  # only the hub sees every use
+            return {}
+        return {
+            token.site: token.replaces
+            for _, token in sorted(ledger.vouchers.items())
+            if token.replaces and token.site not in self.devices_by_site
+            if token.id not in ledger.closed and not ledger.uses.get(token.id)
+            if not self._has_newer_device(token.replaces, token.issued_at)
+        }
+
+    def _has_newer_device(self, name: str, issued_at: float) -> bool:
+        """Return whether a later token has replaced the device, which leaves this one unused."""
+        ledger = self.ledger
+        later = (e for e in ledger.vouchers.values() if e.issued_at >= issued_at)
+        return any(each.replaces == name and ledger.uses.get(each.id) for each in later)
+
+    @cached_property
     def current_replicas(self) -> Sequence[ReplicaRow]:
         """Drop an unreachable device's replicas that have failed over or are no longer assigned."""
         healthy = {row.slot for row in self.replicas if row.healthy}

@@ -20,6 +20,7 @@ DELAYS: Mapping[Kind, float] = {
     Kind.DEVICE_DEAD: MINUTE,  # its neighbours have confirmed it
     Kind.DEVICE_OFFLINE: 5 * MINUTE,  # it may be rebooting, or have a brief uplink outage
     Kind.DEVICE_REBOOTING: 10 * MINUTE,  # its neighbours wait as long
+    Kind.REPLACEMENT_AWAITED: 5 * MINUTE,
     Kind.DEVICE_DEGRADED: MINUTE,
     Kind.CLOCK_WRONG: 10 * MINUTE,  # for NTP, as many devices have no battery-backed clock
     Kind.ADDRESS_CONFLICT: 30.0,  # two devices hold it briefly in a handover

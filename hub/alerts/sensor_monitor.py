@@ -94,6 +94,7 @@ class SensorMonitor:
         ]
         inputs = SilenceInput(
             replicas={source: row for source, row in replicas.items() if _should_record(row)},
+            empty_sites=rows.awaited_replacements.keys(),
             workloads=workloads,
             series=database.series.values(),
             uploads=service.uploads,

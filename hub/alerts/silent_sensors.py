@@ -1,7 +1,7 @@
 """Finds the series that have been silent for a rule's ``missing_for``, or have never existed."""
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from msgspec import Struct
 
@@ -19,6 +19,8 @@ class SilenceInput(Struct, frozen=True, kw_only=True):
 
     replicas: Mapping[str, ReplicaRow]
     """The sources that should record now."""
+    empty_sites: Collection[str] = ()
+    """The sites that have no replicas, because their only device is being replaced."""
     workloads: Mapping[str, Workload]
     series: Iterable[StoredSeries]
     uploads: Mapping[str, DeviceUpload]
@@ -65,7 +67,19 @@ class SilenceDetector:
                     is_overdue = inputs.is_overdue(row.node, since + missing_for, send_every)
                     silent.append(SilentSensor(key, row.site, last_at, is_overdue, rule))
         self._unmatched_since = unmatched_since
+        for source in sorted(inputs.workloads.keys() - inputs.replicas.keys()):
+            silent += _silent_at_empty_site(source, by_source[source], inputs)
         return silent
+
+
+def _silent_at_empty_site(
+    source: str, own: Sequence[StoredSeries], inputs: SilenceInput
+) -> Iterator[SilentSensor]:
+    site = next((each.site for each in own if each.site in inputs.empty_sites), "")
+    expected = _expected_series(source, inputs.workloads[source], own) if site else ()
+    for key, last_at, missing_for, rule in expected:
+        if inputs.now >= last_at + missing_for + DELIVERY_TIME:
+            yield SilentSensor(key, site, last_at, is_overdue=True, rule=rule)
 
 
 def _expected_series(

@@ -778,3 +778,19 @@ async def test_sensor_whose_clock_is_behind_notifies_once(room):
         await room.send({minute - 120: WARM})
         await room.wait(minute)
     assert room.periods() == [(at(-119), at(-118))]
+
+
+@pytest.mark.parametrize("is_replaced", [True, False])
+async def test_a_site_that_awaits_its_only_device_keeps_its_alerts(room, is_replaced):
+    await room.deploy(missing_for=180.0)
+    await room.live(curve(0, 2))
+    await room.wait(12)
+    revocation = builders.revocation(devices=tuple(sorted((N1.id, N2.id))))
+    await offline_hub.post(room.writer, signed(revocation))
+    if is_replaced:
+        await offline_hub.post(room.writer, signed(builders.voucher("v2", replaces="n1")))
+    await room.wait(25)
+    kinds = {each.kind for each in room.evaluator.state.alerts.open}
+    assert kinds & {"device-gone", "metric-missing"} == (
+        {"device-gone", "metric-missing"} if is_replaced else set()
+    )
