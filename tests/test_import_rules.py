@@ -14,6 +14,10 @@ PLANTED = {
     "Nothing imports the operator's tools": ("edge/names.py", "import edge.lab"),
     "Only the operator's tools import the hub": ("node/settings.py", "import hub"),
     "Only the operator's tools import the node": ("hub/settings.py", "import node"),
+    "The hub and the node do not import the manifest parser": (
+        "hub/settings.py",
+        "import edge.manifest",
+    ),
     "The shared core does not import the mesh": ("edge/names.py", "import netmesh"),
     "Pure modules import no I/O": (
         "edge/trust/judge.py",

@@ -88,7 +88,7 @@ class TotalsPage(Struct, frozen=True, kw_only=True):
     next: Annotated[int, doc("value to pass as `since` for the next page, or 0")] = 0
 
 
-class SiteTimeZone(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class SiteTimeZone(Struct, frozen=True, kw_only=True):
     """The time zone in which a site's hours and days are counted."""
 
     zone: Annotated[str, doc("an IANA time zone, such as Europe/Berlin")]

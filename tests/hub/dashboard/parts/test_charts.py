@@ -43,7 +43,7 @@ def test_line_and_band_break_once_the_value_is_stale(silence: int, segments: int
 def test_points_outside_the_period_are_left_out() -> None:
     chart = draw(SeriesPoint(-60, 60, 1, 1, 1), SeriesPoint(3600, 60, 1, 1, 1))
     assert (chart.lines[0].line, chart.ticks) == ("", ())
-    assert not draw(SeriesPoint(-60, 600, 1, 1, 1)).is_empty
+    assert draw(SeriesPoint(-60, 600, 1, 1, 1)).lines[0].line
 
 
 def test_limits_lie_on_the_axis_and_their_labels_do_not_overlap() -> None:
