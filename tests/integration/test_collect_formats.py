@@ -9,6 +9,7 @@ from datetime import datetime
 import pytest
 
 from edge.units import DAY, HOUR
+from hub.alerts.notifications import delivery
 from node.readings import collect_sink
 from tests.support import labs, manual, receivers, sensor_messages
 from tests.support.cold_rooms import IMAGE, PATIENCE
@@ -82,10 +83,12 @@ def test_each_format_gives_its_own_series_and_alert(lab):
     with receivers.receiving(host=f"{lab.prefix}.1") as receiver:
         hub_state = next(lab.machine("hub").rglob("hub.db")).parent
         (hub_state / "alerts.toml").write_text(f'[webhook.ops]\nurl = "{receiver.url}"\n')
+        time.sleep(2 * delivery.OUTBOX_POLL_INTERVAL)  # until the hub has read the file
         publish(lab, *sensor_messages.zigbee2mqtt("yesterday", 6, start - 31 * HOUR))
         publish(lab, *sensor_messages.batch("logger", {start - 120: 9, start - 300: 1}))
         send_bad_input(lab, time.time())
         active = wait(has_all_alerts, "the alerts", within=2 * PATIENCE, every=15)
+        wait(lambda: "yesterday" in str(receiver.posted), "the past alert", within=PATIENCE)
         notified = [json.loads(body)["data"] for _, body in receiver.posted]
 
     rows = lab.rows("metrics", "sensors")

@@ -96,6 +96,8 @@ def test_update_at_a_site_of_one_device_reports_no_failed_sync(world, monkeypatc
     monkeypatch.setattr(terminal, "print_message", printed.append)
     assert deploy(world.run_for(20), {"db": DATABASE}, values={"currency": "CHF"}) == ExitCode.OK
     with open_fleet() as fleet:
-        (warning,) = failed_update.lag_warnings(world.monitor.signed["shop", 2], fleet.hub.nodes())
+        warnings = list(
+            failed_update.lag_warnings(world.monitor.signed["shop", 2], fleet.hub.nodes())
+        )
     assert printed
-    assert warning not in printed
+    assert not warnings  # the device has its own restore point
