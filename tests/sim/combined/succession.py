@@ -75,8 +75,7 @@ def _is_name_kept(facts: Facts, *runs: ContainerRun) -> bool:
     Only the oracle's variable distinguishes that from an update of the workload with that name.
     """
     names = {workload_of(each.slot) for each in runs}
-    revisions = [*map(facts.revision, runs), *_revisions_between(facts, *runs)]
-    if len(names) == 1 or not any(names <= {*each.workloads_by_name} for each in revisions):
+    if len(names) == 1 or not any(names <= {*facts.revision(e).workloads_by_name} for e in runs):
         return False
     return any(
         program(old) != program(after.workloads_by_name.get(old.name, old))
