@@ -10,12 +10,13 @@ import hashlib
 import msgspec
 from msgspec.structs import replace
 
-from edge import decoding, documents, envelope
+from edge import documents, envelope
 from edge.documents import Document, Secret
 from edge.errors import WireError
 from edge.model import Value
 from edge.names import Counter, Name, Seconds, Short, deployment_of, is_name
 from edge.sealing import Signer
+from edge.util import decoding
 
 RECORD_TYPE = f"{envelope.TYPE_PREFIX}audit-record.v1+json"
 DIGEST_BYTES = 32

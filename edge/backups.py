@@ -2,9 +2,10 @@
 
 from collections.abc import Iterable, Iterator
 
-from edge import secret_values, substitution
+from edge import substitution
 from edge.model import Workload
 from edge.model.workloads import BACKUP_REPOSITORY_VARIABLE
+from edge.secrets import secret_values
 from edge.substitution import LabelledDevice
 
 OLD_PASSWORD_WARNING = (

@@ -15,7 +15,9 @@ from edge.model import CONDITION_VALUE_MAX, CONDITIONS_MAX, Condition, ReplicaSt
 FAILING_STATES = frozenset({"failed", "backing-off"})
 """States of a replica that was started but is not running."""
 FEATURE = "conditions"
-"""Listed in a report that has conditions; `edge.legacy_status` translates all other reports."""
+"""Listed in a report that has conditions; `edge.status.legacy_status` translates the others."""
+BOOT_WAIT_REASON = "it may still be booting, so data and run-once jobs wait for it up to 5 minutes"
+"""The `Neighbour.reason` of a device whose replicas are not taken over yet."""
 
 HOLD = "hold"
 """The replica may not update, start or run. The code names the cause."""

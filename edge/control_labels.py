@@ -9,9 +9,9 @@ from collections.abc import Mapping
 import msgspec
 from msgspec.structs import replace
 
-from edge import decoding
 from edge.model import Scale, Workload
 from edge.names import NodeName, Slot, parts_of
+from edge.util import decoding
 
 STOPPED_LABEL = "tutti.stopped"
 """Holds the `ReplicaSettings` that a workload had when it was stopped, as JSON."""

@@ -19,8 +19,9 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta
 
-from edge import decoding, sealing
+from edge import sealing
 from edge.errors import WireError
+from edge.util import decoding
 
 ENVELOPE_MAX = 512 * 1024  # twice the largest payload, in base64 and with signatures
 PAYLOAD_MAX = 256 * 1024

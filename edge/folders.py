@@ -7,8 +7,8 @@ from typing import NamedTuple
 import msgspec
 
 from edge.model.folders import MAX_FOLDER_ENTRIES, Folder, FolderEntry
-from edge.text_utils import pluralise
-from edge.units import format_size
+from edge.util.text_utils import pluralise
+from edge.util.units import format_size
 
 BUDGET = 240 * 1024
 """Bytes that the folders of a deployment may take at most; its settings need the rest."""

@@ -17,7 +17,7 @@ from urllib.parse import urlsplit
 from edge import documents, envelope, names, sealing
 from edge.documents import Voucher
 from edge.errors import ConfigError, WireError
-from edge.text_utils import explain_toml_error, pluralise
+from edge.util.text_utils import explain_toml_error, pluralise
 
 JOIN_MAX = 64 * 1024  # bytes; the largest voucher, in base64, and the rest
 HUBS_MAX = 16  # as many as a trust document may name

@@ -14,7 +14,7 @@ from typing import Any
 
 from edge import names
 from edge.errors import ConfigError
-from edge.text_utils import explain_toml_error
+from edge.util.text_utils import explain_toml_error
 
 FILE_BYTES_MAX = 16 * 1024
 """The size limit of ``network.toml``; a file with every field set is under 2,000 bytes."""

@@ -1,4 +1,4 @@
-"""The size of a site's quorum, as `edgectl`, the health checks and the dashboard show it."""
+"""The size of a site's quorum, which the lease protocol needs and `edgectl` shows."""
 
 
 def quorum_size(count: int) -> int:

@@ -5,10 +5,11 @@ from typing import Literal
 
 from msgspec.structs import replace
 
-from edge import conditions, secret_files, secret_values
+from edge import conditions
 from edge.conditions import HasConditions
 from edge.documents import Deployment
 from edge.model import Workload
+from edge.secrets import secret_files, secret_values
 
 FEATURE = "secret-rotation"
 """The feature flag of devices that rotate one replica at a time and report the result."""

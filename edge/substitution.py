@@ -13,8 +13,8 @@ from typing import Protocol, TypeVar
 
 from msgspec.structs import replace
 
-from edge import units
 from edge.model import AlertRule, Hours, ValueTable, Workload
+from edge.util import units
 
 SITE_LABEL = "site"
 NODE_LABEL = "node"

@@ -14,10 +14,10 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from typing import TYPE_CHECKING, Any
 
-from edge import debug_log
 from edge.errors import ConfigError, EdgeError
-from edge.text_utils import format_host_for_url
-from edge.units import DAY
+from edge.util import debug_log
+from edge.util.text_utils import format_host_for_url
+from edge.util.units import DAY
 from hub import settings
 from hub.settings import SETTINGS_FILE, Settings
 from hub.usage import SETTING_FLAGS, parser
@@ -99,7 +99,7 @@ def _init(options: argparse.Namespace, config: Settings) -> int:
 
 def _create_hub(config: Settings, root: str) -> tuple[Settings, dict[str, object]]:
     """Create a new hub's keys and database; return its settings and the details to print."""
-    from edge import files
+    from edge.util import files
     from hub.intake import adoption
     from hub.keys import identity
     from hub.store import backup, connect
@@ -255,8 +255,8 @@ def _backup(options: argparse.Namespace, config: Settings) -> int:
     from hub.blobs import backup as blob_backup
     from hub.blobs.store import FOLDER
     from hub.keys import identity
-    from hub.series import backup as series_backup
-    from hub.series.database import METRICS_FILE
+    from hub.readings import backup as series_backup
+    from hub.readings.database import METRICS_FILE
     from hub.store import backup
     from hub.store.connect import SQLITE_FILE
 
@@ -285,7 +285,7 @@ def _restore(options: argparse.Namespace, config: Settings) -> int:
     from hub.blobs import backup as blob_backup
     from hub.blobs.store import FOLDER
     from hub.keys import identity
-    from hub.series import backup as series_backup
+    from hub.readings import backup as series_backup
     from hub.store import backup
     from hub.store.connect import SQLITE_FILE
 

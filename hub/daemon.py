@@ -26,12 +26,12 @@ from random import SystemRandom
 from urllib.parse import urlsplit
 
 from edge import __version__
-from edge.async_events import wait_for_any, wait_for_event
 from edge.errors import ConfigError, EdgeError
 from edge.names import FleetName
 from edge.trust import hubkeys
 from edge.trust.judge import CLOCK_SKEW_MAX
-from edge.units import DAY
+from edge.util.async_events import wait_for_any, wait_for_event
+from edge.util.units import DAY
 from hub.alerts import loop as alerts
 from hub.api import packages, server
 from hub.api.connections import forwarding

@@ -10,9 +10,9 @@ from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import replace
 
-from edge import files
 from edge.errors import ConfigError
 from edge.trust.authority import TIMESTAMP_MAX
+from edge.util import files
 from hub.broker import mosquitto_config
 from hub.broker.hub_client import BROKER_FOLDER
 from hub.intake import adoption

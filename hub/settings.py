@@ -10,18 +10,18 @@ from dataclasses import dataclass, fields
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from edge import files
 from edge.errors import ConfigError
 from edge.names import COUNTER_MAX, HOST_SPELLING
-from edge.settings import (
+from edge.util import files
+from edge.util.settings import (
     FILE_BYTES_MAX,
     PORT_MAX,
     SettingsReader,
     invalid_setting_error,
     parse_number,
 )
-from edge.text_utils import format_host_for_url
-from edge.units import DAY, GIB, HOUR, MIB, try_parse_size
+from edge.util.text_utils import format_host_for_url
+from edge.util.units import DAY, GIB, HOUR, MIB, try_parse_size
 
 SETTINGS_FILE = "hub.toml"
 DEFAULT_STATE_FOLDER = Path("/var/lib/tutti-hub")

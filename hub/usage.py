@@ -8,7 +8,8 @@ import argparse
 from pathlib import Path
 from typing import Any
 
-from edge import __version__, debug_log
+from edge import __version__
+from edge.util import debug_log
 
 SETTING_FLAGS = {
     "state": "folder for the keys and database (default: /var/lib/tutti-hub)",

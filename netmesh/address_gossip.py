@@ -6,7 +6,7 @@ Gossip still arrives, and needs neither the hub nor multicast. The addresses are
 
 import asyncio
 
-from edge.async_events import wait_for_event
+from edge.util.async_events import wait_for_event
 from netmesh import addresses, netlink
 from netmesh.mesh import Mesh
 

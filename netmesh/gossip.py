@@ -13,7 +13,7 @@ import msgspec
 from msgspec import Struct, field
 
 from edge import sealing
-from edge.rate_limit import RateLimit, TokenBucket
+from edge.util.rate_limit import RateLimit, TokenBucket
 from netmesh import wire
 from netmesh.cipher import Cipher
 from netmesh.wire import Gossip, GossipEntry

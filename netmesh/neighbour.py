@@ -10,7 +10,7 @@ import math
 import msgspec
 from msgspec import Struct, field
 
-from edge.rate_limit import RateLimit, TokenBucket
+from edge.util.rate_limit import RateLimit, TokenBucket
 from netmesh import wire
 from netmesh.failure_detector import LinkQualityEstimate, NetworkPathKind, PeerFailureCheck
 from netmesh.stalls import STALL_TIMEOUT, StallHistory

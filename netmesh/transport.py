@@ -11,7 +11,7 @@ from random import Random
 
 import msgspec
 
-from edge import units
+from edge.util import units
 from netmesh import wire
 from netmesh.cipher import Cipher
 from netmesh.gossip import GossipStore

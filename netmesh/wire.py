@@ -13,7 +13,7 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta
 
-from edge import decoding
+from edge.util import decoding
 
 PROTOCOL_VERSION = 1
 DATAGRAM_BYTES_MAX = 1200  # bytes: fits the smallest MTU of IPv6 with room to spare

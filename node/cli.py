@@ -17,7 +17,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, NoReturn
 
-from edge import __version__, debug_log, joinfile, text_utils
+from edge import __version__, joinfile
 from edge.errors import (
     ConfigError,
     EdgeError,
@@ -28,6 +28,7 @@ from edge.errors import (
     Unreachable,
 )
 from edge.joinfile import JoinFile
+from edge.util import debug_log, text_utils
 from node import settings, status
 from node.device import systemd
 from node.device.device import Device, is_bound_to_fleet, lock_state_folder, open_device_state

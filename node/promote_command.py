@@ -7,9 +7,10 @@ from pathlib import Path
 
 import msgspec
 
-from edge import files, names
+from edge import names
 from edge.errors import ConfigError
 from edge.remote.bodies import PromoteVolumeRequest
+from edge.util import files
 from node import status
 from node.replication.triggers import PROMOTE_REPLY_FILE, PROMOTE_REQUEST_FILE
 

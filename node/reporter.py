@@ -9,13 +9,13 @@ from typing import Any
 from msgspec import structs, to_builtins
 
 from edge import conditions
-from edge.async_events import wait_for_any
 from edge.documents import Report
 from edge.errors import StoreError
 from edge.model import ReplicaStatus, VolumeStatus
 from edge.placement import volumes
 from edge.services import site_dns
-from edge.text_utils import quoted_command
+from edge.util.async_events import wait_for_any
+from edge.util.text_utils import quoted_command
 from node import status
 from node.containers.stored_volumes import StoredVolume
 from node.desired.report import build_report

@@ -9,10 +9,10 @@ from dataclasses import dataclass, fields, replace
 from pathlib import Path
 from typing import Literal, get_args
 
-from edge import files
 from edge.errors import ConfigError
 from edge.install import oci_hook
-from edge.settings import (
+from edge.util import files
+from edge.util.settings import (
     FILE_BYTES_MAX,
     PORT_MAX,
     SettingsReader,

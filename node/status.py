@@ -10,11 +10,12 @@ from typing import Any
 
 import msgspec
 
-from edge import conditions, files, text_utils
+from edge import conditions
 from edge.errors import ConfigError
 from edge.model import ReplicaStatus
 from edge.services import firewalls
-from edge.units import MIB
+from edge.util import files, text_utils
+from edge.util.units import MIB
 from node.desired.agent import Agent
 from node.device import journal
 

@@ -13,10 +13,10 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from edge import files
 from edge.documents import kinds
 from edge.errors import EdgeError, RuntimeFailure
 from edge.remote.wipe import WipeStatus
+from edge.util import files
 from node.containers.container_spec import FLEET_LABEL, TUTTI_PREFIX
 from node.containers.image_store import ImageStore, with_sha256_prefix
 from node.containers.podman_api import HELPER_SUFFIX, PodmanApi, PodmanRequest

@@ -25,7 +25,7 @@ import node.settings
 from edge.ctl import main
 from edge.events.kinds import EVENT_KINDS
 from edge.telemetry.keys import METRICS
-from edge.units import DAY
+from edge.util.units import DAY
 from hub.alerts.lifecycle import GROUP_SUMMARIES
 from hub.integrations import metrics
 from hub.integrations.exposition import Metric

@@ -18,13 +18,13 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from edge import decoding, text_utils
 from edge.api import blobs as api
 from edge.api.blobs import BlobQuery, BlobQueryResult, FollowerReport, LeaderImages, UploadStatus
 from edge.blobs import image_index, packs
 from edge.blobs.image_index import ImageIndex
 from edge.blobs.packs import Stream
 from edge.errors import RequestError, TemporaryError, TrustError, Unreachable, WireError
+from edge.util import decoding, text_utils
 from edge.web import addresses, client
 
 DEFAULT_PORT = 8443

@@ -13,8 +13,8 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta
 
-from edge import decoding
 from edge.errors import WireError
+from edge.util import decoding
 
 CONFIG_MAX_BYTES = 1 << 20
 INDEX_MAX_BYTES = 2 * CONFIG_MAX_BYTES

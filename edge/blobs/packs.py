@@ -18,8 +18,8 @@ from typing import Annotated, Protocol, TypeVar
 import msgspec
 from msgspec import Meta
 
-from edge import decoding
 from edge.errors import WireError
+from edge.util import decoding
 
 if sys.version_info >= (3, 14):
     from compression import zstd

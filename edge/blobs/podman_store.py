@@ -10,7 +10,7 @@ from pathlib import Path
 
 import msgspec
 
-from edge import decoding
+from edge.util import decoding
 
 READABLE_DRIVERS = ("overlay", "vfs")
 

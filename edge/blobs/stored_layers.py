@@ -20,11 +20,11 @@ from pathlib import Path
 
 import msgspec
 
-from edge import decoding
 from edge.blobs import image_index, podman_store
 from edge.blobs.image_index import ImageIndex
 from edge.blobs.podman_store import StorageEntry
 from edge.errors import StoreError, WireError
+from edge.util import decoding
 
 SEGMENT_TYPE = 2  # a tar-split entry with raw bytes; the other type names a file
 BLOCK_ENTRIES = 64

@@ -21,9 +21,10 @@ from typing import Annotated, TypeVar
 import msgspec
 from msgspec import Meta, Struct
 
-from edge import decoding, sealing
+from edge import sealing
 from edge.errors import TrustError, WireError
-from edge.units import MIB
+from edge.util import decoding
+from edge.util.units import MIB
 
 FORMAT_VERSION = 1
 INDEX_FILE = "index.json"

@@ -8,8 +8,8 @@ from msgspec import Struct
 
 from edge.bundles import layout, media
 from edge.bundles.layout import BundleError, BundleIndex, IndexEntry
-from edge.text_utils import join_truncated
-from edge.units import KIB
+from edge.util.text_utils import join_truncated
+from edge.util.units import KIB
 
 CHUNK_BYTES = 256 * KIB
 

@@ -6,9 +6,10 @@ from pathlib import Path
 
 import msgspec
 
-from edge import decoding, envelope, sealing
+from edge import envelope, sealing
 from edge.bundles import layout, media
 from edge.errors import TrustError
+from edge.util import decoding
 
 REPORT_FILE_MAX_BYTES = envelope.ENVELOPE_MAX + 4096
 

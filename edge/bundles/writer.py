@@ -9,11 +9,12 @@ from pathlib import Path
 
 import msgspec
 
-from edge import files, sealing
+from edge import sealing
 from edge.blobs import image_index
 from edge.blobs.image_index import ImageIndex
 from edge.bundles import layout, media, reader
 from edge.bundles.layout import BundleError, BundleIndex, Catalog, DeviceDocuments, IndexEntry
+from edge.util import files
 
 ID_BYTES = 8
 

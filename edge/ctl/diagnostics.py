@@ -13,8 +13,8 @@ from edge.ctl.output import tables
 from edge.ctl.output.findings import Finding, passed_finding, problem_finding, warning_finding
 from edge.health import FleetRows, Problem, addresses, expiry
 from edge.health.devices import CLOCK_SKEW_MAX, CLOCK_SYNC_COMMAND
-from edge.text_utils import join_truncated, pluralise
-from edge.units import DAY
+from edge.util.text_utils import join_truncated, pluralise
+from edge.util.units import DAY
 
 CERTIFICATE_WARNING_SECONDS = 14 * DAY  # the hub renews long before this
 MAX_LISTED = 5

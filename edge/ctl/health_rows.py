@@ -6,7 +6,7 @@ from http import HTTPStatus
 
 from msgspec.structs import replace
 
-from edge import rollout_status, secret_values, tls
+from edge import tls
 from edge.api.alerts import AlertRow
 from edge.api.deployments import DeploymentRow, RolloutRow, UnplacedRow
 from edge.api.upgrades import UpgradeProgress
@@ -21,6 +21,8 @@ from edge.documents import kinds
 from edge.errors import ConfigError, EdgeError, RequestError
 from edge.health import FleetRows
 from edge.placement import left_behind
+from edge.secrets import secret_values
+from edge.status import rollout_status
 from edge.trust import succession
 
 MQTT_PORT = 8883

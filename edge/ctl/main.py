@@ -14,7 +14,7 @@ from collections.abc import Callable
 import click
 from click.exceptions import NoSuchCommand
 
-from edge import __version__, debug_log
+from edge import __version__
 from edge.ctl import options
 from edge.ctl.examples import EXAMPLES
 from edge.ctl.options import GlobalOptions
@@ -22,6 +22,7 @@ from edge.ctl.output import terminal
 from edge.ctl.output.exits import ExitCode, exit_code_for, help_epilog
 from edge.errors import ConfigError, EdgeError, ManifestError, Unreachable
 from edge.install import extras
+from edge.util import debug_log
 
 COMMANDS_PACKAGE = "edge.ctl.commands"
 # Heading in `--help` → command name → its "module:attribute" in that package, and its summary.

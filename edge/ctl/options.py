@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Any, Concatenate, NamedTuple, ParamSpec, TypeV
 import click
 from click import Context, Parameter
 
-from edge import debug_log
 from edge.ctl.output import terminal
+from edge.util import debug_log
 
 if TYPE_CHECKING:
     from datetime import datetime, tzinfo

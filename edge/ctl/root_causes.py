@@ -12,7 +12,7 @@ from edge.health.problems import device_subject
 from edge.names import parts_of, site_and_number
 from edge.placement import colocation
 from edge.runs import dependencies
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 SYMPTOM_KINDS = frozenset(
     {

@@ -5,8 +5,8 @@ import os
 import sys
 from collections.abc import Sequence
 
-from edge import debug_log
 from edge.install import extras
+from edge.util import debug_log
 
 GC_THRESHOLD = 50_000
 """Allocations between garbage collections. Python's default slows a short command by 8 %."""

@@ -7,11 +7,12 @@ from types import MappingProxyType
 
 import msgspec
 
-from edge import decoding, envelope, model, sealing
+from edge import envelope, model, sealing
 from edge.documents import canonical, kinds, lenient, numbered_entries, schemas
 from edge.documents.base import Document
 from edge.documents.voices import Report
 from edge.errors import WireError
+from edge.util import decoding
 
 TOLD = frozenset({Report})
 """Status report types, which are decoded leniently because a newer sender may add

@@ -7,13 +7,13 @@ but skip the unknown field `Report.numbered`.
 import msgspec
 from msgspec.structs import replace
 
-from edge import decoding
 from edge.documents import lenient
 from edge.documents.voices import Report
 from edge.errors import WireError
 from edge.model import Failure, ReplicaStatus
 from edge.model.replication import DataStatus
 from edge.names import is_numbered_at_site
+from edge.util import decoding
 
 FIELDS = ("replicas", "failures", "data")
 

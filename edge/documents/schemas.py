@@ -16,7 +16,7 @@ from typing import Any, TypeVar, cast, get_args
 import msgspec
 from msgspec import NODEFAULT, Struct, structs
 
-from edge import conditions, decoding
+from edge import conditions
 from edge.documents import kinds, numbered_entries, voices
 from edge.documents.base import struct_fields
 from edge.documents.upgrades import UpgradeStatus
@@ -24,6 +24,7 @@ from edge.documents.voices import FAILOVER_PLAN_DEVICES_MAX, FAILOVER_PLAN_DEVIC
 from edge.model import Since
 from edge.model.value import INFORMATIONAL
 from edge.names import is_numbered_at_site
+from edge.util import decoding
 
 DocumentPartT = TypeVar("DocumentPartT", bound=msgspec.Struct)
 

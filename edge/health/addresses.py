@@ -10,7 +10,7 @@ from edge.documents import SiteNetwork
 from edge.health.problems import Kind, Problem, Severity, site_subject
 from edge.health.rows import FleetRows
 from edge.services.floating_address import AddressStatus, State, reported_status, reports_mac
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 ADDRESS_SCHEMA = 12  # `SiteNetwork`
 CANDIDATE_STATES = (State.HOLDING, State.STANDBY, State.STARTING)

@@ -10,7 +10,7 @@ from edge.health.rows import FleetRows
 from edge.model import Run
 from edge.placement import data_moves, slot_kinds, volumes
 from edge.runs import schedule
-from edge.units import format_duration
+from edge.util.units import format_duration
 
 SNAPSHOT_ID_LENGTH = 8  # as restic and `edgectl volumes` show it
 TIME_DIGITS_MAX = 12

@@ -10,8 +10,8 @@ from edge.health import jobs, recovery, replicas
 from edge.health.problems import Kind, Problem, Subject, deployment_subject
 from edge.health.rows import FleetRows
 from edge.placement.volumes import named_volumes
-from edge.rollout_status import ROLLBACK_PHASES
-from edge.text_utils import join_truncated, pluralise
+from edge.status.rollout_status import ROLLBACK_PHASES
+from edge.util.text_utils import join_truncated, pluralise
 
 FIRST_START_MAX = 30.0
 """Seconds that a new deployment may take to start after its pull."""

@@ -3,14 +3,15 @@
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 
-from edge import disk_space, legacy_status
+from edge import disk_space
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.health.problems import HUB, Kind, Problem, Severity, Subject, device_subject
 from edge.health.rows import FleetRows
 from edge.model import WELL
-from edge.text_utils import join_truncated
-from edge.units import DAY, MINUTE
+from edge.status import legacy_status
 from edge.upgrades.releases import REBOOTING_FEATURE
+from edge.util.text_utils import join_truncated
+from edge.util.units import DAY, MINUTE
 
 ADVICE_BY_STATE = {
     "offline": "check the device's power and network; run edge-node status on the device",

@@ -8,7 +8,7 @@ from edge import disk_space
 from edge.api.nodes import NodeRow
 from edge.health.problems import Kind, Problem, Severity, device_subject
 from edge.health.rows import FleetRows
-from edge.units import MIB
+from edge.util.units import MIB
 
 HYSTERESIS = 1.5
 """An alert about low space ends when free space reaches this multiple of the threshold."""

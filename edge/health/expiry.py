@@ -7,7 +7,7 @@ from edge.api.nodes import NodeRow
 from edge.documents import Voucher
 from edge.health.problems import Kind, Problem, Subject, device_subject
 from edge.health.rows import Credential, FleetRows
-from edge.units import DAY
+from edge.util.units import DAY
 
 SHORT_LIFETIME_MAX = 7 * DAY
 """Links and join tokens that last no longer than this are meant to expire."""

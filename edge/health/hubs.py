@@ -8,8 +8,8 @@ from edge.health import disks
 from edge.health.problems import HUB, Kind, Problem, Severity, Subject
 from edge.health.rows import FleetRows
 from edge.mqtt.events import MQTT5_REQUIRED_MESSAGE
-from edge.text_utils import join_truncated, pluralise
-from edge.units import MIB, format_duration, format_size
+from edge.util.text_utils import join_truncated, pluralise
+from edge.util.units import MIB, format_duration, format_size
 
 DISK_FULL_BYTES = MIB
 """With less free space, small writes may still fit into the hub's database, but not for long."""

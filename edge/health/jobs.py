@@ -11,7 +11,7 @@ from edge.health.rows import FleetRows
 from edge.model import Run
 from edge.runs import schedule
 from edge.runs.history import FAILED_OUTCOMES
-from edge.units import MINUTE
+from edge.util.units import MINUTE
 
 FUNCTION_FAILURES_TOLERATED = 2
 """Consecutive failed runs that are not yet a function's fault: any caller can send bad input."""

@@ -5,14 +5,15 @@ The prediction only postpones alerts, so a recovery that does not happen still r
 
 from collections.abc import Iterator, Sequence
 
-from edge import conditions, replicated_data
+from edge import conditions
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.health.rows import FleetRows
 from edge.model.replication import DataStatus
 from edge.placement import colocation, replicated
 from edge.quorum import quorum_size
 from edge.runs import dependencies
-from edge.units import MINUTE
+from edge.status import replicated_data
+from edge.util.units import MINUTE
 
 LEASE_WAIT = 62.0
 """Seconds for which voters may withhold a lease after a boot, or after its holder's restart."""

@@ -10,7 +10,7 @@ from edge.api.nodes import ReplicaRow
 from edge.health import jobs
 from edge.health.problems import Kind, Problem, Subject, replica_subject
 from edge.health.rows import FleetRows
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 FAILURE_KINDS = frozenset({Kind.REPLICA_FAILING, Kind.REPLICA_UNHEALTHY, Kind.CRASH_LOOP})
 """The problems of a replica that was started and does not work."""

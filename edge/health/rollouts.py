@@ -2,12 +2,13 @@
 
 from collections.abc import Iterator
 
-from edge import conditions, rollout_status
+from edge import conditions
 from edge.api.deployments import RolloutRow
 from edge.health.problems import Kind, Problem, deployment_subject
 from edge.health.rows import FleetRows
 from edge.names import workload_of
-from edge.text_utils import join_truncated
+from edge.status import rollout_status
+from edge.util.text_utils import join_truncated
 
 NORMAL_PHASES = frozenset({"idle", "waiting", "rolling", "done"})
 

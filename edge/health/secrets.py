@@ -2,11 +2,12 @@
 
 from collections.abc import Iterator, Sequence
 
-from edge import rotation_status, secret_values
 from edge.health.problems import Kind, Problem, deployment_subject
 from edge.health.rows import FleetRows
-from edge.text_utils import join_truncated
+from edge.secrets import secret_values
+from edge.status import rotation_status
 from edge.trust import Ledger
+from edge.util.text_utils import join_truncated
 
 
 def used_secrets(ledger: Ledger) -> set[str]:

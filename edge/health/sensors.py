@@ -6,12 +6,12 @@ from datetime import UTC, datetime
 from edge.api.series import SeriesRow
 from edge.health.problems import Kind, Problem, deployment_subject
 from edge.health.rows import FleetRows, SeriesExcursion
-from edge.metric_units import with_unit
 from edge.model.metrics import AlertRule
 from edge.names import workload_of
 from edge.telemetry.excursions import REPEAT_INTERVAL, Excursion, format_series, matches_sensor
-from edge.text_utils import join_truncated
-from edge.units import MINUTE
+from edge.telemetry.metric_units import with_unit
+from edge.util.text_utils import join_truncated
+from edge.util.units import MINUTE
 
 RECOVERY_TIME = 2 * MINUTE
 """Seconds within the limit until an alert ends, unless the value has crossed it repeatedly."""

@@ -4,8 +4,8 @@ from collections.abc import Iterator, Sequence
 
 from edge.health.problems import Kind, Problem, Subject
 from edge.health.rows import FleetRows
-from edge.text_utils import join_truncated
 from edge.trust import Ledger, authority, release_rules
+from edge.util.text_utils import join_truncated
 
 
 def check_documents(rows: FleetRows) -> Iterator[Problem]:

@@ -12,7 +12,7 @@ from edge.health.rows import FleetRows
 from edge.names import deployment_of, is_numbered_at_site
 from edge.placement import replicated
 from edge.quorum import quorum_size
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 
 def check_reachability(rows: FleetRows) -> Iterator[Problem]:

@@ -3,16 +3,16 @@
 from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
 
-from edge import replicated_data
 from edge.api.nodes import NodeRow
 from edge.health.problems import Kind, Problem, Severity, deployment_subject, device_subject
 from edge.health.rows import FleetRows
 from edge.model.replication import TAILS_FEATURE, DataStatus, TailStatus
 from edge.names import deployment_of
 from edge.placement import data_moves, replicated, volumes
-from edge.replicated_data import DeviceData, ReplicatedUnit
-from edge.text_utils import join_truncated
-from edge.units import format_duration
+from edge.status import replicated_data
+from edge.status.replicated_data import DeviceData, ReplicatedUnit
+from edge.util.text_utils import join_truncated
+from edge.util.units import format_duration
 
 MAX_NAMED_VOLUMES = 3  # in one message
 BLOCKED_ADVICE = "upgrade the site's devices, or remove diverged versions; see `edgectl volumes`"

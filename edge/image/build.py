@@ -8,13 +8,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from edge import files
 from edge.errors import ImageError
 from edge.image.content import tools
 from edge.image.content.parts import Architecture, ImageParts, ProgressCallback
 from edge.image.layout import compression
 from edge.image.layout.assemble import assemble_image
 from edge.image.layout.card import ConfigPartitionFiles
+from edge.util import files
 
 DEFAULT_WORK_DIR = "/var/tmp"  # noqa: S108 - only a random subdirectory is used
 """Where images are built unless TMPDIR is set. A build is too large for a tmpfs."""

@@ -10,7 +10,7 @@ from edge.image.content.parts import ProgressCallback
 from edge.image.layout import assemble, card, compression, fat, gpt
 from edge.image.layout.card import ConfigPartitionFiles
 from edge.image.layout.gpt import PartitionTable
-from edge.text_utils import decode_text
+from edge.util.text_utils import decode_text
 
 REBUILD_IMAGE_HINT = "build the image again with `edgectl image build`"
 

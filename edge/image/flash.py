@@ -15,7 +15,6 @@ from pathlib import Path
 from typing import IO
 
 from edge.errors import ImageError
-from edge.files import write_at
 from edge.image import target
 from edge.image.build import scale_progress
 from edge.image.content import tools
@@ -23,7 +22,8 @@ from edge.image.content.parts import ProgressCallback
 from edge.image.layout import gpt
 from edge.image.layout.gpt import BACKUP_GPT_BYTES, FIRST_PARTITION_OFFSET
 from edge.image.target import BlockDevice
-from edge.units import MIB
+from edge.util.files import write_at
+from edge.util.units import MIB
 
 CHUNK_BYTES = 4 * MIB
 CHUNKS_PER_SYNC = 16

@@ -7,7 +7,7 @@ console.
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from edge.units import MIB
+from edge.util.units import MIB
 
 DEFAULT_MEMORY_MIB = 512
 """A test VM's memory in MiB: that of the smallest devices that Tutti supports."""

@@ -16,7 +16,6 @@ from tempfile import TemporaryDirectory
 import msgspec
 
 import edge
-from edge import decoding
 from edge.documents import schemas
 from edge.documents.upgrades import RELEASES_MAX, Release, ReleaseBlob
 from edge.errors import ImageError
@@ -26,8 +25,9 @@ from edge.image.content.parts import ImageParts, ProgressCallback
 from edge.image.content.systems import System
 from edge.image.layout import gpt, tryboot
 from edge.image.layout.card import ConfigPartitionFiles
-from edge.units import MIB
 from edge.upgrades.releases import BOOT_BLOB, ROOT_BLOB, release_id
+from edge.util import decoding
+from edge.util.units import MIB
 from node.device.device import STATE_FORMAT_VERSION
 
 RELEASE_FILE = "release.json"

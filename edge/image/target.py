@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from edge.image.layout.gpt import SECTOR_BYTES
-from edge.units import MIB
+from edge.util.units import MIB
 
 LSBLK_COLUMNS = "NAME,TYPE,SIZE,MODEL,TRAN,RO,FSTYPE,LABEL,PARTLABEL,MOUNTPOINTS,LOG-SEC"
 WHOLE_DISK_TYPES = frozenset({"disk", "loop"})

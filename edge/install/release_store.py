@@ -7,9 +7,9 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from edge import files
 from edge.errors import ConfigError
 from edge.install import release_paths, steps, system
+from edge.util import files
 
 
 class ReleaseStore(Struct, frozen=True, kw_only=True):

@@ -14,11 +14,11 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TextIO, assert_never
 
-from edge import files
 from edge.errors import ConfigError
 from edge.install import apparmor, extras, steps
 from edge.install.steps import FileSpec, InstallRequirements, InstallStep, SystemState
-from edge.units import MIB
+from edge.util import files
+from edge.util.units import MIB
 
 SEARCH_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 LOCAL_BIN = "/usr/local/bin"

@@ -9,9 +9,9 @@ import tarfile
 from contextlib import suppress
 from pathlib import Path, PurePosixPath
 
-from edge import files
 from edge.errors import ConfigError, StoreError
 from edge.install import system
+from edge.util import files
 
 CHECKSUMS_FILE = "checksums.json"
 """Written last, so a folder without it is incomplete."""

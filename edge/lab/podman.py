@@ -17,12 +17,12 @@ import shlex
 import tempfile
 from pathlib import Path
 
-from edge import files
 from edge.errors import LabError
 from edge.install import oci_hook
 from edge.lab import programs
 from edge.lab.board import cgroups
 from edge.lab.layout import LabLayout, LabMachine
+from edge.util import files
 
 SCRIPT_FILE_MODE = 0o755
 # Where the host's own hard limits are low, Podman's default of a million is refused.

@@ -17,9 +17,9 @@ from pathlib import Path
 
 import msgspec
 
-from edge import decoding, files
 from edge.errors import LabError, StoreError
 from edge.lab import programs
+from edge.util import decoding, files
 
 MAX_PROCESS_RECORD_BYTES = 4096
 PROC_DIR = Path("/proc")

@@ -12,11 +12,11 @@ from pathlib import Path
 
 import msgspec
 
-from edge import decoding, files
 from edge.errors import LabError, StoreError
 from edge.lab import layout
 from edge.lab.layout import LabLayout, NodeSpec
-from edge.units import KIB
+from edge.util import decoding, files
+from edge.util.units import KIB
 
 MAX_LAB_RECORD_BYTES = 64 * KIB  # 220 nodes with the longest site names fit three times
 NETNS_DIR = Path("/run/netns")

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from msgspec import structs
 
-from edge import secret_files, substitution
+from edge import substitution
 from edge.errors import ManifestError
 from edge.manifest import (
     builds,
@@ -26,8 +26,9 @@ from edge.manifest.fields import Place, TomlTable
 from edge.model import Backup, Workload
 from edge.model.workloads import BACKUP_KEEP_MAX, BACKUP_PASSWORD_FILE, BACKUP_REPOSITORY_VARIABLE
 from edge.placement import slot_kinds
+from edge.secrets import secret_files
 from edge.substitution import NODE_LABEL, SITE_LABEL
-from edge.units import HOUR
+from edge.util.units import HOUR
 
 DEFAULT_IMAGE = "docker.io/restic/restic:0.18.1"
 KEEP_ALL = "all"

@@ -17,7 +17,7 @@ from edge.manifest import line_numbers
 from edge.manifest.line_numbers import KeyPath
 from edge.manifest.scalars import duration_parser, quote_value
 from edge.substitution import LABEL_PLACEHOLDER_PATTERN
-from edge.text_utils import closest_match
+from edge.util.text_utils import closest_match
 
 T = TypeVar("T")
 Converter = Callable[[object], T]

@@ -9,7 +9,7 @@ import re
 from edge import model
 from edge.manifest import scalars
 from edge.manifest.scalars import invalid_value_error, quote_value
-from edge.text_utils import closest_match
+from edge.util.text_utils import closest_match
 
 _ULIMITS = """
 core cpu data fsize locks memlock msgqueue nice nofile nproc rss rtprio rttime

@@ -16,7 +16,7 @@ from edge.manifest.drafts import Draft, FileDraft, Manifest
 from edge.manifest.fields import TomlTable, checked_table, convert_or_raise_at
 from edge.model import Workload
 from edge.model.folders import MAX_MOUNTS, MAX_USER_ID, Folder, FolderEntry, Mount, Permissions
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 MountReader = Callable[[str], FolderEntry | FolderContents]
 """A function that reads a file or folder named in the manifest; it raises `OSError` on failure."""

@@ -15,8 +15,8 @@ from edge.manifest.declarations import (
 from edge.manifest.fields import TomlTable
 from edge.model import Workload
 from edge.model.metrics import DEFAULT_STALE_AFTER, AlertRule, Collect
-from edge.text_utils import join_truncated
-from edge.units import DAY, MINUTE, format_exact_duration
+from edge.util.text_utils import join_truncated
+from edge.util.units import DAY, MINUTE, format_exact_duration
 
 MAX_VALUES = 32  # `Collect.values`
 MAX_NAME_PARTS = 8  # `Collect.sensor`

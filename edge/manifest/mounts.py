@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from edge.manifest import converters
 from edge.manifest.fields import Place, TomlTable, convert_or_raise_at
 from edge.model import Tmpfs, Volume
-from edge.secret_files import CONTAINER_SYSTEM_FOLDERS, is_seed_target
+from edge.secrets.secret_files import CONTAINER_SYSTEM_FOLDERS, is_seed_target
 
 PODMAN_MANAGED_FILES = frozenset({"/etc/hosts", "/etc/resolv.conf", "/etc/hostname"})
 """Files that Podman generates for each container."""

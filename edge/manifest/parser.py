@@ -10,7 +10,6 @@ from dataclasses import replace
 import msgspec
 import tomli
 
-from edge import text_utils
 from edge.errors import ManifestError
 from edge.manifest import (
     backups,
@@ -32,7 +31,8 @@ from edge.model import ValueTable, Workload
 from edge.names import DeploymentName, site_patterns_overlap
 from edge.placement import ports, slot_kinds
 from edge.substitution import NODE_LABEL
-from edge.units import KIB
+from edge.util import text_utils
+from edge.util.units import KIB
 
 MAX_MANIFEST_BYTES = 512 * KIB  # twice the largest revision, for comments and layout
 WORKLOADS_MAX = 64  # `edge.documents.Deployment.workloads`

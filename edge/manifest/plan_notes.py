@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 from edge import folders
 from edge.model import Resources, Workload
-from edge.units import format_exact_duration
+from edge.util.units import format_exact_duration
 
 DEFAULT_PIDS_LIMIT = Resources().pids
 DEFAULT_STANDBY_DEVICES = 2  # `edge.model.Workload.takers`

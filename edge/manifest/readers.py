@@ -10,7 +10,7 @@ from edge.manifest.scalars import quote_value
 from edge.model import Failover, Port, Rejoin, Scale, Ulimit, Workload
 from edge.names import REPLICAS_PER_SITE_MAX
 from edge.placement import ports, slot_kinds
-from edge.units import HOUR
+from edge.util.units import HOUR
 
 REPLICAS_MAX = 10_000
 AUTOSCALE_KEYS = {"min": "", "max": "", "cpu": "", "memory": "autoscaling uses only `cpu`"}

@@ -12,7 +12,7 @@ from edge.manifest.fields import Place, TomlTable, toml_keys_of_struct
 from edge.model import Workload
 from edge.model.replication import MAX_COPIES, MAX_SYNC_INTERVAL, MIN_SYNC_INTERVAL, Replicate
 from edge.placement import slot_kinds, volumes
-from edge.units import DAY, format_exact_duration
+from edge.util.units import DAY, format_exact_duration
 
 FAILOVER_AFTER_RANGE = (0.0, DAY)
 MAX_LAG_RANGE = (MIN_SYNC_INTERVAL, 365 * DAY)

@@ -20,7 +20,7 @@ from edge.model import Workload
 from edge.rollout import crontab, order, strategies, windows
 from edge.rollout.shapes import WHOLE, Limit, OnFailure, Order, Rollout, Wave, Window
 from edge.rollout.strategies import Strategy, StrategyName
-from edge.units import DAY
+from edge.util.units import DAY
 
 WAVES_MAX = 32  # `edge.rollout.shapes.Rollout.waves`
 MAX_ROLLOUT_COUNT = 10_000

@@ -11,8 +11,8 @@ from collections.abc import Callable, Sequence
 from decimal import Decimal
 from typing import TypeGuard, TypeVar
 
-from edge.text_utils import closest_match
-from edge.units import DURATION_PATTERN, MILLISECONDS_BY_UNIT, try_parse_size
+from edge.util.text_utils import closest_match
+from edge.util.units import DURATION_PATTERN, MILLISECONDS_BY_UNIT, try_parse_size
 
 L = TypeVar("L", bound=str)
 

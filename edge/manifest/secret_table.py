@@ -4,14 +4,14 @@ from dataclasses import replace
 
 from msgspec import structs
 
-from edge import secret_files
 from edge.manifest import fields, scalars
 from edge.manifest.declarations import NAME, Field, choice, map_of, table_of
 from edge.manifest.drafts import Draft
 from edge.manifest.fields import Place, TomlTable
 from edge.model import SecretSplit, Workload
 from edge.placement import slot_kinds
-from edge.text_utils import closest_match
+from edge.secrets import secret_files
+from edge.util.text_utils import closest_match
 
 PER_CHOICES: tuple[SecretSplit, ...] = ("site", "node")
 _PER_FIELD = Field(choice(PER_CHOICES), "Whether each site or each device has its own value.")

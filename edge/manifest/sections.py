@@ -27,7 +27,7 @@ from edge.model.metrics import Collect
 from edge.names import deployment_of, is_name
 from edge.placement import ports
 from edge.rollout import crontab
-from edge.units import DAY, GIB, HOUR, KIB, MIB
+from edge.util.units import DAY, GIB, HOUR, KIB, MIB
 
 MIN_MEMORY_LIMIT_BYTES = MIB  # less means a missing unit, as no program fits
 HOURS_KEYS = {"opens": "", "lasts": "", "zone": "", "closes": "write `lasts`"}

@@ -10,14 +10,14 @@ from dataclasses import replace
 
 from msgspec import structs
 
-from edge import secret_files
 from edge.folders import FolderContents
 from edge.manifest import mounts, scalars
 from edge.manifest.drafts import FileDraft, LocalFolder, Manifest
 from edge.manifest.fields import TomlTable, convert_or_raise_at
 from edge.model.folders import Folder, FolderEntry
 from edge.placement.volumes import named_volumes
-from edge.text_utils import join_truncated
+from edge.secrets import secret_files
+from edge.util.text_utils import join_truncated
 
 FolderReader = Callable[[str], FolderContents]
 """A function that reads a folder named in the manifest; it raises `OSError` on failure."""

@@ -19,7 +19,7 @@ from edge.manifest.fields import (
 )
 from edge.model import FILE_MAX, FILES_MAX, VALUE_OVERRIDES_MAX, Backup, ValueTable, Workload
 from edge.substitution import NODE_LABEL, SITE_LABEL
-from edge.text_utils import closest_match, join_truncated
+from edge.util.text_utils import closest_match, join_truncated
 
 PLACEHOLDERS_MAX = 64  # `edge.model.Workload.values`
 SIZE_ADVICE = "move common text into defaults or `env`, or split the sites between deployments"

@@ -11,7 +11,7 @@ from edge.manifest.fields import Place, TomlTable
 from edge.model import Volume, Workload
 from edge.placement import slot_kinds
 from edge.substitution import NODE_LABEL
-from edge.units import MIB
+from edge.util.units import MIB
 from edge.virtual_machines import DATA_DISKS_FOLDER, QEMU_IMAGE
 
 MIN_VM_MEMORY_BYTES = 16 * MIB  # anything less is a unit mistake

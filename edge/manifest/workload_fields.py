@@ -39,7 +39,7 @@ from edge.manifest.declarations import (
     table_of,
 )
 from edge.names import SITE_PATTERN_SPELLING
-from edge.units import MIB
+from edge.util.units import MIB
 
 MAX_STANDBY_DEVICES = 100
 MIN_SHM_BYTES = MIB  # less means a missing unit

@@ -22,12 +22,12 @@ from collections.abc import Awaitable, Callable
 from random import Random
 from typing import Self
 
-from edge.async_events import wait_for_event
 from edge.errors import EdgeError, TrustError
 from edge.mqtt import dial
 from edge.mqtt.connection import LastWill, MqttConnection, MqttSettings, ReceivedPacket
 from edge.mqtt.dial import DialTarget
 from edge.mqtt.events import Connected, Disconnected, MqttEvent, MqttMessage, PublishResult
+from edge.util.async_events import wait_for_event
 
 __all__ = [
     "Connected",

@@ -26,11 +26,11 @@ from paho.mqtt.properties import Properties
 from paho.mqtt.reasoncodes import ReasonCode
 from paho.mqtt.subscribeoptions import SubscribeOptions
 
-from edge.debug_log import debug
 from edge.errors import WireError
 from edge.mqtt import dial
 from edge.mqtt.dial import CertificateCheck, DialTarget, ReadSizeLimitedSocket
 from edge.mqtt.events import MQTT5_REQUIRED_MESSAGE, Disconnected, MqttMessage, PublishResult
+from edge.util.debug_log import debug
 
 if TYPE_CHECKING:
     from edge.mqtt.filtered_socket import FilteredSocket

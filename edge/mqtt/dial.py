@@ -14,8 +14,8 @@ from functools import partial
 from threading import Thread
 from typing import NamedTuple
 
-from edge.debug_log import debug
 from edge.errors import EdgeError, TrustError, Unreachable
+from edge.util.debug_log import debug
 
 # Data that stays unacknowledged this long means that the path is dead; even at 20 %
 # loss, TCP gets through in well under ten seconds.

@@ -39,7 +39,7 @@ from edge.placement.filters import Ask
 from edge.placement.locality import VolumeIndex
 from edge.placement.spread import spread_replicas
 from edge.placement.views import Held, Load, NodesByName, NodeView
-from edge.text_utils import format_reasons, join_truncated, names_by_reason
+from edge.util.text_utils import format_reasons, join_truncated, names_by_reason
 
 
 class Unplaced(msgspec.Struct, frozen=True, kw_only=True):

@@ -7,7 +7,7 @@ accepts them there, whereas one old device would remove a new field from all rep
 import re
 from collections.abc import Collection, Iterable, Sequence
 
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 NAME_LENGTH_MAX = 256
 _VENDOR_OR_CLASS = r"[A-Za-z][\w.-]*[A-Za-z0-9]"  # a single letter crashes Podman 4's parser

@@ -18,13 +18,14 @@ from collections.abc import Iterable, Mapping
 import msgspec
 from msgspec.structs import replace
 
-from edge import secret_values, substitution
+from edge import substitution
 from edge.documents import schemas
 from edge.model import Image, Resources, Workload
 from edge.names import Slot, matches_site
 from edge.placement import cdi, device_files, platforms, ports, slot_kinds
 from edge.placement.views import Load, NodeView, free_memory
-from edge.units import GIB, MIB
+from edge.secrets import secret_values
+from edge.util.units import GIB, MIB
 
 _NEWEST_SCHEMA = schemas.newest_schema()
 _EVERY_WITHOUT_LABEL = ("", slot_kinds.ONE_REPLICA_PER_DEVICE, slot_kinds.ONE_REPLICA_PER_SITE)

@@ -15,7 +15,7 @@ from edge.model.replication import DataStatus
 from edge.names import NodeName, deployment_of, site_and_number, workload_of
 from edge.placement import data_moves, volumes
 from edge.placement.colocation import Request
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 
 class Holder(Struct, frozen=True, kw_only=True):

@@ -16,7 +16,7 @@ from edge.model import Facts, Port, VolumeStatus, Workload
 from edge.model.replication import DataStatus
 from edge.names import FACT_PREFIX, NodeName, SiteName, Slot
 from edge.placement import ports
-from edge.units import GIB, MIB
+from edge.util.units import GIB, MIB
 
 Scheduling = Literal["active", "cordoned", "drained"]
 

@@ -10,8 +10,8 @@ from collections.abc import Callable, Collection
 
 import msgspec
 
-from edge import decoding
 from edge.errors import WireError
+from edge.util import decoding
 
 DOCKER_HUB = "docker.io"
 DOCKER_HUB_HOST = "registry-1.docker.io"

@@ -34,7 +34,7 @@ from urllib.parse import quote, urlencode
 
 import msgspec
 
-from edge import decoding, tls
+from edge import tls
 from edge.errors import ConfigError, Unreachable, WireError
 from edge.registry import challenges, error_responses
 from edge.registry.access import ANONYMOUS_ACCESS, RegistryAccess, api_host
@@ -47,6 +47,7 @@ from edge.registry.connection import (
     parse_origin,
     resolve_url,
 )
+from edge.util import decoding
 from edge.web import proxies
 
 READ_STATUSES = (

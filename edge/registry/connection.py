@@ -12,7 +12,7 @@ from typing import NamedTuple
 from urllib.parse import urljoin, urlsplit
 
 from edge.errors import EdgeError, Unreachable, WireError
-from edge.text_utils import format_host_for_url
+from edge.util.text_utils import format_host_for_url
 from edge.web import client
 from edge.web.proxies import Proxy
 

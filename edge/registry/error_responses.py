@@ -4,9 +4,9 @@ from email.utils import parsedate_to_datetime
 
 import msgspec
 
-from edge import decoding, text_utils
 from edge.errors import EdgeError, RequestError, TemporaryError
-from edge.units import format_duration
+from edge.util import decoding, text_utils
+from edge.util.units import format_duration
 
 HTTP_UNAUTHORISED = 401
 HTTP_FORBIDDEN = 403

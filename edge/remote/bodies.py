@@ -9,11 +9,11 @@ from typing import Annotated, Literal, TypeVar
 import msgspec
 from msgspec import Meta
 
-from edge import decoding
 from edge.errors import WireError
 from edge.model import PortNumber, Value
 from edge.names import Counter, Digest, Name, Seconds, ServiceName, Short, SlotName, Text
 from edge.replication_fields import MAX_UNIT_REPLICAS, MAX_UNIT_VOLUMES, PointReason
+from edge.util import decoding
 
 TERMINAL_SIZE_MAX = 10_000
 TerminalDimension = Annotated[int, Meta(ge=1, le=TERMINAL_SIZE_MAX)]

@@ -12,9 +12,9 @@ from collections.abc import Iterator
 
 import msgspec
 
-from edge import decoding
 from edge.errors import WireError
 from edge.sealing import PairKey
+from edge.util import decoding
 
 FLOW_WINDOW_BYTES = 128 * 1024
 """The most unread bytes in each direction at the start of a remote call."""

@@ -16,10 +16,10 @@ from edge.documents import Command, RestrictedKey, Scope
 from edge.errors import TrustError, WireError
 from edge.model import Workload
 from edge.remote import support
-from edge.text_utils import join_truncated
 from edge.trust import Ledger, Refused, authority, host_access
 from edge.trust.authority import ScopeCheck
 from edge.trust.rule_input import VerificationInput
+from edge.util.text_utils import join_truncated
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

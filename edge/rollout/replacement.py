@@ -6,9 +6,10 @@ the part that changed.
 
 import msgspec
 
-from edge import secret_files, virtual_machines
+from edge import virtual_machines
 from edge.model import Image, PlatformImage, Resources, Run, Workload
 from edge.model.value import KEEPS_CONTAINER
+from edge.secrets import secret_files
 from edge.substitution import LabelledDevice, workload_on_device
 
 PLACEHOLDER_IMAGE = Image(reference="", digest="", platforms=())

@@ -19,7 +19,7 @@ from functools import lru_cache
 from edge.rollout import crontab
 from edge.rollout.shapes import WHOLE, Window
 from edge.rollout.waves import lot
-from edge.units import DAY
+from edge.util.units import DAY
 
 LASTS_MIN = 60.0  # crontab counts minutes
 LASTS_MAX = 31 * DAY

@@ -17,7 +17,7 @@ from msgspec import structs
 from edge import conditions
 from edge.model import WELL, Port, ReplicaStatus, Workload
 from edge.names import matches_site
-from edge.text_utils import closest_match
+from edge.util.text_utils import closest_match
 
 Condition = Literal["done", "failed", "started", "optional"]
 STEP_CONDITIONS = frozenset({"done", "failed"})

@@ -6,7 +6,7 @@ from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import deployment_of
 from edge.services import policy
-from edge.text_utils import closest_match
+from edge.util.text_utils import closest_match
 
 
 def explain_denied_connection(

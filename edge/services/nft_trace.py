@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct, field
 
-from edge import decoding
+from edge.util import decoding
 
 Packet = Mapping[str, str | int]
 """The known properties of a packet, by nft's name for them, such as ``ip saddr``."""

@@ -14,7 +14,7 @@ from edge.documents import Deployment, DeviceKeys, Document, KeySet, Member
 from edge.sealing import OpeningKey, SigningKey
 from edge.trust import ledger
 from edge.trust.device_rules import device_id
-from edge.units import DAY, GIB
+from edge.util.units import DAY, GIB
 
 FLEET_NAME = "simulated"
 SIM_START_TIME = 1_800_000_000.0

@@ -12,7 +12,6 @@ from typing import Any, TypeVar, Unpack, cast
 
 from edge import envelope, topics
 from edge.api.bundles import SiteExport
-from edge.async_events import wait_for_event
 from edge.documents import Document
 from edge.events.details import EventFields
 from edge.mqtt.events import MqttMessage, PublishResult
@@ -24,6 +23,7 @@ from edge.sim.device.disk import FAKE_PATH
 from edge.sim.event_loop import SimEventLoop, SimTrace, TraceEntry
 from edge.sim.network import HUB
 from edge.trust import Ledger
+from edge.util.async_events import wait_for_event
 from hub.api import bundle_rows
 from hub.blobs.store import BlobStore
 from hub.broker.publisher import Publisher

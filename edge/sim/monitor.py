@@ -6,12 +6,12 @@
 from dataclasses import dataclass, field
 from itertools import pairwise
 
-from edge import decoding
 from edge.documents import Deployment
 from edge.names import deployment_of, workload_of
 from edge.placement import slot_kinds
 from edge.sim.device.daemon import SimDaemon
 from edge.sim.device.node import SimDevice
+from edge.util import decoding
 from node.device.journal import MAX_EVENTS
 from node.failover import owners
 from node.failover.state_store import STATE_FILE

@@ -6,11 +6,12 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from edge import control_labels, envelope, secret_values
+from edge import control_labels, envelope
 from edge.bundles import reader, writer
 from edge.bundles.reader import OfflineBundle
 from edge.documents import Deployment, Revocation
 from edge.model import Workload
+from edge.secrets import secret_values
 from edge.sim import fleet
 from edge.sim.device.node import SimDevice
 from edge.sim.hub import SimHub

@@ -12,7 +12,7 @@ from edge.rollout.windows import (
     own_delay,
     problem,
 )
-from edge.units import DAY
+from edge.util.units import DAY
 
 __all__ = [
     "DAY",

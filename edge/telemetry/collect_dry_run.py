@@ -11,7 +11,7 @@ from edge.telemetry import collect_payloads, collect_rules
 from edge.telemetry.collect_rules import CollectedValue, CollectFault, ReceiptTime
 from edge.telemetry.excursions import matching_limits
 from edge.telemetry.series import SeriesKey
-from edge.units import KIB
+from edge.util.units import KIB
 
 PACKET_HEADER_BYTES = 5
 """The topic's length, the packet ID and the empty list of properties."""

@@ -8,11 +8,11 @@ from datetime import datetime
 
 import msgspec
 
-from edge import decoding
 from edge.rollout.windows import load_zone
 from edge.telemetry.messages import METRIC_VALUE_MAX
 from edge.telemetry.series import SENSOR_NAME_MAX, is_sensor_name
-from edge.text_utils import replace_unprintable
+from edge.util import decoding
+from edge.util.text_utils import replace_unprintable
 
 WHOLE_PAYLOAD = "."
 SWITCH_STATES = {"true": 1.0, "on": 1.0, "open": 1.0, "online": 1.0} | dict.fromkeys(

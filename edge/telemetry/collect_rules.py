@@ -12,7 +12,7 @@ from edge.telemetry import collect_payloads
 from edge.telemetry.collect_payloads import ABSENT, ItemKeys
 from edge.telemetry.excursions import matches_sensor
 from edge.telemetry.series import READING_AGE_MAX, READING_LEAD_MAX
-from edge.units import DAY, HOUR, KIB, MINUTE
+from edge.util.units import DAY, HOUR, KIB, MINUTE
 
 TOPIC_PART = "+"
 KEYS_PART = "*"

@@ -18,7 +18,7 @@ from edge.model import Workload
 from edge.model.metrics import AlertRule
 from edge.telemetry.crossings import Crossing, Crossings
 from edge.telemetry.series import SeriesKey, SeriesPoint, hold_time
-from edge.units import MINUTE
+from edge.util.units import MINUTE
 
 REPEAT_INTERVAL = 15 * MINUTE
 

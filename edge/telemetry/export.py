@@ -8,11 +8,11 @@ from datetime import UTC, datetime, tzinfo
 
 from edge.api.series import PointRow, SeriesRow, TotalRow
 from edge.errors import ConfigError
-from edge.metric_units import unit_of
 from edge.rollout.windows import load_zone
+from edge.telemetry.metric_units import unit_of
 from edge.telemetry.series import SeriesPoint
-from edge.text_utils import replace_unprintable
-from edge.units import format_number
+from edge.util.text_utils import replace_unprintable
+from edge.util.units import format_number
 
 CSV_COLUMNS = ("time", "source", "sensor", "metric", "min", "last", "max", "approximate", "seconds")
 TOTAL_COLUMNS = (

@@ -15,11 +15,12 @@ from typing import TypeGuard
 import msgspec
 from msgspec import Struct
 
-from edge import decoding, topics
+from edge import topics
 from edge.names import DeploymentName, FleetName, NodeName, WorkloadName, is_name
 from edge.telemetry import keys
 from edge.telemetry.aggregation import MetricsWindow, SeriesSummary
 from edge.telemetry.keys import MAX_SUFFIX, MIN_SUFFIX
+from edge.util import decoding
 
 SYSTEM_TOPIC_SUFFIX = "telemetry/system"
 BUFFERED_TOPIC_SUFFIX = "telemetry/past"

@@ -8,8 +8,8 @@ from typing import Annotated, NamedTuple
 
 from msgspec import Meta, Struct
 
-from edge.text_utils import is_printable
-from edge.units import DAY, MINUTE
+from edge.util.text_utils import is_printable
+from edge.util.units import DAY, MINUTE
 
 DEFAULT_SERIES_MAX = 128
 HIGHEST_SERIES_MAX = 1024

@@ -14,10 +14,10 @@ from datetime import UTC, datetime, timedelta
 from edge.documents import KeySet, Operator, RestrictedKey, Scope, Trust
 from edge.documents.deploy_keys import RESTRICTED_KEYS_STREAM
 from edge.model import Workload
-from edge.text_utils import without_advice
 from edge.trust.ledger import Ledger
 from edge.trust.rule_input import VerificationInput
 from edge.trust.verdict import Refused, unauthorised
+from edge.util.text_utils import without_advice
 
 TRUST_DOCUMENT_NAME = "trust"
 ScopeCheck = Callable[[Scope], bool]

@@ -19,11 +19,11 @@ from edge.documents import (
     Voucher,
 )
 from edge.names import NO_DEVICE, DeviceId
-from edge.text_utils import pluralise
 from edge.trust import authority
 from edge.trust.ledger import Enrolled, Ledger
 from edge.trust.rule_input import VerificationInput, VerificationRule
 from edge.trust.verdict import Refused, unauthorised
+from edge.util.text_utils import pluralise
 
 READ_ONLY_CLIENT_PREFIX = "view."
 """The subject prefix of read-only certificates; no device name contains a dot."""

@@ -13,12 +13,12 @@ from msgspec.structs import replace
 from edge.documents import Deployment, Grant, ReleasedImage, RestrictedKey
 from edge.errors import WireError
 from edge.model import Image, Workload
-from edge.text_utils import join_truncated, without_advice
 from edge.trust import authority, grants, operator_rules
 from edge.trust.grants import RELEASES_PER_GRANT_MAX
 from edge.trust.ledger import Ledger
 from edge.trust.rule_input import VerificationInput
 from edge.trust.verdict import Refused, unauthorised
+from edge.util.text_utils import join_truncated, without_advice
 
 TAG_PATTERN = r"([A-Za-z0-9_][A-Za-z0-9_.-]{0,127})?"
 RENEWAL_ADVICE = "an operator must deploy it again"

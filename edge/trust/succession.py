@@ -17,12 +17,12 @@ from edge import envelope
 from edge.documents import Control, Node, Secret, Tombstone, Voucher, kinds
 from edge.documents.base import SettingsDocument
 from edge.sealing import Signer
-from edge.text_utils import without_advice
 from edge.trust import approvals, authority, operator_rules
 from edge.trust.judge import judge
 from edge.trust.ledger import Ledger
 from edge.trust.rule_input import VerificationInput
 from edge.trust.verdict import Accepted, Known, Refused
+from edge.util.text_utils import without_advice
 
 ADOPTION_TYPE = f"{envelope.TYPE_PREFIX}token-adoption.v1+json"
 CountersignedDocument = Voucher | Node | SettingsDocument | Control | Tombstone

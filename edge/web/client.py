@@ -18,8 +18,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Protocol
 
-from edge.debug_log import debug
 from edge.errors import TrustError, Unreachable, WireError
+from edge.util.debug_log import debug
 
 if TYPE_CHECKING:
     from edge.web.proxies import Proxy

@@ -7,9 +7,9 @@ from msgspec import structs
 
 from edge.api.alerts import AlertKind
 from edge.health import FleetRows, Kind, Problem, deployments, recovery
-from edge.text_utils import join_truncated
-from edge.units import DAY, HOUR, MINUTE
 from edge.upgrades.releases import REBOOTING_FEATURE
+from edge.util.text_utils import join_truncated
+from edge.util.units import DAY, HOUR, MINUTE
 from hub.alerts.models import DetectedProblem
 
 DELAYS: Mapping[Kind, float] = {

@@ -8,8 +8,8 @@ from msgspec.structs import replace
 from edge.documents import Maintenance
 from edge.health import FleetRows, Problem, sensors
 from edge.health.rows import SeriesExcursion
-from edge.text_utils import join_truncated
-from edge.units import MINUTE
+from edge.util.text_utils import join_truncated
+from edge.util.units import MINUTE
 from hub.alerts.lifecycle import ENDED_ALERTS_MAX
 from hub.alerts.models import Alert, AlertList
 

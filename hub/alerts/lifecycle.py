@@ -22,7 +22,7 @@ from msgspec import Struct, field, structs
 
 from edge.api.alerts import CRITICAL_KINDS, AlertKind
 from edge.health.sensors import format_heading
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 from hub.alerts.models import Alert, AlertList, DetectedProblem
 
 RESOLVE_DELAY = 120.0

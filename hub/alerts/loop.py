@@ -12,7 +12,7 @@ from pathlib import Path
 
 from msgspec import Struct, field, structs
 
-from edge import decoding, health
+from edge import health
 from edge.api.alerts import AlertRow, Alerts
 from edge.errors import StoreError
 from edge.events.details import EventFields
@@ -20,7 +20,8 @@ from edge.health import FleetRows, Kind, Problem
 from edge.health.problems import HUB_ALERTS
 from edge.health.replicas import restart_key
 from edge.health.rows import Credential
-from edge.text_utils import join_truncated
+from edge.util import decoding
+from edge.util.text_utils import join_truncated
 from hub.alerts import (
     detection,
     finished_excursions,

@@ -19,12 +19,12 @@ from edge.telemetry.series import SeriesKey, hold_time
 from hub.alerts.models import AlertList
 from hub.alerts.silent_sensors import SilenceDetector, SilenceInput
 from hub.intake.writer import StateWriter
-from hub.series import excursion_tables
-from hub.series.alert_rules import RuleLookup, SeriesAlerts
-from hub.series.excursion_tables import ExcursionReview
-from hub.series.excursion_watch import DELIVERY_TIME
-from hub.series.problems import database_problems
-from hub.series.records import StoredSeries
+from hub.readings import excursion_tables
+from hub.readings.alert_rules import RuleLookup, SeriesAlerts
+from hub.readings.excursion_tables import ExcursionReview
+from hub.readings.excursion_watch import DELIVERY_TIME
+from hub.readings.problems import database_problems
+from hub.readings.records import StoredSeries
 
 DATABASE_TIMEOUT = 10.0
 """A slow metrics database must not hold up the other alerts for longer."""

@@ -10,8 +10,8 @@ from edge.health.rows import SilentSensor
 from edge.model import Workload
 from edge.telemetry.excursions import matches_sensor, matching_rules
 from edge.telemetry.series import SeriesKey
-from hub.series.excursion_watch import DELIVERY_TIME, DeviceUpload
-from hub.series.records import StoredSeries
+from hub.readings.excursion_watch import DELIVERY_TIME, DeviceUpload
+from hub.readings.records import StoredSeries
 
 
 class SilenceInput(Struct, frozen=True, kw_only=True):

@@ -10,10 +10,10 @@ from contextlib import suppress
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from edge import decoding
 from edge.api.alerts import AlertRow, Alerts
 from edge.health import FleetRows
 from edge.health.rows import SeriesExcursion
+from edge.util import decoding
 from hub.alerts import finished_excursions, lifecycle, storage
 from hub.alerts.lifecycle import AlertState
 from hub.alerts.models import Alert, AlertList, DetectedProblem

@@ -19,8 +19,8 @@ from edge.health.rows import SeriesExcursion, SilentSensor
 from edge.telemetry.series import SeriesKey
 from edge.trust import Ledger
 from hub.alerts.lifecycle import SENSOR_KINDS
-from hub.series import site_history
-from hub.series.records import StoredSeries
+from hub.readings import site_history
+from hub.readings.records import StoredSeries
 
 SUMMARIES: Mapping[AlertKind, str] = {
     "device-gone": "is down or unreachable",

@@ -17,7 +17,7 @@ from edge.health.addresses import ADDRESS_SCHEMA
 from edge.names import Counter, is_name
 from edge.remote.support import SUPPORT_SCHEMA
 from edge.trust import Ledger
-from edge.units import HOUR
+from edge.util.units import HOUR
 from hub.api import requests
 from hub.api.openapi import Route, query_param
 from hub.api.permissions import Access

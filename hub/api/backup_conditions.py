@@ -11,7 +11,7 @@ from edge.model import Run
 from edge.model.backup_status import BackupStatus
 from edge.names import NodeName
 from edge.runs import schedule
-from edge.units import HOUR, MINUTE
+from edge.util.units import HOUR, MINUTE
 from hub.fleet import backup_records
 from hub.fleet.backup_records import VolumeBackup
 from hub.store.state import FleetView

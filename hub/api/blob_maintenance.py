@@ -7,8 +7,8 @@ from contextlib import suppress
 from http import HTTPStatus
 
 from edge.api.blobs import UPGRADE_USER, BlobQuery, FollowerReport, ImageStore
-from edge.async_events import wait_for_event
 from edge.errors import RequestError
+from edge.util.async_events import wait_for_event
 from hub.blobs import downloads, inventory, retention
 from hub.blobs.collector import COLLECTION_INTERVAL, GarbageCollector
 from hub.blobs.jobs import VerifyFile

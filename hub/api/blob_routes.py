@@ -26,7 +26,7 @@ from edge.api.blobs import (
 from edge.blobs import image_index
 from edge.errors import RequestError
 from edge.names import Counter
-from edge.units import GIB, MIB
+from edge.util.units import GIB, MIB
 from hub.api import requests
 from hub.api.blob_maintenance import StoreMaintenance
 from hub.api.openapi import Raw, Route, query_param

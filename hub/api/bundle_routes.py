@@ -10,7 +10,7 @@ from starlette.responses import Response
 from edge.api.bundles import ImportedReport, ReportFile, SiteExport
 from edge.bundles import reports
 from edge.errors import RequestError
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 from hub.api import bundle_rows, requests
 from hub.api.openapi import Route
 from hub.api.permissions import Access

@@ -5,8 +5,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from edge.api.bundles import ExportedDevice, ImportedReport, SiteExport, WorkloadRevision
 from edge.documents import Assignment, Operator, Report, kinds
 from edge.names import NodeName
-from edge.text_utils import join_truncated
 from edge.trust import Accepted, Refused, Verdict, authority
+from edge.util.text_utils import join_truncated
 from hub.broker import messages, site_messages
 from hub.fleet import document_cache
 from hub.fleet.devices import DeviceStatus

@@ -12,16 +12,17 @@ import msgspec
 from starlette.requests import Request
 from starlette.responses import Response
 
-from edge import audit, decoding, envelope
+from edge import audit, envelope
 from edge.api.audit import AuditItem
 from edge.api.calls import Inbound, Outbound, Passed
-from edge.async_events import wait_for_event
 from edge.errors import RequestError, StoreError, WireError
 from edge.names import Counter
-from edge.rate_limit import RateLimit
 from edge.remote import frames, handshake
 from edge.remote.frames import RemoteCallFrame
 from edge.remote.support import SUPPORT_SCHEMA
+from edge.util import decoding
+from edge.util.async_events import wait_for_event
+from edge.util.rate_limit import RateLimit
 from hub.api import requests
 from hub.api.openapi import LONG_POLL_LIMIT_TEXT, Route, query_param
 from hub.api.permissions import Access

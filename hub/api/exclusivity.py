@@ -11,7 +11,7 @@ from edge import conditions
 from edge.api.nodes import ReplicaRow
 from edge.documents import Deployment
 from edge.names import parts_of
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 from hub.fleet.devices import DeviceStatus
 from hub.placement.fencing import device_has_document
 from hub.store.state import FleetView

@@ -5,10 +5,11 @@ from dataclasses import dataclass
 from starlette.requests import Request
 from starlette.responses import Response
 
-from edge import audit, decoding
+from edge import audit
 from edge.api.audit import AuditItem, ExportRecords, LoggedExports
 from edge.errors import WireError
-from edge.units import KIB
+from edge.util import decoding
+from edge.util.units import KIB
 from hub.api import call_routes, requests
 from hub.api.openapi import Route
 from hub.api.permissions import Access

@@ -15,7 +15,7 @@ from msgspec import Struct
 
 from edge.api.nodes import Nodes
 from edge.api.telemetry import Figures
-from edge.async_events import wait_for_event
+from edge.util.async_events import wait_for_event
 from hub.fleet.rate_limits import MAX_LONG_POLL_SECONDS
 from hub.intake.work_queue import ChangeNotifier
 from hub.store.state import FleetView

@@ -14,10 +14,10 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Match, Route
 
-from edge import decoding
 from edge.api.hub import Error, Problem
 from edge.errors import RequestError
 from edge.events.query import EventFilter
+from edge.util import decoding
 from hub.fleet.rate_limits import QuotaReservation, rate_limit_key
 
 BodyT = TypeVar("BodyT")

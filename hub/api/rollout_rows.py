@@ -15,7 +15,7 @@ from edge.conditions import UNVERIFIED_STOPPED
 from edge.documents import Deployment
 from edge.names import NodeName, Slot
 from edge.rollout.shapes import Rollout, Wave
-from edge.rollout_status import ROLLED_BACK_PHASES
+from edge.status.rollout_status import ROLLED_BACK_PHASES
 from hub.fleet.revisions import RevisionHistory
 from hub.placement.inputs import CurrentPlacement
 from hub.rollouts import units

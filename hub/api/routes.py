@@ -40,9 +40,9 @@ from edge.documents import schemas
 from edge.documents.deploy_keys import RESTRICTED_KEYS_STREAM
 from edge.errors import RequestError, StoreError
 from edge.names import Counter, is_name
-from edge.rate_limit import RateLimit
 from edge.runs.history import RUN_EVENT_KIND
-from edge.units import DAY
+from edge.util.rate_limit import RateLimit
+from edge.util.units import DAY
 from hub.api import (
     openapi,
     packages,

@@ -37,11 +37,11 @@ from edge.model import Facts, ReplicaPlace, ReplicaStatus
 from edge.model.replication import DataStatus
 from edge.names import NodeName, Slot, deployment_of, replica_of, slot_order, workload_of
 from edge.placement import Placement, Unmatched, Unplaced, cdi
-from edge.replicated_data import replicating_workload
 from edge.site_features import TRANSITIONS_FEATURE
-from edge.text_utils import join_truncated
+from edge.status.replicated_data import replicating_workload
 from edge.trust import approvers
 from edge.upgrades.states import UpgradeState
+from edge.util.text_utils import join_truncated
 from hub.api import takeover_reasons
 from hub.api.backup_conditions import with_backups
 from hub.api.exclusivity import with_exclusivity

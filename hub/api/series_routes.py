@@ -9,14 +9,14 @@ from starlette.responses import Response
 
 from edge.api.series import PointRow, PointsPage, SeriesPage, SeriesRow, TotalsPage
 from edge.errors import RequestError
-from edge.metric_units import is_counter
 from edge.names import COUNTER_MAX, Counter
+from edge.telemetry.metric_units import is_counter
 from hub.api import permissions, requests
 from hub.api.openapi import Route, query_param
 from hub.api.permissions import Access
 from hub.intake.writer import StateWriter
-from hub.series import total_tables
-from hub.series.records import StoredSeries
+from hub.readings import total_tables
+from hub.readings.records import StoredSeries
 
 SERIES_PAGE_MAX = 1000
 POINTS_PAGE_MAX = 5000

@@ -24,8 +24,8 @@ import h11
 import uvicorn
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
-from edge.debug_log import debug
 from edge.errors import ConfigError
+from edge.util.debug_log import debug
 from hub.api.connections.listener import HubAddressCheck, TlsListener
 from hub.api.requests import BODY_TIMEOUT
 from hub.fleet.rate_limits import ConnectionLimits

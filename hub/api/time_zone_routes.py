@@ -15,7 +15,7 @@ from hub.api.permissions import Access
 from hub.fleet.rate_limits import QuotaReservation, ResourceQuota
 from hub.intake.writer import StateWriter
 from hub.keys import readers
-from hub.series import time_zones
+from hub.readings import time_zones
 
 REQUEST_MAX_BYTES = 1024
 

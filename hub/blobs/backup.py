@@ -4,8 +4,8 @@ import shutil
 from contextlib import suppress
 from pathlib import Path
 
-from edge import files
 from edge.errors import StoreError
+from edge.util import files
 from hub.blobs.store import USAGE_FILE
 
 _HEX = "[0-9a-f]" * 64

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import msgspec
 
-from edge import decoding, files
 from edge.blobs.image_index import is_digest
 from edge.errors import StoreError
+from edge.util import decoding, files
 from hub.blobs import retention
 from hub.blobs.retention import FileAge, ImageReference
 from hub.blobs.store import USAGE_FILE, BlobStore

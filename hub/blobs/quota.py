@@ -2,7 +2,7 @@
 
 from contextlib import suppress
 
-from edge.units import KIB, format_size
+from edge.util.units import KIB, format_size
 from hub.blobs.store import BlobStore, hub_full_error
 
 FILE_OVERHEAD_BYTES = 64 * KIB

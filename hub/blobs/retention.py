@@ -9,8 +9,8 @@ from collections.abc import Iterator, Mapping
 from msgspec import Struct
 
 from edge.api.blobs import DEVICES_USER, FALLBACK_USER, RELEASE_USERS, UPGRADE_USER
-from edge.units import DAY
 from edge.upgrades.releases import release_id
+from edge.util.units import DAY
 from hub.blobs import access, releases
 from hub.store.state import HubState
 

@@ -5,7 +5,7 @@ from collections import deque
 
 from edge.blobs import image_index
 from edge.errors import WireError
-from edge.units import DAY
+from edge.util.units import DAY
 from hub.blobs.store import BlobStore
 
 SCRUB_INTERVAL = 7 * DAY

@@ -25,10 +25,10 @@ from typing import TypeVar
 import msgspec
 from msgspec import Struct, structs
 
-from edge import decoding, files
 from edge.blobs.image_index import Layer, is_digest
 from edge.errors import RequestError
-from edge.units import GIB, format_size
+from edge.util import decoding, files
+from edge.util.units import GIB, format_size
 from hub.settings import DEFAULT_BLOBS_MAX
 
 FOLDER = "blobs"

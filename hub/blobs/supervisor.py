@@ -6,10 +6,10 @@ from contextlib import suppress
 
 import msgspec
 
-from edge import workers
 from edge.api.blobs import UploadStatus
 from edge.errors import RequestError
-from edge.workers import Worker
+from edge.util import workers
+from edge.util.workers import Worker
 from hub.blobs import jobs
 from hub.blobs.jobs import Job, JobRequest, JobResult, MakeDelta
 from hub.blobs.store import BlobStore

@@ -8,12 +8,12 @@ from contextlib import suppress
 from http import HTTPStatus
 from pathlib import Path
 
-from edge import files
 from edge.api.blobs import UPLOAD_PIECES_MAX, UploadStatus
 from edge.blobs import image_index, packs
 from edge.blobs.image_index import INDEX_MAX_BYTES
 from edge.blobs.packs import PIECE_BYTES, Header, InvalidPackError, Piece
 from edge.errors import RequestError, StoreError
+from edge.util import files
 from hub.blobs import pack_files, quota
 from hub.blobs.jobs import StoreIndex, StorePieces
 from hub.blobs.store import BlobStore

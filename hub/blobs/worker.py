@@ -21,11 +21,11 @@ from typing import assert_never
 
 import msgspec
 
-from edge import decoding, files
 from edge.api.blobs import UploadStatus
 from edge.blobs import deltas
 from edge.errors import RequestError, StoreError, WireError
-from edge.units import MIB
+from edge.util import decoding, files
+from edge.util.units import MIB
 from hub.blobs import jobs, pack_files, scrub, uploads
 from hub.blobs.jobs import (
     Job,

@@ -15,12 +15,13 @@ from pathlib import Path
 
 from msgspec import Struct, field
 
-from edge import files, tls
-from edge.async_events import wait_for_event
+from edge import tls
 from edge.errors import TrustError, Unreachable
 from edge.mqtt.connection import MqttSettings
 from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
-from edge.units import DAY
+from edge.util import files
+from edge.util.async_events import wait_for_event
+from edge.util.units import DAY
 from hub.broker import mosquitto
 from hub.broker.mosquitto import BrokerCredentials, Mosquitto
 from hub.intake.writer import StateWriter

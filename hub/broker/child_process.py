@@ -17,8 +17,8 @@ from asyncio.subprocess import Process
 from contextlib import suppress
 from pathlib import Path
 
-from edge import files
 from edge.errors import ConfigError
+from edge.util import files
 
 PROC = Path("/proc")
 PROC_STAT_START_TIME_FIELD = 19  # proc(5): field 22 of stat, counted from after the ")" of the name

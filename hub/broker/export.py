@@ -12,9 +12,9 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from edge import files
 from edge.errors import ConfigError
 from edge.names import FleetName
+from edge.util import files
 from hub.broker import access, mosquitto_config
 from hub.broker.mosquitto_config import ACL_FILE, CONFIG_FILE, BrokerSettings
 from hub.broker.products import ejabberd, emqx, hivemq, vernemq

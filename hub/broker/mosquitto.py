@@ -25,15 +25,15 @@ from pathlib import Path
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import files, text_utils
-from edge.async_events import wait_for_event
 from edge.errors import ConfigError, StoreError, Unreachable
-from edge.files import PRIVATE_FOLDER_MODE, PRIVATE_MODE
 from edge.mqtt import connection, dial
 from edge.mqtt.connection import MqttConnection
 from edge.mqtt.dial import CertificateCheck, DialTarget
 from edge.names import FleetName
-from edge.units import MIB
+from edge.util import files, text_utils
+from edge.util.async_events import wait_for_event
+from edge.util.files import PRIVATE_FOLDER_MODE, PRIVATE_MODE
+from edge.util.units import MIB
 from hub.broker import child_process, mosquitto_config
 from hub.broker.mosquitto_config import CONFIG_FILE, DATABASE_FILE, STATE_FOLDER, BrokerSettings
 

@@ -23,7 +23,7 @@ from edge import names, topics
 from edge.errors import ConfigError
 from edge.names import FleetName
 from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
-from edge.units import MIB
+from edge.util.units import MIB
 
 CA_FILE = "ca.pem"
 CERT_FILE = "server.pem"

@@ -16,11 +16,11 @@ from typing import Protocol
 import msgspec
 
 from edge import __version__, topics
-from edge.async_events import wait_for_event
 from edge.documents import schemas
 from edge.mqtt.events import PublishResult
 from edge.names import FleetName, NodeName
 from edge.telemetry.series import StoredBatches
+from edge.util.async_events import wait_for_event
 from hub.broker import messages, site_messages
 from hub.broker.reply_tracker import DeviceReplyTracker
 from hub.broker.site_messages import FailoverPlanDocuments

@@ -14,8 +14,9 @@ from contextlib import suppress
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from edge import files, tls
+from edge import tls
 from edge.errors import ConfigError, StoreError, WireError
+from edge.util import files
 from hub.api import server
 from hub.api.server import AsgiApplication
 from hub.settings import Settings

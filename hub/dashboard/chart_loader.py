@@ -14,10 +14,10 @@ from msgspec.structs import replace
 
 from edge.api.series import SeriesRow, TotalRow
 from edge.errors import RequestError, StoreError
-from edge.metric_units import is_counter
 from edge.telemetry import export
+from edge.telemetry.metric_units import is_counter
 from edge.telemetry.series import SeriesKey, SeriesPoint
-from edge.units import MINUTE
+from edge.util.units import MINUTE
 from hub.api.permissions import may_read_series
 from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.pages import filters, metrics, series_table
@@ -27,8 +27,8 @@ from hub.dashboard.parts.series import sort_by_name
 from hub.dashboard.parts.times import TimeFormatter
 from hub.intake.writer import StateWriter
 from hub.keys import links
-from hub.series import site_history
-from hub.series.records import StoredSeries
+from hub.readings import site_history
+from hub.readings.records import StoredSeries
 
 CACHED_SECTIONS_MAX = 16
 LOAD_TIMEOUT = 10.0

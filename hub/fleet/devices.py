@@ -16,7 +16,6 @@ from typing import Literal, Protocol, TypeVar
 import msgspec
 from msgspec import Struct, field
 
-from edge import legacy_status
 from edge.documents import Assignment, Member, Report, Scheduling, schemas
 from edge.model import (
     DeviceProblem,
@@ -31,8 +30,9 @@ from edge.model.replication import REPLICATION_FEATURE, DataStatus
 from edge.names import NodeName, SiteName, Slot, is_numbered_at_site
 from edge.placement import NodeView, facts_labels
 from edge.quorum import quorum_size
+from edge.status import legacy_status
 from edge.trust import Ledger
-from edge.units import HOUR
+from edge.util.units import HOUR
 from hub.fleet.lapsed_revisions import LapsedRevisions, unverifiable_deployments
 
 OFFLINE_TIMEOUT = 25 * HOUR

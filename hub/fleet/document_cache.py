@@ -28,7 +28,7 @@ from edge.documents import (
 )
 from edge.errors import WireError
 from edge.trust import Ledger
-from edge.units import KIB
+from edge.util.units import KIB
 from hub.fleet.revisions import RevisionHistory, revision_kept_for_rollback
 
 JSON_COMMA_BYTES = 1

@@ -9,13 +9,13 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from msgspec import Struct, json
 from msgspec.structs import replace
 
-from edge import decoding
 from edge.api.nodes import LostVolume
 from edge.documents import Report
 from edge.model import VolumeStatus
 from edge.names import Slot, deployment_of, parts_of
 from edge.placement import data_moves, replicated, volumes
 from edge.trust import Ledger
+from edge.util import decoding
 from hub.fleet.backup_records import BackupsByDevice, volume_key
 from hub.fleet.devices import ReceivedReport
 

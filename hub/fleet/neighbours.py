@@ -23,7 +23,7 @@ from typing import Literal
 from msgspec import Struct, field
 
 from edge import sealing
-from edge.boot_wait import BOOT_WAIT_REASON
+from edge.conditions import BOOT_WAIT_REASON
 from edge.documents import Report
 from edge.model import Neighbour
 from edge.names import NodeName

@@ -10,7 +10,7 @@ from typing import Self
 
 from msgspec import Struct, field
 
-from edge.rate_limit import RateLimit, TokenBucket
+from edge.util.rate_limit import RateLimit, TokenBucket
 
 MAX_TRACKED_CLIENTS = 4096
 IPV6_PREFIX_BITS = 64

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from edge import conditions, replicated_data
+from edge import conditions
 from edge.api.nodes import ReplicaRow
 from edge.conditions import Promotion
 from edge.documents import Deployment
@@ -13,7 +13,8 @@ from edge.model import CONDITION_VALUE_MAX
 from edge.names import NodeName, Slot
 from edge.placement import data_moves, replicated, volumes
 from edge.placement.replicated import Holder, Recovery
-from edge.replicated_data import DeviceData, ReplicatedUnit
+from edge.status import replicated_data
+from edge.status.replicated_data import DeviceData, ReplicatedUnit
 from edge.trust import Ledger
 from hub.fleet.devices import DeviceStatus
 from hub.fleet.revisions import RevisionHistory

@@ -19,7 +19,7 @@ from collections.abc import Iterator, Mapping
 from msgspec import Struct
 
 from edge import envelope
-from edge.units import KIB
+from edge.util.units import KIB
 from hub.fleet.document_cache import CachedDocument, split_by_size
 
 NON_RETAINED_MESSAGE_BYTES = 128 * KIB

@@ -11,8 +11,8 @@ from edge.documents.voices import Door
 from edge.events.details import EventFields
 from edge.names import SiteName
 from edge.placement import NodeView, explain, replicated, volumes
-from edge.text_utils import join_truncated
 from edge.trust import Ledger
+from edge.util.text_utils import join_truncated
 from hub.autoscaling import autoscaler
 from hub.intake.decision import SchedulingDecision
 from hub.placement import changes, moves

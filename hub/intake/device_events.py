@@ -4,11 +4,11 @@ The hub supplies the device's name, its site and the time. A device only reports
 long an event was queued, so a wrong device clock cannot reorder events.
 """
 
-from edge import text_utils
 from edge.api.hub import Event
 from edge.documents import Report
 from edge.events.details import DeviceEvent, EventFields, parse_event_subject
-from edge.units import DAY
+from edge.util import text_utils
+from edge.util.units import DAY
 from hub.fleet.devices import DevicePresence
 
 MAX_PLAUSIBLE_EVENT_AGE = 400 * DAY

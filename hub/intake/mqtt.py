@@ -16,18 +16,19 @@ from typing import TypeVar
 
 from msgspec import Struct, field, structs
 
-from edge import decoding, text_utils, topics
+from edge import topics
 from edge.api.hub import Event
 from edge.documents import Report, schemas
 from edge.events.details import EVENT_BYTES_MAX, DeviceEvent, rate_limit_group
 from edge.mqtt.events import MqttMessage
 from edge.mqtt.messages import NodeStatus
 from edge.names import FleetName, NodeName
-from edge.rate_limit import RateLimit
 from edge.runs.history import RUN_EVENT_KIND
 from edge.telemetry import messages as telemetry
 from edge.telemetry.messages import MetricsMessage
 from edge.trust import Accepted, Known, Refused, Verdict, judge
+from edge.util import decoding, text_utils
+from edge.util.rate_limit import RateLimit
 from hub.fleet import neighbours
 from hub.fleet.devices import DevicePresence
 from hub.fleet.rate_limits import RateLimiter
@@ -79,7 +80,7 @@ class MessageEffects(Struct, frozen=True, kw_only=True):
     revoked_node: str = ""
     """Name of a revoked device that is still connected."""
     series_batch: tuple[str, bytes] | None = None
-    """A device's name and its batch of application metrics, for `hub.series`."""
+    """A device's name and its batch of application metrics, for `hub.readings`."""
 
 
 NO_EFFECTS = MessageEffects()

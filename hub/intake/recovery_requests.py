@@ -12,7 +12,7 @@ from edge import envelope, topics
 from edge.errors import WireError
 from edge.mqtt.events import MqttMessage
 from edge.names import FleetName, NodeName
-from edge.text_utils import pluralise
+from edge.util.text_utils import pluralise
 from hub.intake import bundles
 from hub.intake.work_queue import ChangeNotifier, WorkQueue
 from hub.store import recovery

@@ -6,9 +6,9 @@ from edge.documents import Deployment, ReleasedImage, RestrictedKey, schemas
 from edge.model import PlatformImage, Workload
 from edge.names import deployment_of
 from edge.placement import platforms
-from edge.text_utils import join_truncated
 from edge.trust import Accepted, Refused, grants
 from edge.trust.verdict import RejectReason
+from edge.util.text_utils import join_truncated
 from hub.blobs import access
 from hub.blobs.access import HasImage
 from hub.fleet.revisions import RevisionHistory

@@ -49,9 +49,9 @@ from hub.intake.work_queue import ChangeNotifier, WorkQueue
 from hub.keys import identity, links
 from hub.keys.enrolment import IssuedCertificate
 from hub.keys.identity import HubIdentity
+from hub.readings.creation_time import read_creation_time
+from hub.readings.service import SeriesService
 from hub.rollouts import health_reports, manager, outcomes, secret_rotation
-from hub.series.creation_time import read_creation_time
-from hub.series.service import SeriesService
 from hub.store import records, recovery
 from hub.store.database_thread import DatabaseThread
 from hub.store.records import WriteBatch

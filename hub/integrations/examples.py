@@ -21,7 +21,7 @@ from edge.remote import frames
 from edge.remote.frames import CLIENT_HELLO_FRAME, RemoteCallFrame
 from edge.telemetry import aggregation, messages
 from edge.telemetry.series import BatchSeries, SeriesBatch, StoredBatches
-from edge.units import MINUTE
+from edge.util.units import MINUTE
 from hub.fleet.devices import DeviceStatus
 from hub.integrations import home_assistant, home_assistant_sensors
 from netmesh import wire

@@ -13,7 +13,7 @@ from edge.api.series import SeriesRow
 from edge.api.upgrades import UpgradeProgress
 from edge.model import ReplicaStatus
 from edge.names import deployment_of, replica_of, workload_of
-from edge.replicated_data import ReplicatedUnit
+from edge.status.replicated_data import ReplicatedUnit
 from edge.telemetry import keys
 from edge.telemetry.keys import CUSTOM_METRIC_PREFIX, METRICS_BY_NAME, MetricDefinition
 from edge.telemetry.series import SeriesKey

@@ -30,7 +30,7 @@ from edge import names, tls
 from edge.errors import ConfigError
 from edge.tls import Validity
 from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
-from edge.units import DAY
+from edge.util.units import DAY
 
 CA_VALID_FROM = datetime(2020, 1, 1, tzinfo=UTC).timestamp()
 SECONDS_PER_YEAR = 365.25 * DAY

@@ -15,14 +15,15 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from edge import files, sealing, tls
+from edge import sealing, tls
 from edge.errors import ConfigError, StoreError
 from edge.sealing import SEED_BYTES, SigningKey
 from edge.tls import Validity
 from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 from edge.trust.hubkeys import HubKeys
 from edge.trust.rekeying import REKEYED_SERIAL_PREFIX
-from edge.units import DAY
+from edge.util import files
+from edge.util.units import DAY
 from hub.keys import authority
 from hub.keys.authority import CertificateAuthority
 from hub.keys.enrolment import IssuedCertificate

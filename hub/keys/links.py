@@ -13,10 +13,10 @@ from functools import lru_cache
 
 import msgspec
 
-from edge import decoding
 from edge.api.links import ALL_SERIES, LinkRow, LinkScope
 from edge.health.expiry import SHORT_LIFETIME_MAX
 from edge.trust import Ledger
+from edge.util import decoding
 from edge.web import pages
 from hub.keys import readers
 

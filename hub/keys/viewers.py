@@ -14,11 +14,11 @@ from collections.abc import Iterable, Mapping, Sequence
 import msgspec
 from msgspec import Struct, field
 
-from edge import decoding
 from edge.api.access import CertificateRow
 from edge.documents import CertificateRequest, Trust
 from edge.trust import Accepted, Ledger, authority
 from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
+from edge.util import decoding
 from hub.keys import readers
 from hub.keys.enrolment import IssuedCertificate
 

@@ -15,8 +15,8 @@ from dataclasses import dataclass
 from ipaddress import ip_address
 
 from edge.errors import ConfigError, StoreAway
-from edge.text_utils import format_host_for_url
 from edge.trust import hubkeys
+from edge.util.text_utils import format_host_for_url
 from hub import settings
 from hub.api import server
 from hub.api.connections import proxy_protocol

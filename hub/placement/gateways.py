@@ -16,8 +16,8 @@ from msgspec import Struct
 from edge.documents import Deployment, Plan, schemas
 from edge.documents.voices import SITE_GATEWAYS_MAX, Door
 from edge.services import policy
-from edge.settings import PORT_MAX
 from edge.upgrades.releases import REBOOTING_FEATURE
+from edge.util.settings import PORT_MAX
 from hub.fleet.devices import DeviceStatus
 
 MAX_RELAY_PORTS = 1000

@@ -26,15 +26,16 @@ import msgspec
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from edge import documents, envelope, secret_values, site_features
+from edge import documents, envelope, site_features
 from edge.documents import Assignment, Plan, PlanSlot, SiteMember, schemas
 from edge.documents.voices import DEVICE_NUMBER_MAX, Door
 from edge.model import Facts, Port, ReplicaPlace, Workload
 from edge.names import NodeName, Slot, deployment_of
 from edge.placement import colocation, device_files
 from edge.placement.replica_revisions import replica_spec
+from edge.secrets import secret_values
 from edge.services.policy import is_forwarded_by_peers
-from edge.text_utils import join_truncated, pluralise
+from edge.util.text_utils import join_truncated, pluralise
 from hub.fleet.devices import DeviceStatus
 from hub.fleet.revisions import RevisionHistory
 from hub.placement import fencing, gateways, moves

@@ -6,10 +6,10 @@ from contextlib import suppress
 
 import msgspec
 
-from edge import workers
 from edge.events.details import EventFields
 from edge.trust import Ledger
-from edge.workers import Worker
+from edge.util import workers
+from edge.util.workers import Worker
 from hub.intake.writer import StateWriter
 
 RELAY_SERVER_COMMAND = workers.python_command("hub.relay.server")

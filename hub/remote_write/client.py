@@ -6,9 +6,9 @@ from http import HTTPStatus
 from pathlib import Path
 from urllib.parse import urlunsplit
 
-from edge import files
 from edge.errors import ConfigError, TemporaryError, Unreachable
 from edge.registry.error_responses import parse_retry_after
+from edge.util import files
 from edge.web import proxies
 from hub.alerts.notifications import receivers, transports
 from hub.alerts.notifications.receivers import Webhook

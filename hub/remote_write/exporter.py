@@ -6,14 +6,14 @@ from contextlib import suppress
 from functools import partial
 from sqlite3 import Connection
 
-from edge.async_events import wait_for_event
 from edge.errors import EdgeError, StoreError, TemporaryError, Unreachable
 from edge.health import Kind, Problem, Subject
-from edge.units import HOUR, MINUTE
+from edge.util.async_events import wait_for_event
+from edge.util.units import HOUR, MINUTE
 from hub.intake.writer import StateWriter
+from hub.readings.records import SeriesChange
 from hub.remote_write import client, outbox, refusals
 from hub.remote_write.refusals import Points, Refusal
-from hub.series.records import SeriesChange
 from hub.settings import Settings
 
 SUBJECT = Subject("remote write")

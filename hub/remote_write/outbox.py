@@ -8,10 +8,10 @@ from collections.abc import Iterator, Sequence
 from sqlite3 import Connection
 
 from edge.telemetry.series import SeriesKey
-from edge.units import DAY
+from edge.util.units import DAY
+from hub.readings.records import SeriesChange
+from hub.readings.tables import BUCKET_SECONDS
 from hub.remote_write.encoding import QueuedPoint
-from hub.series.records import SeriesChange
-from hub.series.tables import BUCKET_SECONDS
 
 SCHEMA = """
 CREATE TABLE IF NOT EXISTS remote_write (

@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from collections.abc import Set as AbstractSet
 from typing import Literal, NamedTuple
 
-from edge.units import HOUR
+from edge.util.units import HOUR
 from hub.remote_write.encoding import QueuedPoint
 
 SAMPLE_AGE_MAX = HOUR

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Mapping
 
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 from hub.rollouts.health_reports import RolloutHealthReports
 from hub.rollouts.manager import RolloutRecords, RolloutState, RolloutStates
 from hub.rollouts.models import RolloutProgress

@@ -28,7 +28,7 @@ from edge.names import Slot, deployment_of
 from edge.rollout.waves import wave_of
 from edge.trust import Ledger, evidence
 from edge.trust.evidence import Seen
-from edge.units import KIB
+from edge.util.units import KIB
 from hub.fleet import devices
 from hub.fleet.devices import DeviceStatus, ReceivedReport
 from hub.fleet.document_cache import CachedDocument, DocumentCache

@@ -4,7 +4,7 @@ from collections.abc import Collection
 
 import msgspec
 
-from edge import decoding
+from edge.util import decoding
 from hub.fleet.revisions import RevisionHistory, RevisionSet
 from hub.rollouts.manager import RolloutRecords
 

@@ -15,9 +15,9 @@ from msgspec.structs import replace
 
 from edge.names import workload_of
 from edge.rollout import strategies
-from edge.text_utils import join_truncated
 from edge.trust import evidence
 from edge.trust.evidence import Seen
+from edge.util.text_utils import join_truncated
 from hub.fleet.devices import RECONNECT_TIMEOUT
 from hub.rollouts.models import RolloutInput, RolloutProgress, RolloutReplica
 

@@ -20,7 +20,6 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge import secret_rotation as rules
-from edge import secret_values
 from edge.documents import Assignment, Deployment, Report
 from edge.model import ReplicaPlace, ReplicaStatus
 from edge.names import NodeName
@@ -30,6 +29,7 @@ from edge.rollout.health_timer import HealthTimer
 from edge.rollout.shapes import Rollout
 from edge.runs import dependencies
 from edge.secret_rotation import RotationState
+from edge.secrets import secret_values
 from edge.trust import Ledger
 from hub.fleet import neighbours
 from hub.fleet.devices import DeviceStatus, ReceivedReport

@@ -24,7 +24,7 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from edge.rollout.shapes import Rollout
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 from hub.rollouts import failures, progress
 from hub.rollouts.budget import (
     UpdateSelection,

@@ -8,11 +8,12 @@ import subprocess
 import time
 from pathlib import Path
 
-from edge import __version__, files
+from edge import __version__
 from edge.errors import ConfigError
 from edge.install import depends, runner, system, unpack
 from edge.install.release_store import HUB_STORE, write_link
-from edge.units import MIB
+from edge.util import files
+from edge.util.units import MIB
 from hub.self_upgrade import health
 from hub.self_upgrade.trial import BACKUP_FILE, COMMITTED, DEADLINE, PENDING, STAGED, START
 from hub.settings import DEFAULT_STATE_FOLDER, Settings

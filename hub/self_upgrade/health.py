@@ -9,8 +9,8 @@ from contextlib import closing, suppress
 import msgspec
 from msgspec import Struct
 
-from edge import decoding, files
 from edge.errors import StoreError
+from edge.util import decoding, files
 from hub.broker.hub_client import HubMqttClient
 from hub.keys.identity import CA_CERT_FILE
 from hub.settings import Settings

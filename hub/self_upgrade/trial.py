@@ -12,11 +12,11 @@ from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 
-from edge import files
 from edge.api.hub import Event
 from edge.errors import EdgeError, StoreError
 from edge.install import system
 from edge.install.release_store import HUB_STORE, read_link
+from edge.util import files
 from hub import settings
 from hub.self_upgrade import health
 from hub.settings import Settings

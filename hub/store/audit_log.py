@@ -19,7 +19,7 @@ from edge.documents import CertificateRequest, Document, Secret, Voucher, codec
 from edge.documents.kinds import stream_deployment
 from edge.errors import WireError
 from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
-from edge.units import MIB
+from edge.util.units import MIB
 from hub.store.records import DocumentRow
 from hub.store.tables import AUDIT_LOG, METADATA_TABLE, SIGNED_DOCUMENTS
 

@@ -17,8 +17,9 @@ from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager
 from pathlib import Path
 
-from edge import files, sealing
+from edge import sealing
 from edge.errors import ConfigError, StoreError
+from edge.util import files
 from hub.keys import identity
 from hub.settings import Settings
 from hub.store import connect, credentials, database_thread, state

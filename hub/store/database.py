@@ -22,14 +22,15 @@ import sqlalchemy as sa
 from msgspec import structs
 from sqlalchemy.engine import Connection
 
-from edge import decoding, files, legacy_status
 from edge.api.audit import AuditItem
 from edge.api.hub import Event
 from edge.documents import kinds
 from edge.errors import StoreError
 from edge.events.query import EventFilter
 from edge.names import Slot
+from edge.status import legacy_status
 from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
+from edge.util import decoding, files
 from hub.fleet import revisions
 from hub.keys.enrolment import IssuedCertificate
 from hub.placement.inputs import ReplicaOwner

@@ -10,9 +10,9 @@ from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
 from pathlib import Path
 
-from edge import files
 from edge.errors import ConfigError, StoreAway, StoreError
-from edge.settings import FILE_BYTES_MAX
+from edge.util import files
+from edge.util.settings import FILE_BYTES_MAX
 from hub import settings
 from hub.settings import SETTINGS_FILE, Settings
 from hub.store import connect

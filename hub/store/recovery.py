@@ -24,7 +24,7 @@ from edge.documents import Assignment, Report, kinds
 from edge.model import Held
 from edge.mqtt.messages import Question
 from edge.names import NodeName, Slot
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 from hub.fleet.document_cache import DocumentCache
 from hub.placement.inputs import ReplicaOwner
 from hub.store.unknown_devices import UnknownDevices

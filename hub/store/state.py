@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping, Sequence
 import msgspec
 from msgspec import Struct, field
 
-from edge import decoding, model
+from edge import model
 from edge.api.nodes import LostVolume
 from edge.documents import Assignment, Beacon, Control, Deployment, Document, Plan, Report, kinds
 from edge.names import NodeName, Slot
@@ -20,6 +20,7 @@ from edge.placement import Placement
 from edge.placement.left_behind import LeftBehindVolume
 from edge.trust import Accepted, Known, Ledger, Refused, judge, succession
 from edge.trust.versions import VERSION_JUMP_MAX
+from edge.util import decoding
 from hub.autoscaling.autoscaler import AutoscalerStatuses
 from hub.fleet import backup_records, devices, lost_volumes, neighbours
 from hub.fleet.backup_records import BackupsByDevice, VolumeBackup

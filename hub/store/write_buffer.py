@@ -13,8 +13,8 @@ from msgspec import Struct, field
 from edge.api.audit import AuditItem
 from edge.api.hub import Event
 from edge.events.details import EventFields, parse_event_subject
-from edge.rate_limit import RateLimit
 from edge.trust import Refused
+from edge.util.rate_limit import RateLimit
 from hub.fleet.rate_limits import RateLimiter
 from hub.store.records import DeviceReportRow, WriteBatch
 

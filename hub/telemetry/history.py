@@ -16,7 +16,7 @@ from edge.api.telemetry import Point
 from edge.telemetry.aggregation import SeriesSummary
 from edge.telemetry.keys import CUSTOM_METRIC_PREFIX
 from edge.telemetry.messages import MetricsMessage
-from edge.units import DAY
+from edge.util.units import DAY
 from hub.telemetry import block
 from hub.telemetry.block import UncompressedBlock
 from hub.telemetry.latest import LatestValues, Series, WorkloadExpiry

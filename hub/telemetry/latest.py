@@ -16,7 +16,7 @@ from edge.model import ReplicaStatus
 from edge.model.metrics import DEFAULT_STALE_AFTER
 from edge.telemetry.aggregation import SeriesSummary
 from edge.telemetry.keys import CUSTOM_METRIC_PREFIX
-from edge.units import DAY
+from edge.util.units import DAY
 
 LIFETIME_MIN = 300.0
 """Seconds that every value stays current, as in Prometheus's default lookback."""

@@ -14,8 +14,8 @@ from pathlib import Path
 
 import msgspec
 
-from edge import decoding, files
 from edge.errors import StoreError
+from edge.util import decoding, files
 from hub.telemetry import block
 from hub.telemetry.history import RETENTION, MetricsHistory
 from hub.telemetry.latest import Series

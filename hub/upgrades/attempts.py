@@ -8,8 +8,8 @@ to 0, and clears ``granted_at`` only once the device has reported that assignmen
 from msgspec.structs import replace
 
 from edge.documents.upgrades import Upgrade, UpgradePermit
-from edge.units import MINUTE
 from edge.upgrades.states import ACTIVE_STATES, UpgradeState
+from edge.util.units import MINUTE
 from hub.upgrades.models import UpgradeDevice
 
 BOOT_MARGIN = 15 * MINUTE

@@ -13,10 +13,10 @@ from edge.api.upgrades import UpgradeDeviceRow, UpgradeProgress, UpgradeWaveRow
 from edge.documents.upgrades import Upgrade, UpgradePermit
 from edge.rollout.admission import Admission
 from edge.rollout.waves import allowed, finder
-from edge.text_utils import join_truncated
-from edge.units import MINUTE
 from edge.upgrades import releases, waves
 from edge.upgrades.states import ACTIVE_STATES, UpgradeState
+from edge.util.text_utils import join_truncated
+from edge.util.units import MINUTE
 from hub.upgrades import attempts
 from hub.upgrades.models import UpgradeDevice, UpgradeFleet, UpgradePlan
 

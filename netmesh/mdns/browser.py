@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct, field
 
-from edge.async_events import wait_for_event
+from edge.util.async_events import wait_for_event
 from netmesh import addresses, netlink
 from netmesh.view import Address
 

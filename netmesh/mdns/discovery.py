@@ -22,11 +22,12 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct, field
 
-from edge import names, workers
+from edge import names
 from edge.errors import ConfigError
 from edge.names import LABEL_MAX, FleetName
-from edge.text_utils import format_host_for_url
-from edge.workers import Worker
+from edge.util import workers
+from edge.util.text_utils import format_host_for_url
+from edge.util.workers import Worker
 from netmesh import addresses, netlink
 
 if TYPE_CHECKING:

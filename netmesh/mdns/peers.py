@@ -17,8 +17,8 @@ from random import Random
 
 from msgspec import Struct
 
-from edge import workers
-from edge.workers import Worker
+from edge.util import workers
+from edge.util.workers import Worker
 from netmesh import addresses
 from netmesh.mdns import discovery
 from netmesh.view import Address, MeshView

@@ -5,7 +5,7 @@ import os
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from datetime import UTC, datetime
 
-from edge.units import MIB, format_size
+from edge.util.units import MIB, format_size
 from node.backup import output, snapshots
 from node.backup.failures import BackupError
 from node.backup.helper_spec import ResticCommand

@@ -3,7 +3,7 @@
 from msgspec import Struct
 
 from edge.errors import EdgeError
-from edge.text_utils import to_single_line
+from edge.util.text_utils import to_single_line
 
 CAUSE_LENGTH_MAX = 400
 REMEDIES = {

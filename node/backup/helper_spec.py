@@ -6,7 +6,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.model import Security, Workload
-from edge.units import MIB
+from edge.util.units import MIB
 from node.containers import container_spec, log_config, secret_mounts
 from node.containers.container_spec import SECRET_MOUNT_OPTIONS, HostSettings, bind_mount
 from node.containers.network.network_spec import VethAttachment

@@ -9,8 +9,8 @@ from typing import TypeVar
 import msgspec
 from msgspec import Struct
 
-from edge import decoding
 from edge.names import Short
+from edge.util import decoding
 from node.backup import snapshots
 from node.backup.failures import BackupError
 from node.backup.snapshots import BackupSnapshot

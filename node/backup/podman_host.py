@@ -11,10 +11,10 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct, field
 
-from edge import files
 from edge.errors import EdgeError
 from edge.model import Workload
 from edge.names import DeploymentName, Slot, deployment_of
+from edge.util import files
 from node.backup import helper_container, helper_spec
 from node.backup.commands import ResticCommands
 from node.backup.failures import BackupError

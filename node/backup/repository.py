@@ -5,7 +5,7 @@ from collections.abc import Callable
 from msgspec import Struct
 
 from edge.model.backup_status import BackupRecord
-from edge.units import HOUR
+from edge.util.units import HOUR
 from node.backup import failures, retention
 from node.backup.failures import BackupError
 from node.backup.restic import Restic, UploadRequest

@@ -11,7 +11,7 @@ from edge.model import Workload
 from edge.model.backup_status import BackupRecord
 from edge.model.workloads import Backup
 from edge.names import deployment_of
-from edge.units import MIB
+from edge.util.units import MIB
 from node.backup import snapshots
 from node.backup.failures import BackupProblem
 from node.backup.snapshots import BackupSnapshot

@@ -15,8 +15,8 @@ import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
-from edge import files
 from edge.errors import ConfigError, RuntimeFailure
+from edge.util import files
 from node.settings import Settings
 
 BOOT_COUNT_EFIVAR = Path(

@@ -18,8 +18,8 @@ from ipaddress import IPv6Address
 from pathlib import Path
 from typing import Any
 
-from edge import text_utils
-from edge.units import MIB
+from edge.util import text_utils
+from edge.util.units import MIB
 
 POLL_INTERVAL = 3.0
 """Seconds between checks of the device's status. Each costs three small reads."""

@@ -20,7 +20,7 @@ from pathlib import Path
 from edge import networkfile
 from edge.errors import ConfigError
 from edge.networkfile import NetworkFile
-from edge.text_utils import decode_text
+from edge.util.text_utils import decode_text
 from node.boot import network_config
 from node.device import hardware
 

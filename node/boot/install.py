@@ -12,15 +12,16 @@ from pathlib import Path
 
 from msgspec import Struct, field
 
-from edge import files, joinfile
+from edge import joinfile
 from edge.errors import ConfigError, Unreachable
 from edge.install import apparmor, oci_hook, packages, release_paths, runner, steps, system
 from edge.install.purge import REMOVE_NETWORK_SCRIPT, STOP_DNS_SCRIPT, STORE_RESERVE_FOLDER
 from edge.install.release_store import NODE_STORE
 from edge.install.steps import FileSpec, InstallRequirements, RemoveFile, StartSystemdUnit
 from edge.services import firewalls
-from edge.settings import FILE_BYTES_MAX, update_settings_text
-from edge.text_utils import decode_text
+from edge.util import files
+from edge.util.settings import FILE_BYTES_MAX, update_settings_text
+from edge.util.text_utils import decode_text
 from node.boot import selftest
 from node.containers.container_spec import FLEET_LABEL
 from node.device import nft

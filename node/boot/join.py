@@ -14,10 +14,10 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from edge import files, text_utils
 from edge.errors import ConfigError, Damaged, EdgeError, RequestError, StoreError, TemporaryError
 from edge.joinfile import JoinFile
 from edge.names import LABEL_MAX
+from edge.util import files, text_utils
 from node.device import systemd
 from node.device.device import Device, open_device_state
 from node.settings import Settings

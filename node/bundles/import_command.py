@@ -12,7 +12,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from edge import envelope, files, text_utils
+from edge import envelope
 from edge.bundles import layout, reader, reports
 from edge.bundles.layout import BundleError
 from edge.bundles.reader import OfflineBundle
@@ -20,6 +20,7 @@ from edge.documents import Report
 from edge.errors import ConfigError, EdgeError, StoreError
 from edge.model import Failure, ReplicaStatus
 from edge.names import deployment_of
+from edge.util import files, text_utils
 from node import status
 from node.bundles import documents, progress, staging
 from node.bundles.staging import ImportRecord, Staging

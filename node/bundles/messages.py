@@ -10,8 +10,8 @@ from typing import Annotated, Literal, TypeVar
 import msgspec
 from msgspec import Meta, Struct
 
-from edge import decoding
 from edge.bundles.layout import DEVICE_FILE_MAX_BYTES
+from edge.util import decoding
 from netmesh.wire import APP_MESSAGE_BYTES_MAX
 
 CHUNK_BYTES = 512

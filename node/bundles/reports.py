@@ -5,11 +5,12 @@ from contextlib import suppress
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from edge import documents, files
+from edge import documents
 from edge.documents import Report
 from edge.documents.voices import FAILOVER_PLAN_DEVICES_MAX
 from edge.errors import EdgeError, StoreError
 from edge.trust.evidence import BAD_MAX, PROOFS_MAX
+from edge.util import files
 from node.bundles import messages, progress, staging
 from node.bundles.context import BundleContext
 from node.bundles.documents import verify_report

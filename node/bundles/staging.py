@@ -12,12 +12,12 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from edge import files
 from edge.bundles import layout, reader
 from edge.bundles.layout import IndexEntry
 from edge.bundles.reader import OfflineBundle
 from edge.disk_space import DISK_RESERVE, IMAGE_UNPACK_SIZE_FACTOR
 from edge.errors import StoreError
+from edge.util import files
 from node.bundles.context import STAGING_FOLDER
 from node.bundles.messages import Offer
 from node.device.state_files import StateFile, StateFolder

@@ -2,8 +2,8 @@
 
 from contextlib import suppress
 
-from edge import decoding
 from edge.errors import EdgeError
+from edge.util import decoding
 from node.containers import host_folders, written_files
 from node.containers.podman_api import PodmanApi
 

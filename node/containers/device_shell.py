@@ -11,8 +11,8 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from edge import files
 from edge.errors import ConfigError, StoreError
+from edge.util import files
 from node.containers.secret_mounts import LOADER_NAME, SHELL_NAME
 
 SHELL_CANDIDATES = ("/bin/bash", "/bin/sh")

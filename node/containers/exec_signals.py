@@ -11,7 +11,7 @@ from contextlib import suppress
 
 from msgspec import Struct
 
-from edge import files
+from edge.util import files
 from node.containers.processes import PROC
 
 MAX_KILL_PASSES = 10

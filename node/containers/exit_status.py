@@ -13,9 +13,9 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from edge import decoding
 from edge.errors import EdgeError
 from edge.model import MIB
+from edge.util import decoding
 from node.containers.podman_api import PodmanApi, PodmanRequest
 
 STOPPED_STATES = frozenset({"exited", "stopped"})

@@ -11,7 +11,7 @@ from edge.blobs import stored_layers
 from edge.errors import RuntimeFailure, TrustError
 from edge.model import Image, PlatformImage
 from edge.placement import platforms
-from edge.units import DAY
+from edge.util.units import DAY
 from node.containers import runtime
 from node.containers.podman_api import PodmanApi, PodmanReply, PodmanRequest
 from node.containers.runtime import ProxyPull

@@ -19,10 +19,10 @@ from typing import IO, TYPE_CHECKING, Any, NamedTuple, ParamSpec, TypeVar
 
 import msgspec
 
-from edge import decoding
-from edge.debug_log import debug
 from edge.errors import RuntimeFailure, Unreachable
 from edge.model import MIB
+from edge.util import decoding
+from edge.util.debug_log import debug
 from node.containers import podman_library
 
 if TYPE_CHECKING:

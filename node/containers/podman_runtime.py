@@ -19,10 +19,11 @@ from typing import TYPE_CHECKING, Any, assert_never, cast
 
 import msgspec
 
-from edge import decoding, image_keys
+from edge import image_keys
 from edge.documents import Deployment
 from edge.errors import EdgeError, RuntimeFailure
 from edge.model import Image, PlatformImage, Port, Protocol, Tmpfs
+from edge.util import decoding
 from node.containers import (
     container_spec,
     image_store,

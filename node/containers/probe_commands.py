@@ -12,8 +12,8 @@ from contextlib import suppress
 from threading import Event, Thread
 from typing import Any
 
-from edge import files
 from edge.errors import EdgeError, RuntimeFailure, Unreachable
+from edge.util import files
 from node.containers import exec_signals, processes
 from node.containers.podman_api import HTTP_NOT_FOUND, PodmanApi, PodmanRequest, run_in_thread
 

@@ -19,7 +19,7 @@ from edge.mqtt import dial
 from edge.mqtt.dial import DialTarget
 from edge.services import egress
 from edge.services.egress import HTTP_PORT, LOOPBACK, EgressPolicy
-from edge.text_utils import format_host_for_url
+from edge.util.text_utils import format_host_for_url
 from node.containers import secret_mounts
 from node.containers.probe_commands import PODMAN_DELAY_MAX
 from node.containers.replica import Container

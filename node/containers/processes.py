@@ -21,7 +21,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from edge import files
+from edge.util import files
 
 
 def is_alive(pid: int, container_id: str) -> bool:

@@ -14,9 +14,9 @@ the image's, or the device's (`node.containers.device_shell`).
 import re
 from collections.abc import Collection, Iterable
 
-from edge import secret_files
 from edge.errors import ConfigError
 from edge.model import Workload
+from edge.secrets import secret_files
 
 SECRET_ENV_VAR_PREFIX = "$"  # noqa: S105 - not a secret
 SECRET_ENV_VARS_FOLDER = "/run/tutti-secrets"  # noqa: S105 - not a secret

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 import msgspec
 from msgspec import Struct
 
-from edge import decoding
+from edge.util import decoding
 
 LABEL = "tutti.set-aside"
 

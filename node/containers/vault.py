@@ -21,9 +21,9 @@ from types import MappingProxyType
 from typing import NamedTuple
 
 from edge.errors import ConfigError, RuntimeFailure
-from edge.files import read_small_file_or_empty
 from edge.model import MIB
 from edge.model.folders import Permissions
+from edge.util.files import read_small_file_or_empty
 from node.containers import mountinfo, secret_mounts
 from node.containers.podman_api import HELPER_SUFFIX
 from node.containers.user_ids import ROOT_UID_GID, UserIds

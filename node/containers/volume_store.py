@@ -10,8 +10,8 @@ from contextlib import suppress
 import msgspec
 from msgspec.structs import replace
 
-from edge import decoding
 from edge.errors import RuntimeFailure
+from edge.util import decoding
 from node.containers import container_spec
 from node.containers.podman_api import HELPER_SUFFIX, PodmanApi, PodmanRequest
 from node.containers.stored_volumes import ImageVolume, PodmanVolume, VolumeListing

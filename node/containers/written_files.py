@@ -4,7 +4,7 @@ import posixpath
 import re
 from collections.abc import Collection, Iterable
 
-from edge.text_utils import to_single_line
+from edge.util.text_utils import to_single_line
 
 PODMAN_PATHS = ("/etc/mtab", "/etc/passwd", "/etc/group", "/run/podman-init")
 """Podman creates or edits these files itself."""

@@ -11,13 +11,14 @@ from types import MappingProxyType
 
 from msgspec.structs import replace
 
-from edge import conditions, secret_files, secret_values, substitution
+from edge import conditions, substitution
 from edge.documents import Deployment, SiteStop
 from edge.model import ReplicaPlace, Workload
 from edge.names import DeploymentName, Slot, deployment_of, workload_of
 from edge.placement import volumes
 from edge.rollout import order
 from edge.runs import dependencies
+from edge.secrets import secret_files, secret_values
 from node.containers.replica import Hold, OtherRuns, Replica, Seed
 from node.rollout.limits import DeviceStatus, workload_of_replica
 from node.rollout.revision_rules import DeploymentsByRevision

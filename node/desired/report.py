@@ -2,12 +2,13 @@
 
 from collections.abc import Iterable
 
-from edge import __version__, conditions, secret_files, secret_rotation
+from edge import __version__, conditions, secret_rotation
 from edge.documents import Report, schemas
 from edge.documents.upgrades import UpgradeStatus
 from edge.model import NO_TIMEOUT_FEATURE, Neighbour, ReplicaStatus
 from edge.model.replication import REPLICATION_FEATURE, TAILS_FEATURE, VERSIONS_FEATURE
 from edge.rollout.order import IMAGE_VOLUMES_FEATURE
+from edge.secrets import secret_files
 from edge.site_features import TRANSITIONS_FEATURE
 from edge.upgrades import releases
 from node.desired import deletions, inventory

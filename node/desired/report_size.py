@@ -10,7 +10,7 @@ from edge.documents import Report, numbered_entries, schemas
 from edge.documents.voices import REPORTED_DOCUMENTS_MAX, REPORTED_PROBLEMS_MAX
 from edge.envelope import PAYLOAD_MAX
 from edge.model import DeviceProblem, Held
-from edge.units import KIB
+from edge.util.units import KIB
 
 REPORT_BYTES_MAX = PAYLOAD_MAX - 8 * KIB  # room for `schemas.downgrade_report`
 SHORT_REASON_LENGTH = 200

@@ -16,7 +16,7 @@ from edge.errors import EdgeError, StoreError
 from edge.model import VolumeStatus
 from edge.names import deployment_of, workload_of
 from edge.placement import data_moves, volumes
-from edge.units import HOUR
+from edge.util.units import HOUR
 from node.containers.replica import Container
 from node.containers.stored_volumes import StoredVolume
 from node.desired import volume_terms

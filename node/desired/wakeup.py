@@ -4,7 +4,7 @@ import asyncio
 
 from msgspec import Struct, field
 
-from edge.async_events import wait_for_event
+from edge.util.async_events import wait_for_event
 
 
 class Wakeup(Struct):

@@ -11,8 +11,8 @@ from collections.abc import Mapping
 
 import msgspec
 
-from edge import decoding
 from edge.placement import cdi
+from edge.util import decoding
 
 Version = tuple[int, ...]
 FIRST_PODMAN_BY_CDI_VERSION: Mapping[Version, Version] = {

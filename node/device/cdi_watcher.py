@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from edge.errors import EdgeError
 from edge.model import Facts
 from edge.placement import cdi
-from edge.units import MIB
+from edge.util.units import MIB
 from node.device.facts import MAX_REPORTED_DEVICES
 
 SPEC_FOLDERS = ("/etc/cdi", "/var/run/cdi")

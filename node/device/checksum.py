@@ -8,8 +8,8 @@ write to the disk can forge it.
 import hashlib
 from pathlib import Path
 
-from edge import files
 from edge.errors import StoreError
+from edge.util import files
 
 TRAILER_PREFIX = b"\nsha256 "
 TRAILER_SUFFIX = b"\n"

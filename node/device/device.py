@@ -10,13 +10,14 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from edge import files, names, tls, trust
+from edge import names, tls, trust
 from edge.documents import Secret
 from edge.errors import ConfigError, Damaged, TrustError, WireError
 from edge.joinfile import DIGEST, JoinFile
 from edge.registry import access
 from edge.registry.access import RegistryAccess
 from edge.trust import Ledger
+from edge.util import files
 from node.device import identity, pinned_secrets
 from node.device.identity import Identity, RandomBytes
 from node.device.store import StateStore
@@ -27,7 +28,7 @@ MAX_TRUST_ANCHOR_BYTES = 1024  # bytes: a fleet's name and a fingerprint
 CERTIFICATE_FILE = "certificate.pem"
 KEYS_FILE = "keys.json"
 STATE_FORMAT_VERSION = 1
-"""The format version of the state folder (`edge.files.check_state_format_version`).
+"""The format version of the state folder (`edge.util.files.check_state_format_version`).
 
 Never write a higher number while an upgrade can be rolled back: the old release would refuse it.
 """

@@ -16,10 +16,10 @@ import msgspec
 from edge.blobs.podman_store import READABLE_DRIVERS
 from edge.disk_space import FreeSpace
 from edge.errors import RuntimeFailure
-from edge.files import read_small_file_or_empty
 from edge.model import Facts, Port, Protocol
 from edge.placement import device_files
-from edge.units import KIB
+from edge.util.files import read_small_file_or_empty
+from edge.util.units import KIB
 from node.device import devfs, hardware
 from node.device.problems import DeviceProblems
 

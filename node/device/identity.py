@@ -10,11 +10,12 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
-from edge import decoding, sealing
+from edge import sealing
 from edge.documents import DeviceKeys
 from edge.errors import Damaged, StoreError
 from edge.names import DeviceId
 from edge.trust.device_rules import device_id
+from edge.util import decoding
 from node.device import checksum
 
 MAX_KEYS_FILE_BYTES = 4096  # bytes; the file is about 400

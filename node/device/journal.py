@@ -15,10 +15,10 @@ from typing import Unpack
 
 import msgspec
 
-from edge import decoding, files
 from edge.errors import StoreError
 from edge.events.details import DeviceEvent, DeviceEventFields, rate_limit_group
-from edge.units import MIB
+from edge.util import decoding, files
+from edge.util.units import MIB
 from node.device.event import Event
 
 EVENTS_FILE = "events.jsonl"

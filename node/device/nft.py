@@ -3,7 +3,7 @@
 import shutil
 import subprocess
 
-from edge.debug_log import debug
+from edge.util.debug_log import debug
 
 SEARCH_PATH = "/usr/sbin:/sbin:/usr/bin:/bin"
 NFT_TIMEOUT = 30.0  # seconds, enough for a slow and busy board

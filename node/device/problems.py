@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 from edge.documents.voices import REPORTED_PROBLEMS_MAX
 from edge.model import DeviceProblem
-from edge.text_utils import to_single_line
+from edge.util.text_utils import to_single_line
 
 TEXT_LENGTH_MAX = 500
 

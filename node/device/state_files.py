@@ -6,9 +6,9 @@ from typing import Generic, Literal, TypeVar
 
 import msgspec
 
-from edge import decoding, files
 from edge.errors import StoreError
-from edge.units import MIB
+from edge.util import decoding, files
+from edge.util.units import MIB
 from node.device import checksum, state_split
 
 T = TypeVar("T")

@@ -29,13 +29,14 @@ from typing import Any
 
 import msgspec
 
-from edge import envelope, files, model
+from edge import envelope, model
 from edge.documents import Deployment, Document, Secret, Tombstone, Trust, codec, compatible, kinds
 from edge.errors import Damaged, StoreError, WireError
 from edge.placement.replica_revisions import superseded_in_plan
 from edge.trust import Accepted, Head, Known, Ledger, Refused, judge
 from edge.trust.ledger import root_fingerprint
-from edge.units import MIB
+from edge.util import files
+from edge.util.units import MIB
 from node.device.state_files import DAMAGED_FOLDER, StateFile, StateFolder
 
 WIPE_FILE_NAME = "wipe.json"

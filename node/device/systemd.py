@@ -11,7 +11,7 @@ import socket
 from collections.abc import Mapping
 from contextlib import suppress
 
-from edge import text_utils
+from edge.util import text_utils
 
 NOTIFY_SOCKET_ENV_VAR = "NOTIFY_SOCKET"
 WATCHDOG_ENV_VAR = "WATCHDOG_USEC"

@@ -13,10 +13,10 @@ from pathlib import Path
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge.async_events import wait_for_event
 from edge.disk_space import DISK_FULL_PROBLEM, NO_RESERVE_PROBLEM
 from edge.errors import StoreError
-from edge.text_utils import join_truncated
+from edge.util.async_events import wait_for_event
+from edge.util.text_utils import join_truncated
 from node.containers import container_spec, processes
 from node.containers.podman_api import run_in_thread
 from node.desired.agent import Agent

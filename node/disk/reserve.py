@@ -10,7 +10,7 @@ import shutil
 from contextlib import suppress
 from pathlib import Path
 
-from edge import files
+from edge.util import files
 from node.disk import rules
 from node.disk.rules import DiskStats, Space
 

@@ -9,7 +9,7 @@ from typing import Literal, NamedTuple
 
 from edge.disk_space import DISK_RESERVE
 from edge.names import deployment_of
-from edge.units import KIB, MIB, format_size
+from edge.util.units import KIB, MIB, format_size
 
 RESERVE_PARTS = 8
 LAST_PARTS = 3

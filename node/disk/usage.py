@@ -12,7 +12,7 @@ from pathlib import Path
 
 import msgspec
 
-from edge import decoding
+from edge.util import decoding
 from node.containers import container_spec, log_config
 from node.containers.replica import Container, Replica
 from node.containers.stored_volumes import PodmanVolume, VolumeListing

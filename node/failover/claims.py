@@ -13,8 +13,8 @@ import msgspec
 from msgspec import Meta, Struct, field
 from msgspec.structs import replace
 
-from edge import decoding
 from edge.names import SLOT, Counter, Slot
+from edge.util import decoding
 from netmesh.view import MeshView
 
 ClaimedReplicaState = Literal["prepared", "starting", "running"]

@@ -15,8 +15,8 @@ import msgspec
 from msgspec import Meta, Struct, field
 from msgspec.structs import replace
 
-from edge import decoding
-from edge.units import HOUR
+from edge.util import decoding
+from edge.util.units import HOUR
 from netmesh.view import NEVER_TIMESTAMP, MeshView
 from node.failover import handover
 from node.failover.models import DOWNTIME_GOSSIP_KEY, FailoverInput

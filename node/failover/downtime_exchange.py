@@ -6,7 +6,7 @@ import msgspec
 
 from edge.errors import StoreError
 from edge.names import Slot
-from edge.rate_limit import RateLimit, TokenBucket
+from edge.util.rate_limit import RateLimit, TokenBucket
 from netmesh.view import NEVER_TIMESTAMP, MeshView
 from node.desired.agent import Agent
 from node.device.state_files import StateFile

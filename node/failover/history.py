@@ -12,8 +12,8 @@ import msgspec
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from edge import decoding
 from edge.names import Counter, Slot
+from edge.util import decoding
 from node.desired.observed import ObservedState
 from node.failover import claims
 from node.failover.models import FailoverInput, replica_hash

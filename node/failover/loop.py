@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from msgspec.structs import replace
 
-from edge.boot_wait import BOOT_WAIT_REASON
+from edge.conditions import BOOT_WAIT_REASON
 from edge.errors import RuntimeFailure, StoreError
 from edge.model import Neighbour
 from edge.names import Slot

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from edge.errors import StoreError
 from edge.names import Slot
-from edge.rate_limit import RateLimit, TokenBucket
+from edge.util.rate_limit import RateLimit, TokenBucket
 from node.desired.agent import Agent
 from node.device.state_files import StateFile
 from node.failover import boot_wait

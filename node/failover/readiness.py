@@ -11,13 +11,13 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import decoding
 from edge.documents import Deployment
 from edge.errors import StoreError
 from edge.model import ReplicaPlace
 from edge.names import Counter, matches_site, site_and_number
 from edge.runs import dependencies
 from edge.runs.dependencies import Dependency
+from edge.util import decoding
 from netmesh.view import MeshView
 from node.desired.agent import Agent
 from node.desired.decide import DataDecision

@@ -11,7 +11,7 @@ from edge.documents import PlanSlot
 from edge.errors import StoreError
 from edge.model import ReplicaPlace
 from edge.names import Slot, deployment_of
-from edge.rate_limit import TokenBucket
+from edge.util.rate_limit import TokenBucket
 from netmesh.view import MeshView
 from node.desired.agent import Agent
 from node.device.state_files import StateFile, StateFolder

@@ -29,10 +29,10 @@ import msgspec
 from msgspec import Meta, Struct
 from msgspec.structs import replace
 
-from edge import decoding
 from edge.documents import PlanSlot
 from edge.names import Counter
 from edge.trust.versions import VERSION_JUMP_MAX
+from edge.util import decoding
 from netmesh.wire import GOSSIP_BODY_MAX
 from node.failover.models import replica_hash
 

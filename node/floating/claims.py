@@ -4,8 +4,8 @@ from enum import IntEnum
 
 from msgspec import Struct
 
-from edge import decoding
 from edge.placement.takeover_order import rendezvous_hash
+from edge.util import decoding
 from netmesh.view import MeshView
 
 GOSSIP_KEY = "=address"

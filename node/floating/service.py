@@ -8,10 +8,10 @@ from math import inf
 
 import msgspec
 
-from edge.async_events import wait_for_event
 from edge.errors import EdgeError
 from edge.services import firewalls, floating_address
 from edge.services.floating_address import AddressStatus, State
+from edge.util.async_events import wait_for_event
 from node.failover.service import FailoverService
 from node.failover.update_permits import GossipPublisher
 from node.floating import claims, clients

@@ -3,7 +3,7 @@
 import ipaddress
 
 from edge.mqtt.events import Disconnected
-from edge.units import MINUTE
+from edge.util.units import MINUTE
 from node.functions.broker_lookup import BrokerAddress
 
 REPLICA_FIRST_DELAY = 0.1

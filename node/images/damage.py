@@ -16,8 +16,8 @@ from pathlib import Path
 
 import msgspec
 
-from edge import decoding
 from edge.blobs import podman_store
+from edge.util import decoding
 
 TAR_SPLIT_FILE_TYPE = 1  # in tar-split
 READ_CHUNK_BYTES = 64 * 1024

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from edge.disk_space import FreeSpace
 from edge.errors import StoreError
 from edge.names import Digest, Short
-from edge.units import MIB
+from edge.util.units import MIB
 from node.containers.actions import Pull, required_pulls
 from node.containers.replica import Replica
 from node.containers.runtime import Runtime

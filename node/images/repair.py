@@ -12,9 +12,9 @@ from pathlib import Path
 
 from msgspec import Struct, field
 
-from edge import decoding, workers
 from edge.errors import EdgeError, StoreError
-from edge.units import DAY
+from edge.util import decoding, workers
+from edge.util.units import DAY
 from node.containers import written_files
 from node.containers.actions import Pull, Remove, Stop
 from node.containers.image_store import SHA256_PREFIX, without_sha256_prefix

@@ -25,7 +25,7 @@ from edge.disk_space import FreeSpace
 from edge.documents import Deployment
 from edge.model import Image, PlatformImage, ReplicaPlace
 from edge.placement import platforms
-from edge.units import DAY, HOUR, MINUTE
+from edge.util.units import DAY, HOUR, MINUTE
 from node.containers import container_spec
 from node.containers.replica import Replica, backup_helpers
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import msgspec
 
-from edge import decoding
+from edge.util import decoding
 from node.containers.runtime import PROXY_HOST
 from node.images import pull_route
 

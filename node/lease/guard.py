@@ -16,9 +16,9 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from edge import files
 from edge.errors import StoreError
 from edge.names import Slot
+from edge.util import files
 from node.containers import processes
 
 WATCHDOG_SCRIPT = Path(__file__).with_name("guard.sh")

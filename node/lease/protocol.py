@@ -34,9 +34,10 @@ import msgspec
 from msgspec import Meta, Struct, field
 from msgspec.structs import replace
 
-from edge import decoding
 from edge.names import Counter, Short, Slot, deployment_of
 from edge.placement.renames import RevisionOutline
+from edge.quorum import quorum_size
+from edge.util import decoding
 from netmesh.gossip import RESTART_GRACE_MAX
 from node.lease import copy_notes, succession
 from node.lease.copy_notes import NO_COPY_NOTE, CopyList, CopyNote
@@ -596,7 +597,7 @@ class LeaseHolder(Struct, kw_only=True):
         remaining = self.until - KILL_BEFORE_EXPIRY_SECONDS - current.sent_at
         if not is_first or remaining < URGENT_RENEWAL_SECONDS:
             return others
-        needed = _quorum(voters) - len(voters & {self.me})
+        needed = quorum_size(len(voters)) - len(voters & {self.me})
         first = self._rounds * needed % len(others) if others else 0
         return [*others[first:], *others[:first]][:needed]
 
@@ -654,9 +655,9 @@ class LeaseHolder(Struct, kw_only=True):
         if _is_excluded(current or self.failed_round):
             return f"waiting for the lease: {self.excluded_by} must stop first"
         granted = len(current.granted) if current else 0
-        if granted >= _quorum(voters):
+        if granted >= quorum_size(len(voters)):
             return "waiting for the lease: new, repaired or rebooted voters need up to a minute"
-        text = f"waiting for the lease: {granted} of {_quorum(voters)} grants"
+        text = f"waiting for the lease: {granted} of {quorum_size(len(voters))} grants"
         denied = current.denied.values() if current else ()
         denials = sorted({each.why for each in denied})
         return f"{text} ({', '.join(denials)})" if denials else text
@@ -666,14 +667,14 @@ class LeaseHolder(Struct, kw_only=True):
         if current is None:
             return
         is_exclusive = current.has_informed_grant or self.valid_lease(now) is not None
-        if is_exclusive and len(current.granted & voters) >= _quorum(voters):
+        if is_exclusive and len(current.granted & voters) >= quorum_size(len(voters)):
             self.until = max(self.until, current.sent_at + self.lease)
             self._collect_notes(current, voters)
             self.excluded_by = ""
             self.open_round = None
             self.next_round_at = now + self._renewal_after
             self.returned_copy_notes = tuple(filter(None, current.copy_notes.values()))
-        elif len(voters - current.denied.keys()) < _quorum(voters):
+        elif len(voters - current.denied.keys()) < quorum_size(len(voters)):
             self.open_round = None
             self.failed_round = current
             backoff = 0.0 if _is_excluded(current) else self.backoff
@@ -689,7 +690,7 @@ class LeaseHolder(Struct, kw_only=True):
         notes = [note for voter, note in current.notes.items() if voter in voters]
         newest = max(notes, default=NO_JOB_RUN_RECORD)
         is_ours = newest == self.note
-        if not is_ours or notes.count(newest) >= _quorum(voters):
+        if not is_ours or notes.count(newest) >= quorum_size(len(voters)):
             self.newest_note = newest
 
     @staticmethod
@@ -699,7 +700,7 @@ class LeaseHolder(Struct, kw_only=True):
         This lets a takeover start as soon as the old lease ends. A malicious quorum member can only
         change when the next request is sent.
         """
-        needed = _quorum(voters) - len(failed.granted & voters)
+        needed = quorum_size(len(voters)) - len(failed.granted & voters)
         waits = sorted(each.left for each in failed.denied.values() if each.left > 0)
         if len(waits) < needed:
             return DENIED_RETRY_DELAY
@@ -717,7 +718,3 @@ def _new_round(now: float) -> _Round:
 def _round_number(now: float) -> int:
     """Return a round number that keeps rising across daemon restarts."""
     return int(now * 1000)
-
-
-def _quorum(voters: frozenset[str]) -> int:
-    return len(voters) // 2 + 1

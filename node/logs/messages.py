@@ -9,8 +9,8 @@ import zlib
 
 import msgspec
 
-from edge import decoding
 from edge.errors import WireError
+from edge.util import decoding
 
 DEVICE_LOG_NAME = "edge-node"
 """The source name of the device's own event log."""

@@ -3,8 +3,8 @@
 import shutil
 import subprocess
 
-from edge.debug_log import debug
 from edge.errors import RuntimeFailure
+from edge.util.debug_log import debug
 
 SEARCH_PATH = "/usr/sbin:/sbin:/usr/bin:/bin"
 TIMEOUT = 30.0  # seconds; enough for a slow, busy board

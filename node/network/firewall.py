@@ -13,7 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from edge.errors import RuntimeFailure
-from edge.units import KIB
+from edge.util.units import KIB
 from node.network import commands, conntrack, nft_table
 from node.network.nft_table import NftTable
 

@@ -5,8 +5,8 @@ from ipaddress import ip_address, ip_network
 
 from msgspec import Struct
 
-from edge import units
 from edge.model.status import WIFI_PROBLEM
+from edge.util import units
 from netmesh.addresses import NetworkState, connected_lan_addresses
 from netmesh.view import MeshView
 from node.device.problems import DeviceProblems

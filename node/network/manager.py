@@ -12,13 +12,13 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from edge.async_events import wait_for_event
 from edge.errors import ConfigError, EdgeError, RuntimeFailure
 from edge.install import oci_hook
 from edge.names import Slot
 from edge.placement import ports
 from edge.services import policy, site_dns
 from edge.services.replica_names import ReplicaNames
+from edge.util.async_events import wait_for_event
 from node.containers import processes
 from node.containers.actions import Stop
 from node.containers.network.network_spec import VethAttachment

@@ -6,9 +6,9 @@ from contextlib import suppress
 
 from msgspec import Struct, field
 
-from edge import files
 from edge.documents import SiteNetwork
 from edge.model.status import WIFI_PROBLEM
+from edge.util import files
 from netmesh import netlink
 from node.containers import written_files
 from node.containers.network.veth_manager import VethManager

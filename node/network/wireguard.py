@@ -15,7 +15,7 @@ from socket import AF_INET, SOCK_DGRAM, socket
 from msgspec import Struct
 
 from edge.errors import RuntimeFailure
-from edge.text_utils import format_host_for_url
+from edge.util.text_utils import format_host_for_url
 from node.network import commands, peers
 from node.network.peers import TunnelPeer
 

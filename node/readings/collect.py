@@ -7,12 +7,12 @@ from typing import NamedTuple
 
 from msgspec import Struct, field
 
-from edge.async_events import wait_for_event
 from edge.model import mqtt_trigger
 from edge.model.metrics import Collect
 from edge.services.egress import Endpoint
 from edge.telemetry import collect_rules, sources
 from edge.telemetry.series import SkippedTopic
+from edge.util.async_events import wait_for_event
 from node.containers.network.veth import ContainerEndpoint
 from node.containers.replica import Container, Replica
 from node.functions.broker_lookup import BrokerAddress

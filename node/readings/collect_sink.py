@@ -12,12 +12,12 @@ from edge.model.metrics import DEFAULT_STALE_AFTER, Collect
 from edge.mqtt.client import MqttClient, MqttMessage, MqttSettings, PublishResult
 from edge.mqtt.filtered_socket import FilteredSocket
 from edge.mqtt.flood_filter import DISCARDED_TOPIC, TOPIC_BUDGET, FloodFilter
-from edge.rate_limit import RateLimit, TokenBucket
 from edge.telemetry import collect_payloads, collect_rules
 from edge.telemetry.collect_rules import CollectedValue, CollectFault, FaultKind, ReceiptTime
 from edge.telemetry.series import SeriesKey
-from edge.text_utils import pluralise
-from edge.units import KIB, MINUTE
+from edge.util.rate_limit import RateLimit, TokenBucket
+from edge.util.text_utils import pluralise
+from edge.util.units import KIB, MINUTE
 from node.readings.recorder import Reading
 from node.readings.slow_clocks import SlowClocks
 

@@ -9,7 +9,7 @@ from contextlib import suppress
 from edge.errors import StoreError
 from edge.telemetry.collect_rules import ReceiptTime
 from edge.telemetry.series import SeriesKey
-from edge.units import HOUR
+from edge.util.units import HOUR
 from node.device.state_files import RunFolder, StateFile, StateFolder
 from node.readings.recorder import Reading, Recorder
 from node.readings.store import SPOOL_INTERVAL

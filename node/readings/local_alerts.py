@@ -21,7 +21,7 @@ from edge.telemetry.excursions import (
     matching_rules,
 )
 from edge.telemetry.series import SeriesKey, SeriesPoint
-from edge.units import MINUTE
+from edge.util.units import MINUTE
 from node.readings import windows
 from node.readings.pipeline import ReadingPipeline
 from node.readings.recorder import Reading

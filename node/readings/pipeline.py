@@ -6,7 +6,7 @@ from typing import Protocol
 from edge.mqtt.events import PublishResult
 from edge.telemetry.excursions import format_series
 from edge.telemetry.series import DEFAULT_SERIES_MAX, SeriesKey
-from edge.units import DAY, HOUR, MINUTE, format_exact_duration
+from edge.util.units import DAY, HOUR, MINUTE, format_exact_duration
 from node.device.problems import DeviceProblems
 from node.readings.recorder import TOO_MANY_SERIES, Recorder
 from node.readings.schedule import SeriesBudget

@@ -3,8 +3,8 @@
 import msgspec
 from msgspec import Struct
 
-from edge import decoding
 from edge.telemetry.series import SeriesKey
+from edge.util import decoding
 from node.readings.recorder import Reading
 
 EXAMPLE = '[{"sensor": "freezer-1", "values": {"temp_c": -18.2}}]'

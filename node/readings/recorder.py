@@ -6,7 +6,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from edge.telemetry.series import SENSOR_NAME_MAX, SeriesKey, is_sensor_name
-from edge.units import DAY, HOUR, MINUTE
+from edge.util.units import DAY, HOUR, MINUTE
 from node.readings import schedule
 from node.readings.schedule import SeriesBudget, SeriesUsage
 from node.readings.store import ReadingStore

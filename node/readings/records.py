@@ -11,7 +11,7 @@ from typing import TypeVar
 
 import msgspec
 
-from edge import decoding, files
+from edge.util import decoding, files
 
 T = TypeVar("T")
 

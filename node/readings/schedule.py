@@ -10,7 +10,7 @@ from typing import NamedTuple, Protocol
 from msgspec import Struct
 
 from edge.telemetry.series import BATCH_MAX_BYTES, SeriesKey
-from edge.units import DAY, HOUR
+from edge.util.units import DAY, HOUR
 from node.readings import windows
 from node.telemetry.budget import MESSAGE_OVERHEAD_BYTES, BandwidthBudget
 

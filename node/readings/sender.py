@@ -11,7 +11,6 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import decoding
 from edge.mqtt.events import PublishResult
 from edge.telemetry.series import (
     BATCH_MAX_BYTES,
@@ -20,7 +19,8 @@ from edge.telemetry.series import (
     SeriesKey,
     StoredBatches,
 )
-from edge.units import HOUR, MINUTE
+from edge.util import decoding
+from edge.util.units import HOUR, MINUTE
 from node.readings import batches, schedule, windows
 from node.readings.schedule import EXCHANGE_BYTES, SeriesBudget
 from node.readings.spool import SpoolPosition

@@ -4,10 +4,10 @@ import asyncio
 from collections.abc import Callable, Mapping
 from random import Random
 
-from edge import files
-from edge.async_events import wait_for_event
 from edge.telemetry import keys, sources
 from edge.telemetry.series import SeriesKey
+from edge.util import files
+from edge.util.async_events import wait_for_event
 from node.desired.agent import Agent
 from node.lazy_service import OptionalService
 from node.readings import posts

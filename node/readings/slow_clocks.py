@@ -9,7 +9,7 @@ from collections import Counter
 from typing import NamedTuple
 
 from edge.telemetry.collect_rules import CollectedValue
-from edge.units import MINUTE
+from edge.util.units import MINUTE
 
 STEADY_PERIOD = MINUTE
 AGE_TOLERANCE = STEADY_PERIOD / 3

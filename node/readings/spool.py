@@ -7,10 +7,10 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from edge import files
 from edge.errors import StoreError
 from edge.telemetry.series import READING_AGE_MAX
-from edge.units import HOUR, KIB, MIB
+from edge.util import files
+from edge.util.units import HOUR, KIB, MIB
 from node.device.state_files import StateFile, StateFolder
 from node.readings import records
 from node.readings.windows import SeriesWindow

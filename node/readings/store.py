@@ -11,11 +11,11 @@ from contextlib import suppress
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import files
 from edge.errors import StoreError
-from edge.rate_limit import RateLimit, TokenBucket
 from edge.telemetry.series import DEFAULT_SERIES_MAX, SeriesKey
-from edge.units import KIB, MIB, MINUTE
+from edge.util import files
+from edge.util.rate_limit import RateLimit, TokenBucket
+from edge.util.units import KIB, MIB, MINUTE
 from node.readings import records, windows
 from node.readings.clock import BootTime, ClockSources, ReadingClock, estimate_boot_time
 from node.readings.spool import CORRECTIONS_FILE, ReadingSpool, SpoolPosition

@@ -6,7 +6,7 @@ tmpfs that holds them (`Vault`).
 
 from collections.abc import Callable, Mapping
 
-from edge import secret_files
+from edge.secrets import secret_files
 from node.containers.actions import Action, Create, ProvideSecrets, Reload, WipeSecrets
 from node.containers.replica import Replica
 from node.containers.runtime import Runtime

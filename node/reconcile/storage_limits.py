@@ -13,7 +13,7 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from edge.errors import EdgeError
-from edge.units import HOUR, MIB
+from edge.util.units import HOUR, MIB
 from node.containers import container_spec
 from node.containers.container_spec import HostSettings
 from node.containers.replica import Container, Replica

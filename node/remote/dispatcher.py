@@ -17,12 +17,12 @@ from functools import partial
 
 from edge import audit
 from edge.errors import ConfigError, EdgeError, TrustError, WireError
-from edge.rate_limit import RateLimit, TokenBucket
 from edge.remote import bodies, frames, handshake, permission
 from edge.remote.channel import RemoteCallChannel, RemoteCallResult
 from edge.remote.frames import RemoteCallFrame
 from edge.remote.handshake import EphemeralKey
 from edge.remote.permission import RemoteCallTarget, VerifiedCommand
+from edge.util.rate_limit import RateLimit, TokenBucket
 from node.lazy_service import OptionalService
 from node.remote import call as calls
 from node.remote.call import HandlerContext, HandlerSpec, RemoteCall

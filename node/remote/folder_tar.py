@@ -15,7 +15,7 @@ from itertools import islice
 from pathlib import Path
 
 from edge.errors import RuntimeFailure
-from edge.units import KIB
+from edge.util.units import KIB
 from node.containers import podman_api
 
 SKIPPED_BY_PODMAN = frozenset({"dev", "proc", "sys"})

@@ -1,9 +1,9 @@
 """Handles ``image-out``: sends an image back, for a hub that has lost it."""
 
-from edge import workers
 from edge.errors import StoreError, TrustError
 from edge.remote.bodies import ImageRequest
 from edge.remote.permission import RemoteCallTarget
+from edge.util import workers
 from node.remote.call import RemoteCall
 from node.remote.stream import CallStream
 

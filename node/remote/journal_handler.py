@@ -4,10 +4,10 @@ import asyncio
 import time
 from contextlib import suppress
 
-from edge import files
 from edge.errors import ConfigError, RuntimeFailure
 from edge.remote.bodies import JournalRequest
-from edge.units import KIB, MIB
+from edge.util import files
+from edge.util.units import KIB, MIB
 from node.remote.call import RemoteCall
 from node.remote.stream import CallStream
 

@@ -12,7 +12,7 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from edge.errors import EdgeError, RuntimeFailure
-from edge.units import HOUR
+from edge.util.units import HOUR
 from node.failover.loop import FailoverLoop
 from node.replication.constraints import DecidedUnit
 from node.replication.inputs import BackupInput, RestoreProgress, UnitDecision, UnitInput

@@ -7,7 +7,6 @@ from pathlib import Path
 import msgspec
 from msgspec.structs import asdict, replace
 
-from edge import decoding, files
 from edge.errors import ConfigError, EdgeError
 from edge.remote.bodies import (
     ListedPoint,
@@ -18,6 +17,7 @@ from edge.remote.bodies import (
     VolumeRequest,
     VolumeVersion,
 )
+from edge.util import decoding, files
 from node.replication import podman_volumes, startup, versions
 from node.replication.engine.jobs import (
     BACKUPS_FOLDER,

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from edge.model.handovers import REPORTED_HANDOVERS_MAX, Handover, HandoverState
 from edge.replication_fields import MAX_UNIT_REPLICAS
-from edge.units import DAY, HOUR
+from edge.util.units import DAY, HOUR
 from node.replication.inputs import UnitInput
 
 RETENTION = DAY

@@ -14,10 +14,11 @@ from typing import Annotated, TypeVar
 import msgspec
 from msgspec import Meta, Struct
 
-from edge import decoding, sealing
+from edge import sealing
 from edge.errors import EdgeError, TemporaryError, WireError
 from edge.names import KeyText, Short
 from edge.sealing import PairKey, SecretKey
+from edge.util import decoding
 from node.desired.agent import Agent
 from node.replication.engine.jobs import MESSAGE_MAX_BYTES
 from node.replication.orders import SyncOffer

@@ -13,8 +13,8 @@ import msgspec
 from msgspec import Meta, Struct
 from msgspec.structs import replace
 
-from edge import decoding
 from edge.names import Counter
+from edge.util import decoding
 from netmesh.wire import GOSSIP_BODY_MAX
 from node.replication.lineage import Position, Takeover
 from node.replication.models import Unit

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import msgspec
 
-from edge import workers
-from edge.workers import SocketWorker
+from edge.util import workers
+from edge.util.workers import SocketWorker
 from node.replication.engine import jobs
 from node.replication.engine.jobs import JobRequest, JobResult, PauseNotice
 

@@ -4,7 +4,7 @@ from msgspec.structs import replace
 
 from edge.errors import ConfigError
 from edge.remote.bodies import PromoteVolumeRequest
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 from node.replication import divergence, outdated, primary, standby, waiting
 from node.replication.inputs import RecordChange, UnitInput
 from node.replication.lineage import Lineage, Takeover, epoch_hash

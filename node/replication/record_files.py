@@ -15,7 +15,7 @@ import msgspec
 from msgspec.structs import replace
 
 from edge.errors import StoreError
-from edge.units import MIB
+from edge.util.units import MIB
 from node.device.state_files import StateFile
 from node.failover.state_store import HISTORY_FILE_NAME, REPLICATION_FILE_NAME, FailoverStore
 from node.replication.handover_log import HandoverLog

@@ -11,7 +11,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.replication_fields import PointReason
-from edge.units import DAY
+from edge.util.units import DAY
 from node.replication.models import Snapshot, VolumeSpec
 
 MAX_AGE = 7 * DAY

@@ -8,7 +8,7 @@ from collections.abc import Collection
 from msgspec import Struct, field
 
 from edge.model.replication import CopyStatus, Replicate
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 from node.replication.inputs import UnitInput
 from node.replication.models import NO_SPACE
 from node.replication.orders import OrderResult

@@ -9,7 +9,7 @@ import hashlib
 
 from msgspec.structs import replace
 
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 from node.replication import outdated, waiting
 from node.replication.inputs import UnitDecision, UnitInput
 from node.replication.lineage import Position

@@ -9,7 +9,7 @@ from msgspec import Struct, field
 
 from edge.errors import EdgeError
 from edge.placement.volumes import all_named_volumes
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 from node.containers.podman_api import run_in_thread
 from node.desired.volume_inventory import VOLUME_USAGE_FILE
 from node.disk.reserve import Reserve

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from edge import disk_space
 from edge.model.replication import NAMED_TAIL_VOLUMES_MAX, REPORTED_TAILS_MAX, TailStatus
-from edge.units import MIB
+from edge.util.units import MIB
 from node.containers.stored_volumes import StoredVolume
 from node.disk.rules import Space
 

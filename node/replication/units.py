@@ -21,7 +21,7 @@ from edge.names import (
 )
 from edge.placement import colocation, data_moves, slot_kinds, volumes
 from edge.replication_fields import MAX_UNIT_REPLICAS, MAX_UNIT_VOLUMES
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 from node.replication.inputs import MoveRequest, RevisionInfo
 from node.replication.models import Unit
 

@@ -8,7 +8,7 @@ deployment, such as a migration job, requests that restore point through its not
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge.units import HOUR
+from edge.util.units import HOUR
 from node.replication.inputs import RevisionInfo, UnitInput
 from node.replication.models import Marks
 from node.replication.records import UnitRecord

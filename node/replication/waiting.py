@@ -3,9 +3,9 @@
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import units
 from edge.conditions import Promotion
 from edge.model.replication import Replicate
+from edge.util import units
 from node.replication.inputs import UnitDecision, UnitInput
 from node.replication.models import Snapshot
 

@@ -11,8 +11,8 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta, Struct
 
-from edge import decoding
 from edge.names import Counter, Name
+from edge.util import decoding
 
 GOSSIP_KEY_PREFIX = "switch:"
 """The prefix of the gossip key for a deployment's update state; its name follows."""

@@ -1,7 +1,7 @@
 """The bounded history of revisions that failed on this device.
 
 The newest few failures of each replica are kept. A few also keep their last log lines: as
-plain text for the device, and encrypted (`edge.sealed_text`) for reports.
+plain text for the device, and encrypted (`edge.secrets.sealed_text`) for reports.
 """
 
 from collections.abc import Iterable, Mapping
@@ -10,7 +10,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.model import Failure, SealedText
-from edge.text_utils import sanitise_output
+from edge.util.text_utils import sanitise_output
 
 MAX_FAILURES_PER_REPLICA = 4
 MAX_REASON_LENGTH = 300  # characters

@@ -11,13 +11,14 @@ from contextlib import suppress
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from edge import sealed_text, trust
+from edge import trust
 from edge.documents import Assignment, Deployment
 from edge.errors import EdgeError, StoreError
 from edge.model import Failure, ReplicaPlace, SealedText
 from edge.names import deployment_of
 from edge.rollout.shapes import Window
 from edge.rollout.waves import spread_key
+from edge.secrets import sealed_text
 from edge.trust import Ledger
 from node.device.device import Device
 from node.device.state_files import StateFile

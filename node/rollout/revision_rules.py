@@ -25,8 +25,8 @@ from edge.names import deployment_of
 from edge.rollout import windows
 from edge.rollout.shapes import Rollout, Window
 from edge.rollout.waves import spread_key, wave_of
-from edge.text_utils import pluralise
 from edge.trust import evidence, moved_canaries
+from edge.util.text_utils import pluralise
 from node.rollout.health_reports import PeerHealthReports
 
 DeploymentsByRevision = Mapping[tuple[str, int], Deployment]

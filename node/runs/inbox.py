@@ -9,10 +9,10 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from edge import files
 from edge.errors import StoreError
 from edge.model import MESSAGE_MAX
-from edge.units import KIB, MIB
+from edge.util import files
+from edge.util.units import KIB, MIB
 from node.containers.replica import TriggerMessage
 from node.runs.record import MAX_MESSAGE_NUMBER_DIGITS
 

@@ -7,7 +7,7 @@ from edge.model import ReplicaState
 from edge.model.jobs import JobStatus
 from edge.rollout import windows
 from edge.runs import schedule
-from edge.units import DAY, HOUR, MINUTE
+from edge.util.units import DAY, HOUR, MINUTE
 from node.containers.replica import JobAttempt
 from node.runs import state_machine
 from node.runs.record import JobRecord, JobRun

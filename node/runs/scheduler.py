@@ -14,12 +14,12 @@ from typing import Protocol, Unpack
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from edge import files
 from edge.errors import ConfigError, RuntimeFailure, StoreError
 from edge.events.details import DeviceEventFields
 from edge.model.handovers import ATTEMPTS_LIMIT, REPORTED_HANDOVERS_MAX, ReleasedJob, RunAttempts
 from edge.names import Slot, deployment_of
 from edge.runs import attempts, dependencies
+from edge.util import files
 from node.containers.config import run_files, run_mounts
 from node.containers.replica import Container, Replica, TriggerMessage
 from node.device.state_files import StateFile, StateFolder

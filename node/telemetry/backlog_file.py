@@ -8,9 +8,9 @@ depends on metrics. Lines torn by a power cut are skipped.
 from collections.abc import Iterable
 from pathlib import Path
 
-from edge import files
 from edge.errors import StoreError
 from edge.telemetry import messages
+from edge.util import files
 from node.telemetry.backlog import BacklogEntry
 
 BACKLOG_FILE = "telemetry.jsonl"

@@ -8,7 +8,7 @@ often, and its data use stays the same.
 import math
 from dataclasses import dataclass
 
-from edge.units import DAY
+from edge.util.units import DAY
 
 BUCKET_CAPACITY_DAYS = 0.25
 """Days of unused bandwidth budget that can be saved up. The cap protects a monthly limit."""

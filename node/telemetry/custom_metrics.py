@@ -10,8 +10,8 @@ import re
 import msgspec
 from msgspec import Struct
 
-from edge import decoding
 from edge.telemetry import keys, messages
+from edge.util import decoding
 
 REQUEST_MAX_BYTES = 8 * 1024
 MAX_CUSTOM_METRICS = 32

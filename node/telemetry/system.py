@@ -11,7 +11,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from edge.units import KIB
+from edge.util.units import KIB
 
 MILLI_FACTOR = 1000.0
 SECTOR_BYTES = 512  # bytes, whatever the disk reports (Documentation/block/stat.rst)

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from msgspec import Struct, field
 
-from edge import files
+from edge.util import files
 from node.containers.replica import Container
 from node.telemetry import cgroups, system
 

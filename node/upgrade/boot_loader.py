@@ -10,9 +10,9 @@ from typing import Protocol
 
 from msgspec import Struct
 
-from edge import files
 from edge.install import system
 from edge.upgrades.deadlines import BOOT_ATTEMPTS
+from edge.util import files
 
 ROOT_PARAMETER = "root=PARTLABEL=tutti-root-"
 OTHER_SLOT = {"a": "b", "b": "a"}

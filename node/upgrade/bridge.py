@@ -12,10 +12,10 @@ from typing import Any
 
 import msgspec
 
-from edge import files
 from edge.errors import EdgeError
 from edge.upgrades import releases
 from edge.upgrades.bridge import OLD_SCHEMA, BridgeOrder
+from edge.util import files
 from node import settings
 from node.upgrade import boot_loader
 from node.upgrade.exchange import Exchange

@@ -5,9 +5,9 @@ Tutti 0.3.0 does not put them into its health snapshot, so its event log stands 
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from edge import legacy_status
 from edge.model import DeviceProblem, Facts
 from edge.services import firewalls
+from edge.status import legacy_status
 from edge.upgrades import releases
 from node.device.event import Event
 from node.upgrade.messages import NETWORK_KINDS

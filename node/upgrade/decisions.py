@@ -7,10 +7,10 @@ from msgspec import Struct
 
 from edge.documents import Report
 from edge.documents.upgrades import REASON_MAX, Release, Upgrade, UpgradePermit, UpgradeStatus
-from edge.text_utils import join_truncated
-from edge.units import MIB
 from edge.upgrades import releases, waves
 from edge.upgrades.states import UpgradeState
+from edge.util.text_utils import join_truncated
+from edge.util.units import MIB
 from node.upgrade.messages import Record
 
 NEWER_UPGRADE = (

@@ -8,12 +8,12 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import workers
 from edge.blobs.image_index import Layer, sha256_digest
 from edge.disk_space import DISK_RESERVE
 from edge.documents.upgrades import Release
 from edge.errors import TemporaryError
 from edge.upgrades import releases
+from edge.util import workers
 from node.images.source_config import Claim, ClaimHook, SourceConfig
 from node.upgrade import local_blobs
 from node.upgrade.download_job import DownloadJob

@@ -13,14 +13,14 @@ from threading import Lock
 import msgspec
 from msgspec.structs import replace
 
-from edge import files, text_utils
 from edge.blobs import packs
 from edge.blobs.image_index import Layer
 from edge.blobs.packs import PIECE_BYTES, InvalidPackError, TruncatedPackError
 from edge.blobs.source import PackSource
 from edge.blobs.stored_layers import StoredFile
 from edge.errors import EdgeError, RequestError, StoreError, TemporaryError, WireError
-from edge.units import format_size
+from edge.util import files, text_utils
+from edge.util.units import format_size
 from node.images.registry_proxy import pack_sources
 from node.images.registry_proxy.pack_download import PackDownload, is_intact
 from node.images.source_config import HubSourceConfig

@@ -2,8 +2,9 @@
 
 from contextlib import suppress
 
-from edge import __version__, files
+from edge import __version__
 from edge.errors import StoreError
+from edge.util import files
 from node.desired.agent import Agent
 from node.upgrade import decisions
 from node.upgrade.exchange import Exchange

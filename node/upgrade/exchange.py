@@ -7,9 +7,9 @@ from typing import TypeVar
 import msgspec
 from msgspec import Struct
 
-from edge import decoding, files
 from edge.errors import StoreError
-from edge.units import MIB
+from edge.util import decoding, files
+from edge.util.units import MIB
 from node.device import journal
 from node.device.event import Event
 from node.settings import UPDATER_FOLDER, Settings

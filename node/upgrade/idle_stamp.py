@@ -10,9 +10,9 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from edge import files
 from edge.errors import EdgeError
-from edge.units import MIB
+from edge.util import files
+from edge.util.units import MIB
 from node.upgrade.updater import Updater
 
 STAMP_FILE = "idle.stamp"

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import msgspec
 
-from edge import decoding
 from edge.blobs.stored_layers import StoredFile
 from edge.documents.upgrades import Release, Upgrade
 from edge.upgrades import releases
+from edge.util import decoding
 from node.upgrade.exchange import Exchange
 
 BOOT_FOLDER = Path("/efi")

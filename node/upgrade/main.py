@@ -9,11 +9,11 @@ from functools import partial
 from pathlib import Path
 
 import edge
-from edge import files
 from edge.documents import Upgrade
 from edge.errors import ConfigError, EdgeError, TrustError
 from edge.install import release_paths, system
 from edge.trust import Accepted, Ledger, authority, judge
+from edge.util import files
 from node import settings
 from node.boot import bootcount, selftest
 from node.device import device, systemd

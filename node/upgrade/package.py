@@ -8,14 +8,14 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
-from edge import files
 from edge.blobs.image_index import sha256_digest
 from edge.documents.upgrades import Release
 from edge.errors import ConfigError
 from edge.install import depends, system, unpack
 from edge.install.release_store import NODE_STORE, ReleaseStore, read_link, write_link
-from edge.units import MIB
 from edge.upgrades import releases
+from edge.util import files
+from edge.util.units import MIB
 from node.upgrade import self_test
 from node.upgrade.exchange import read_json
 from node.upgrade.installer import Installed

@@ -10,9 +10,9 @@ from contextlib import suppress
 import msgspec
 from msgspec import Struct
 
-from edge import files
 from edge.errors import ConfigError, StoreError
 from edge.remote.bodies import REBOOT_DEADLINE, RebootProgress, RebootRequest
+from edge.util import files
 from node.containers.probes import Prober
 from node.failover.service import FailoverService
 from node.reboot.coordinator import Coordinator

@@ -10,8 +10,7 @@ from typing import Literal
 
 from msgspec.structs import replace
 
-from edge import __version__, files, site_features
-from edge.async_events import wait_for_event
+from edge import __version__, site_features
 from edge.documents import schemas
 from edge.documents.upgrades import Upgrade
 from edge.errors import ConfigError, EdgeError, StoreError
@@ -19,6 +18,8 @@ from edge.names import Slot
 from edge.trust import authority
 from edge.upgrades import deadlines, releases
 from edge.upgrades.states import UpgradeState
+from edge.util import files
+from edge.util.async_events import wait_for_event
 from node.lazy_service import OptionalService
 from node.network import wireguard
 from node.upgrade import capabilities, decisions, events, local_blobs

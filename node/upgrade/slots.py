@@ -13,13 +13,13 @@ from typing import BinaryIO
 
 import msgspec
 
-from edge import decoding, files
 from edge.documents.upgrades import Release, ReleaseBlob
 from edge.errors import ConfigError, Damaged
 from edge.install import system
-from edge.units import MIB
 from edge.upgrades import deadlines, releases
 from edge.upgrades.tryboot import AUTOBOOT_FILE
+from edge.util import decoding, files
+from edge.util.units import MIB
 from node.boot.bootcount import TRIAL_PARAMETER
 from node.upgrade import boot_loader, self_test
 from node.upgrade.boot_loader import OTHER_SLOT, ROOT_PARAMETER, BootLoader, SystemdBoot

@@ -10,11 +10,11 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from edge import decoding
 from edge.documents.upgrades import Release
 from edge.errors import Damaged
 from edge.install import system
 from edge.upgrades import releases, tryboot
+from edge.util import decoding
 from node.boot.bootcount import TRIAL_PARAMETER
 from node.upgrade.boot_loader import OTHER_SLOT, ROOT_PARAMETER
 

@@ -16,13 +16,14 @@ from contextlib import suppress
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from edge import documents, envelope, errors, files, sealing, tls
+from edge import documents, envelope, errors, sealing, tls
 from edge.documents import CertificateRequest, Member, Trust, Voucher
 from edge.errors import ConfigError, RequestError, StoreError, TrustError, Unreachable, WireError
 from edge.joinfile import JoinFile
 from edge.names import LABEL_MAX, NAME_RULE, NO_DEVICE, is_name
 from edge.trust import Accepted, Head, Known, Ledger, Refused, authority, judge
 from edge.trust.ledger import root_fingerprint
+from edge.util import files
 from node.device.device import Device
 from node.uplink import hub_discovery
 from node.uplink.https import HubApi

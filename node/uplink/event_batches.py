@@ -7,8 +7,8 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.events.details import SUMMARY_CAUSE, rate_limit_group
-from edge.rate_limit import RateLimit
-from edge.text_utils import pluralise
+from edge.util.rate_limit import RateLimit
+from edge.util.text_utils import pluralise
 from node.device.event import Event
 
 EVENT_BATCH_SIZE = 100

@@ -14,9 +14,10 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from edge import decoding, envelope
-from edge.debug_log import debug
+from edge import envelope
 from edge.errors import RequestError
+from edge.util import decoding
+from edge.util.debug_log import debug
 from edge.web import addresses, client
 
 IDLE_TIMEOUT = 10.0

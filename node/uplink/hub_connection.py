@@ -18,7 +18,6 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from edge import documents, tls, topics
-from edge.async_events import wait_for_event
 from edge.documents import HubSite, Report, schemas
 from edge.errors import ConfigError, EdgeError, StoreError, WireError
 from edge.events import details
@@ -27,9 +26,10 @@ from edge.mqtt.client import MqttClient
 from edge.mqtt.events import Connected, Disconnected, MqttMessage, PublishResult
 from edge.mqtt.messages import ConnectionState, NodeStatus
 from edge.names import FleetName, NodeName
-from edge.rate_limit import TokenBucket
 from edge.telemetry import messages
-from edge.text_utils import format_host_for_url
+from edge.util.async_events import wait_for_event
+from edge.util.rate_limit import TokenBucket
+from edge.util.text_utils import format_host_for_url
 from netmesh import addresses, netlink
 from node.desired.agent import Agent
 from node.desired.report_size import fit_report

@@ -8,9 +8,9 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from edge import files
 from edge.names import FleetName
 from edge.trust import Ledger
+from edge.util import files
 from netmesh.mdns import discovery
 from node.device import systemd
 

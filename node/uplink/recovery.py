@@ -6,9 +6,10 @@ selects documents that any hub of the fleet may read, and they go only to the hu
 
 from collections.abc import Callable, Container, Iterable, Iterator
 
-from edge import decoding, envelope, units
+from edge import envelope
 from edge.mqtt.messages import Question
 from edge.trust.versions import VERSION_JUMP_MAX
+from edge.util import decoding, units
 
 MAX_REQUESTED_DOCUMENTS = 256  # per request
 MAX_MESSAGE_BYTES = envelope.BUNDLE_MAX - 8 * 1024

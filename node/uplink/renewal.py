@@ -12,9 +12,10 @@ import asyncio
 
 from msgspec import Struct
 
-from edge import tls, workers
-from edge.async_events import wait_for_event
+from edge import tls
 from edge.errors import EdgeError
+from edge.util import workers
+from edge.util.async_events import wait_for_event
 from node.desired.agent import Agent
 from node.settings import Settings
 from node.uplink.hub_connection import HubConnection

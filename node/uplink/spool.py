@@ -8,8 +8,9 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from edge import envelope, files
+from edge import envelope
 from edge.errors import StoreError
+from edge.util import files
 
 SPOOL_FILE = "learned.json"
 

@@ -17,7 +17,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from edge.lab.board import disk
-from edge.units import MIB
+from edge.util.units import MIB
 from tests.bench import fleet as fleets
 from tests.bench import measure, usage
 from tests.bench.fleet import Fleet

@@ -25,7 +25,7 @@ from msgspec import Struct
 
 from edge.lab.controller import LabController
 from edge.lab.layout import LabMachine
-from edge.units import DAY
+from edge.util.units import DAY
 from hub.store.connect import SQLITE_FILE
 from hub.telemetry.cost import MESSAGE_OVERHEAD_BYTES
 from node.settings import UPLINK_PROFILES

@@ -28,7 +28,7 @@ from pathlib import Path
 from random import Random
 
 from edge.image.package.debian import NODE_PACKAGE
-from edge.units import MIB
+from edge.util.units import MIB
 from node.replication.process import COMMAND
 from tests.bench import measure, packages, takeover
 from tests.bench.measure import BenchFailed, Measurement, Report, Target

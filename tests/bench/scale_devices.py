@@ -37,7 +37,7 @@ from edge.model.replication import REPLICATION_FEATURE, VERSIONS_FEATURE
 from edge.mqtt.connection import LastWill, MqttSettings
 from edge.names import FleetName, NodeName
 from edge.sealing import OpeningKey, SigningKey
-from edge.secret_files import SECRET_FILES_FEATURE
+from edge.secrets.secret_files import SECRET_FILES_FEATURE
 from edge.telemetry import messages
 from edge.trust.device_rules import device_id
 from node.failover.reporting.site_view import MAX_NEIGHBOURS_PER_REPORT

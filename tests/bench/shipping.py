@@ -24,9 +24,9 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from statistics import median
 
-from edge import files
 from edge.lab import podman
 from edge.lab.layout import LabMachine
+from edge.util import files
 from tests.bench import fleet as fleets
 from tests.bench import measure, shipping_inputs, shipping_memory, uplink
 from tests.bench.fleet import Fleet

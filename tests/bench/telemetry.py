@@ -26,8 +26,8 @@ import msgspec
 
 from edge.ctl.fleet.fleet import open_fleet
 from edge.telemetry.series import BatchSeries, SeriesBatch
-from hub.series.database import METRICS_FILE
-from hub.series.tables import BUCKET_SECONDS
+from hub.readings.database import METRICS_FILE
+from hub.readings.tables import BUCKET_SECONDS
 from node.readings.sender import CLOSE_DELAY_RANGE
 from tests.bench import measure, plan, scale, telemetry_device, telemetry_page, usage
 from tests.bench.hub import DEVICES_PER_SITE

@@ -14,7 +14,7 @@ import time
 from pathlib import Path
 
 from edge.telemetry import aggregation, keys
-from edge.units import DAY
+from edge.util.units import DAY
 from node.settings import UPLINK_PROFILES, UplinkType
 from node.telemetry.budget import wire_size
 from node.telemetry.loop import MetricsReporter

@@ -14,9 +14,9 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from edge import files
 from edge.image.content.debian import BLOB_FILES
 from edge.image.package.debian import NODE_PACKAGE
+from edge.util import files
 from node.images.sharing import service as sharing
 from node.upgrade import download
 from tests.bench import measure, packages, upgrade_inputs

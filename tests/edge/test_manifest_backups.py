@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from edge import backups, manifest, placement, secret_rotation, secret_values
+from edge import backups, manifest, placement, secret_rotation
 from edge.ctl.apply import export, pins
 from edge.ctl.deploy.revisions import site_checks
 from edge.ctl.secrets import login_recipients, recipients
@@ -11,6 +11,7 @@ from edge.errors import ManifestError
 from edge.model import Serve
 from edge.placement import Ask, Load, NodeView
 from edge.rollout import replacement
+from edge.secrets import secret_values
 from edge.services import policy
 from tests.support import builders as a
 

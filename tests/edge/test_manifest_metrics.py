@@ -5,13 +5,15 @@ import tomllib
 import jsonschema
 import pytest
 
-from edge import manifest, revision_diff, secret_values
+from edge import manifest
 from edge.ctl.apply import export
 from edge.documents import schemas
 from edge.errors import ManifestError
 from edge.manifest import json_schema
 from edge.model.metrics import AlertRule, Collect
+from edge.secrets import secret_values
 from edge.services import egress
+from edge.status import revision_diff
 from tests.support import builders as a
 from tests.support import compose_files
 

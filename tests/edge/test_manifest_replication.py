@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from edge import manifest, revision_diff
+from edge import manifest
 from edge.ctl.apply import export
 from edge.ctl.commands import scale
 from edge.ctl.deploy.fitting import downgrade
@@ -11,6 +11,7 @@ from edge.ctl.deploy.revisions import overrides
 from edge.ctl.output.exits import CommandExit
 from edge.errors import ConfigError, ManifestError
 from edge.model.replication import Replicate
+from edge.status import revision_diff
 from tests.support import builders
 
 IMAGE = 'image = "r.example/a:1"\n'

@@ -9,7 +9,7 @@ from edge.documents import schemas
 from edge.errors import ManifestError
 from edge.model import Hours, Workload
 from edge.rollout import replacement
-from edge.units import HOUR, KIB
+from edge.util.units import HOUR, KIB
 from tests.support import builders as a
 
 MANIFEST = """name = "energy"

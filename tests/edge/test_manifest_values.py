@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from edge import documents, envelope, manifest, placement, revision_diff
+from edge import documents, envelope, manifest, placement
 from edge.ctl.apply import export
 from edge.ctl.deploy.fitting import running_values
 from edge.ctl.deploy.loading import manifests
@@ -16,6 +16,7 @@ from edge.documents import schemas
 from edge.errors import ConfigError, ManifestError
 from edge.placement import NodeView
 from edge.rollout import replacement
+from edge.status import revision_diff
 from node.desired import desired_replicas
 from node.rollout.limits import DeviceStatus
 from tests.support import builders as a

@@ -6,10 +6,11 @@ import shutil
 
 import pytest
 
-from edge import envelope, files, sealing, tls
+from edge import envelope, sealing, tls
 from edge.documents import KeySet
 from edge.errors import StoreError
 from edge.model import Held
+from edge.util import files
 from hub import daemon, rekey
 from hub.intake import certificates
 from hub.keys import identity

@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 
 from edge.lab.controller import LabController
-from edge.units import MIB
+from edge.util.units import MIB
 from node.replication.engine.copy_store import JOURNAL_FILE, PARTIAL_JOURNAL_FILE, SNAPSHOT_FILE
 from node.replication.engine.freezer import NOTE_PREFIX
 from node.replication.engine.jobs import STORE_FOLDER

@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from edge.errors import RuntimeFailure
-from edge.units import DAY, MIB
+from edge.util.units import DAY, MIB
 from node.backup.restore_choice import StartEmpty
 from tests.support import backup_hub, restic
 from tests.support.backup_device import PASSWORD, BackupDevice

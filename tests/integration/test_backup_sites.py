@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from edge.units import MIB
+from edge.util.units import MIB
 from node.device.device import open_device_state
 from node.settings import Settings
 from tests.integration.test_node_replace import cut_power, install_new_hardware

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from edge.units import MIB
+from edge.util.units import MIB
 from tests.integration.test_collect_messages import FLOODS, resident_bytes, send
 from tests.integration.test_functions import fill
 from tests.support import manual_node, mqtt_packets, site_broker

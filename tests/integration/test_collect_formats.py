@@ -8,7 +8,7 @@ from datetime import datetime
 
 import pytest
 
-from edge.units import DAY, HOUR
+from edge.util.units import DAY, HOUR
 from hub.alerts.notifications import delivery
 from node.readings import collect_sink
 from tests.support import labs, manual, receivers, sensor_messages

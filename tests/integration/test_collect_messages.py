@@ -15,7 +15,7 @@ import pytest
 from edge.model.metrics import Collect
 from edge.model.mqtt_trigger import parse_trigger_url
 from edge.services.egress import EgressPolicy
-from edge.units import MIB
+from edge.util.units import MIB
 from node.functions.broker_access import BrokerAccess
 from node.functions.broker_lookup import BrokerAddress
 from node.functions.mqtt_trigger import MqttTrigger

@@ -2,7 +2,7 @@
 
 import base64
 
-from edge import debug_log
+from edge.util import debug_log
 from tests.support import labs
 
 SECRET = "correct-horse-battery-staple"

@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pytest
 
-from edge.units import MIB
+from edge.util.units import MIB
 from node.device.store import StateStore
 from node.disk import rules
 from node.disk.reserve import Reserve

@@ -7,7 +7,7 @@ from contextlib import ExitStack
 import pytest
 
 from edge.install.purge import STOP_DNS_SCRIPT
-from edge.workers import EXIT_WITH_PARENT_WRAPPER
+from edge.util.workers import EXIT_WITH_PARENT_WRAPPER
 from tests.support import dns, small_network
 from tests.support.labs import wait
 from tests.support.small_network import DEVICE_ADDRESS

@@ -1,4 +1,4 @@
-"""`edge.files` under power cuts and a full disk. Needs root.
+"""`edge.util.files` under power cuts and a full disk. Needs root.
 
 A power cut is simulated by copying the image of a mounted ext4 while the writer is stopped, so the
 copy lacks unsynced data. Mounting the copy simulates the boot.
@@ -19,8 +19,8 @@ from random import Random
 
 import pytest
 
-from edge import files
 from edge.errors import StoreError
+from edge.util import files
 from tests.support import seeds
 
 IMAGE_SIZE = 8 * 1024 * 1024
@@ -33,7 +33,7 @@ OPTIONS = "loop,commit=300"
 WRITER = """
 import sys
 from pathlib import Path
-from edge import files
+from edge.util import files
 from tests.integration.test_files_power import content, record_progress
 path, count = Path(sys.argv[1]), Path(sys.argv[2])
 number = 0

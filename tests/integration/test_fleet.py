@@ -15,8 +15,9 @@ from pathlib import Path
 import pytest
 import yaml
 
-from edge import __version__, secret_files
+from edge import __version__
 from edge.ctl.integrations.prometheus import CONFIG_FILE
+from edge.secrets import secret_files
 from tests.support import labs, registries, scripted_registry
 from tests.support.labs import Lab, wait
 from tests.support.leak_search import contains_secret, content

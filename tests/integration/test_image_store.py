@@ -14,7 +14,7 @@ from edge.blobs.hub_client import BlobClient
 from edge.ctl.build import upload
 from edge.ctl.output import terminal
 from edge.errors import RequestError
-from edge.units import DAY, MIB
+from edge.util.units import DAY, MIB
 from hub.blobs.collector import GarbageCollector
 from hub.blobs.store import USAGE_FILE, BlobStore
 from tests.support import real_hub, two_hubs

@@ -19,7 +19,7 @@ import pytest
 
 from edge.ctl.home import keys
 from edge.ctl.output.exits import ExitCode
-from edge.units import DAY
+from edge.util.units import DAY
 from hub.keys import authority, identity
 from tests.integration.test_upgrade import FIRST_RELEASE, RELEASE_0_4, check_out
 from tests.support import builders, manual, runbooks

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from edge.units import MIB
+from edge.util.units import MIB
 from node.replication.engine.copy_store import RESERVED_BYTES
 from node.replication.engine.jobs import STORE_FOLDER
 from tests.integration import test_volume_versions as versions

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from edge import files
+from edge.util import files
 from hub.daemon import LOCK_FILE
 from hub.store.connect import SQLITE_FILE
 from tests.support import programs

@@ -20,7 +20,7 @@ from edge.blobs.image_index import ImageIndex, Layer
 from edge.bundles import layout, writer
 from edge.errors import EdgeError, TemporaryError, WireError
 from edge.sealed_socket import SealedChannel
-from edge.workers import SocketWorker
+from edge.util.workers import SocketWorker
 from node.images.sharing import channel, messages
 from node.images.sharing.client import NeighbourClient, TransferLimits
 from node.images.sharing.messages import Question

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from edge import documents, files, trust
+from edge import documents, trust
 from edge.ctl import main
 from edge.ctl.fleet import bootstrap
 from edge.ctl.fleet.fleet import open_fleet
@@ -26,7 +26,8 @@ from edge.ctl.secrets import registry_logins
 from edge.documents import KeySet
 from edge.errors import StoreError, WireError
 from edge.sealing import SigningKey
-from edge.units import DAY, MIB
+from edge.util import files
+from edge.util.units import DAY, MIB
 from tests.integration.test_departures import boot_card
 from tests.support import fake_devices, hubs, programs, registries
 from tests.support.remote_access import Terminal

@@ -13,7 +13,7 @@ from contextlib import closing
 import pytest
 
 from edge.tls import Validity
-from edge.units import DAY
+from edge.util.units import DAY
 from hub.dashboard import certificate
 from hub.dashboard.guest_access import GUEST_COOKIE_NAME
 from hub.keys import authority

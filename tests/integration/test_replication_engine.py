@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from edge.units import MIB
+from edge.util.units import MIB
 from node.replication import process
 from node.replication.engine import jobs, snapshots
 from node.replication.engine.jobs import JobRequest

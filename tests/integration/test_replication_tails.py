@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from edge.units import MIB
+from edge.util.units import MIB
 from node.replication.engine.jobs import STORE_FOLDER
 from tests.support import labs
 from tests.support.disks_and_cgroups import run

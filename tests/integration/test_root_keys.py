@@ -12,7 +12,7 @@ from dataclasses import replace
 import pytest
 from msgspec import structs
 
-from edge import files, joinfile
+from edge import joinfile
 from edge.ctl import main
 from edge.ctl.commands import image
 from edge.ctl.fleet.fleet import open_fleet
@@ -21,6 +21,7 @@ from edge.ctl.hub.http_client import HubConnection
 from edge.ctl.output.exits import ExitCode
 from edge.errors import Unreachable
 from edge.trust import hubkeys
+from edge.util import files
 from node.device.device import open_device_state
 from node.settings import Settings
 from node.uplink import enrol

@@ -14,7 +14,7 @@ import pytest
 from edge.model import MESSAGE_MAX
 from edge.model.mqtt_trigger import parse_trigger_url
 from edge.services.egress import EgressPolicy
-from edge.units import DAY
+from edge.util.units import DAY
 from node.functions.broker_access import BrokerAccess
 from node.functions.broker_lookup import BrokerAddress
 from node.functions.inbox_sink import InboxSink

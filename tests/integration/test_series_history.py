@@ -8,7 +8,7 @@ import pytest
 
 from edge import topics
 from edge.mqtt.events import MqttMessage
-from edge.units import MIB
+from edge.util.units import MIB
 from tests.support import builders, fake_devices, hubs, real_hub, registries
 from tests.support.disks_and_cgroups import tmpfs
 from tests.support.real_hub import FLEET

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from edge.ctl.integrations import prometheus
 from edge.mqtt.events import PublishResult
 from edge.telemetry.series import SeriesKey
-from edge.units import DAY, HOUR, MINUTE
+from edge.util.units import DAY, HOUR, MINUTE
 from node.readings.recorder import Reading
 from tests.support import hubs, readings
 from tests.support.fake_devices import FakeDevice

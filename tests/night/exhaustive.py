@@ -16,7 +16,7 @@ RANDOM_CUTS = "upgrade_random_cuts"
 
 FAILOVER = ("node/failover", "netmesh")
 ROLLOUTS = ("node/rollout", "node/desired", "hub/rollouts", "edge/rollout")
-REPLICATION = ("node/replication", "edge/replicated_data.py", "edge/placement/data_moves.py")
+REPLICATION = ("node/replication", "edge/status/replicated_data.py", "edge/placement/data_moves.py")
 NETWORK = ("node/network", "node/containers/network", "edge/services")
 PACKAGES = ("edge/image/package", "edge/install", "node/systemd", "hub/systemd")
 IMAGES = ("edge/image", "firmware-images", "node/boot")
@@ -37,7 +37,7 @@ EXHAUSTIVE_PARTS = {
             "edge/trust",
             "edge/documents",
             "edge/envelope.py",
-            "edge/decoding.py",
+            "edge/util/decoding.py",
             "hub/intake",
             "node/desired",
         ),
@@ -240,7 +240,7 @@ EXHAUSTIVE_PARTS = {
         10,
         "application metrics and daily totals at the hub",
         integration("series_history daily_totals"),
-        ("hub/series",),
+        ("hub/readings",),
     ),
     "watch": Part(
         5,
@@ -309,7 +309,7 @@ EXHAUSTIVE_PARTS = {
         15,
         "MQTT messages, alarms and passwords through an update, restarts and failovers",
         integration("collect_losses"),
-        ("hub/series", "node/readings", "node/functions", "edge/mqtt"),
+        ("hub/readings", "node/readings", "node/functions", "edge/mqtt"),
     ),
     "collect-formats": Part(
         10,
@@ -419,7 +419,7 @@ EXHAUSTIVE_PARTS = {
         10,
         "links and alert receivers for one site, support keys and the console service",
         integration("site_links support_keys console_service"),
-        ("hub/dashboard", "hub/alerts", "hub/series", "edge/ctl/dashboard", "edge/remote"),
+        ("hub/dashboard", "hub/alerts", "hub/readings", "edge/ctl/dashboard", "edge/remote"),
     ),
     "operator": Part(
         10,
@@ -547,7 +547,7 @@ EXHAUSTIVE_PARTS = {
         20,
         "a week's backlog to Prometheus and VictoriaMetrics",
         ("interop -k remote_write",),
-        ("hub/remote_write", "hub/series", "node/readings"),
+        ("hub/remote_write", "hub/readings", "node/readings"),
     ),
     "chaos": Part(
         15, "ten minutes of random faults in a lab", ("chaos 600",), (*FAILOVER, "node/reconcile")
@@ -556,7 +556,7 @@ EXHAUSTIVE_PARTS = {
         30,
         "the example cold rooms, through outages of the uplink and the hub",
         integration("cold_rooms"),
-        ("docs/examples/cold-rooms", "node/readings", "hub/series", "hub/alerts"),
+        ("docs/examples/cold-rooms", "node/readings", "hub/readings", "hub/alerts"),
     ),
     "gateways": Part(
         20,

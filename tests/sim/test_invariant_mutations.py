@@ -148,7 +148,7 @@ def test_takeover_happens_during_the_outage(mutate, assert_caught, workload) -> 
 
 
 def test_strict_replica_needs_a_majority(mutate, assert_caught) -> None:
-    mutate(protocol, "_quorum", lambda *_: 1)
+    mutate(protocol, "quorum_size", lambda *_: 1)
     assert_caught(f"{Rule.SAFETY}: at-most-once", deploy(db=OLD | STRICT), SPLIT)
 
 

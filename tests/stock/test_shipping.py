@@ -17,7 +17,7 @@ import pytest
 from edge.ctl.output.exits import ExitCode
 from edge.image.package.debian import NODE_PACKAGE
 from edge.install import steps
-from edge.units import MIB
+from edge.util.units import MIB
 from hub.settings import DEFAULT_STATE_FOLDER
 from tests.stock.device import Device, boot
 from tests.support import debian, image_builders, labs, manual_node, podman_box, programs

@@ -20,8 +20,8 @@ from edge.blobs import hub_client, packs
 from edge.blobs.hub_client import BlobClient
 from edge.blobs.image_index import ImageIndex, sha256_digest
 from edge.documents import Deployment, Document, Scope, Session
-from edge.rate_limit import RateLimit
 from edge.sealing import SigningKey
+from edge.util.rate_limit import RateLimit
 from hub.api import server
 from hub.api.routes import Api, ApiInfo
 from hub.keys import identity

@@ -14,13 +14,14 @@ from contextlib import contextmanager
 from random import Random
 from typing import Any
 
-from edge import documents, envelope, joinfile, sealed_text, tls, topics, trust
+from edge import documents, envelope, joinfile, tls, topics, trust
 from edge.documents import Assignment, Member, Report, Secret, schemas
 from edge.model import Failure, ReplicaPlace, ReplicaStatus
 from edge.mqtt.client import Connected, MqttClient, MqttMessage
 from edge.mqtt.connection import MqttSettings
 from edge.names import FleetName, NodeName
 from edge.sealing import OpeningKey, SigningKey
+from edge.secrets import sealed_text
 from edge.telemetry import messages
 from edge.trust import Accepted, Known, Ledger
 from edge.trust.device_rules import device_id

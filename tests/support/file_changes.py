@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from hypothesis import strategies as st
 
-from edge.units import MIB
+from edge.util.units import MIB
 
 PUNCH_HOLE = 3  # FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE
 NAMES = ("a", "a0", os.fsdecode(b"\xff\n\xfe"), "n" * 255)

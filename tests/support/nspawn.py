@@ -15,10 +15,10 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from edge import files
 from edge.image.content import tools
 from edge.install import packages, system
 from edge.lab.network import guests, switch
+from edge.util import files
 from tests.support import debian
 from tests.support.labs import Lab, wait
 

@@ -13,12 +13,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from edge import files
 from edge.ctl.lab.lab_fleet import HUB_PORT
 from edge.ctl.output.exits import ExitCode
 from edge.lab import daemons, layout
 from edge.lab.controller import LabController
 from edge.lab.network import hosts
+from edge.util import files
 from tests.support import labs, programs, recipes
 from tests.support.labs import Lab, wait
 

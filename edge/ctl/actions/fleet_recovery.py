@@ -30,7 +30,7 @@ from edge.ctl.secrets import sharing
 from edge.documents import Operator, Trust, codec
 from edge.errors import ConfigError, RequestError, TrustError, Unreachable, WireError
 from edge.trust import recovery, root_history
-from edge.units import HOUR
+from edge.util.units import HOUR
 
 DEFAULT_OPERATOR = "recovered"
 KEY_FILES: dict[KeyKind, str] = {"root": ROOT_KEY_FILE, "operator": OPERATOR_KEY_FILE}

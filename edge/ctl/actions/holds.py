@@ -5,7 +5,7 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from edge import control_labels, rollout_status
+from edge import control_labels
 from edge.ctl.deploy import pipeline
 from edge.ctl.deploy.loading.request import DeployRequest
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
@@ -19,7 +19,8 @@ from edge.ctl.rollout.current_revision import CurrentRevision
 from edge.documents import Deployment
 from edge.errors import ConfigError, TrustError
 from edge.model import Workload
-from edge.text_utils import join_truncated
+from edge.status import rollout_status
+from edge.util.text_utils import join_truncated
 
 
 def prepare_hold(fleet: Fleet, name: str, site: str, to: int | None) -> PreparedDeploy | None:

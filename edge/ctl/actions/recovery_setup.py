@@ -20,8 +20,8 @@ from edge.ctl.secrets import sealed, sharing
 from edge.documents import Trust
 from edge.errors import ConfigError
 from edge.sealing import SigningKey
-from edge.text_utils import pluralise
 from edge.trust import Ledger, authority, recovery, root_history
+from edge.util.text_utils import pluralise
 
 
 def set_up(

@@ -15,7 +15,7 @@ from edge.errors import EdgeError
 from edge.model import Workload
 from edge.remote.bodies import RestartRequest, RunJobRequest
 from edge.runs import dependencies
-from edge.text_utils import join_truncated, to_single_line
+from edge.util.text_utils import join_truncated, to_single_line
 
 WARNING_LENGTH_MAX = 500
 IDLE_JOB_STATES = frozenset({"ready", "done", "failed"})

@@ -18,7 +18,7 @@ from edge.ctl.secrets.distribution import SecretChanges, SecretDistributor
 from edge.ctl.secrets.inventory import StoredValue
 from edge.documents import Secret
 from edge.registry.access import login_secret_name
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 
 def sync_secrets(

@@ -19,8 +19,8 @@ from edge.errors import ConfigError, TrustError
 from edge.names import deployment_of, matches_site
 from edge.rollout.waves import wave_of
 from edge.runs import dependencies
-from edge.text_utils import join_truncated
 from edge.trust import authority
+from edge.util.text_utils import join_truncated
 
 
 class PreparedStop(Struct, frozen=True, kw_only=True):

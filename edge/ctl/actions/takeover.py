@@ -19,9 +19,9 @@ from edge.ctl.secrets import sharing
 from edge.ctl.secrets.inventory import SecretCopy, StoredValue
 from edge.ctl.secrets.sharing import DecryptionKey
 from edge.errors import ConfigError, TrustError
-from edge.text_utils import pluralise
 from edge.trust import authority, succession
 from edge.trust.succession import CountersignedDocument
+from edge.util.text_utils import pluralise
 
 QUESTION = "Sign these? Approved devices can receive secrets."
 

@@ -3,7 +3,6 @@
 import os
 from collections.abc import Collection
 
-from edge import decoding
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode, exit_code_for
 from edge.ctl.remote import call_client
@@ -12,9 +11,10 @@ from edge.ctl.waiting import loop
 from edge.ctl.waiting.operation import Precondition
 from edge.errors import EdgeError
 from edge.remote.wipe import WipeRequest, WipeStatus
-from edge.text_utils import join_truncated
 from edge.trust import authority
-from edge.units import MIB
+from edge.util import decoding
+from edge.util.text_utils import join_truncated
+from edge.util.units import MIB
 
 WIPE_SCHEMA = 13
 WIPE_TIMEOUT = 1800.0  # seconds; large volumes on an SD card

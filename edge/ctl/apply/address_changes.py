@@ -15,8 +15,8 @@ from edge.documents import SiteNetwork
 from edge.errors import ConfigError
 from edge.health import addresses
 from edge.health.rows import group_by_site
-from edge.text_utils import join_truncated
 from edge.trust import authority
+from edge.util.text_utils import join_truncated
 
 
 class AddressChange(Struct, frozen=True):

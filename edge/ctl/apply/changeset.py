@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import rollout_status, trust
+from edge import trust
 from edge.ctl.apply import address_changes, fleet_file, voter_changes
 from edge.ctl.apply.address_changes import AddressChange
 from edge.ctl.apply.folder import ManifestFolder
@@ -35,7 +35,8 @@ from edge.documents import Document, Node, Secret, Tombstone
 from edge.errors import ConfigError
 from edge.rollout import windows
 from edge.rollout.waves import spread_key
-from edge.text_utils import join_truncated, pluralise
+from edge.status import rollout_status
+from edge.util.text_utils import join_truncated, pluralise
 
 
 class ChangeSet(Struct, frozen=True, kw_only=True):

@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
-from edge import backups, revision_diff
+from edge import backups
 from edge.ctl.apply import mounted_files
 from edge.ctl.build import hub_images
 from edge.ctl.output import toml
@@ -22,8 +22,9 @@ from edge.model.replication import Replicate
 from edge.placement import ports, slot_kinds, volumes
 from edge.rollout import strategies
 from edge.rollout.shapes import WHOLE, Rollout, Wave
-from edge.text_utils import format_host_for_url
-from edge.units import MIB
+from edge.status import revision_diff
+from edge.util.text_utils import format_host_for_url
+from edge.util.units import MIB
 
 KEYS_WRITTEN_FIRST = ("image", "disk", "qemu", "replicas", "every", "failover")
 """The workload keys that come first in an exported manifest."""

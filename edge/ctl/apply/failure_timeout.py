@@ -10,7 +10,7 @@ from edge.ctl.fleet.fleet import Fleet
 from edge.documents import SiteNetwork
 from edge.errors import ConfigError
 from edge.health.sites import devices_without_failure_timeout
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 
 def submit_timeout(

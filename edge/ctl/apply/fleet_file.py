@@ -11,7 +11,7 @@ from edge.errors import ManifestError
 from edge.manifest import converters, parser, scalars
 from edge.manifest.fields import TomlTable, convert_or_raise_at, expect_table
 from edge.services.floating_address import address_problem
-from edge.units import MIB
+from edge.util.units import MIB
 
 FLEET_FILE_NAME = "fleet.toml"
 ALL_SITES = "*"

@@ -10,7 +10,6 @@ from pathlib import Path
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import files
 from edge.ctl.apply import build_pins, fleet_file, pins
 from edge.ctl.apply.build_pins import BuildPins, BuildSettings
 from edge.ctl.apply.fleet_file import FleetFile
@@ -23,6 +22,7 @@ from edge.errors import ManifestError, StoreError
 from edge.manifest import Manifest
 from edge.manifest.fields import combined_error
 from edge.model import Workload
+from edge.util import files
 
 LOCK_FILE_MODE = 0o644  # like other files in git
 HARMLESS_VARIABLES = frozenset({"COMPOSE_PROJECT_NAME", "HOME", "PWD"})

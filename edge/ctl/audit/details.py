@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from edge import documents
 from edge.ctl.output import tables
 from edge.documents import Document, Operator, Trust, compatible
-from edge.text_utils import join_truncated, pluralise
+from edge.util.text_utils import join_truncated, pluralise
 
 
 def describe_document(document: Document, chain: Sequence[Trust]) -> str:

@@ -10,7 +10,7 @@ from edge.ctl.home import contexts, protected_variables
 from edge.ctl.home.protected_files import ProtectedFiles
 from edge.errors import ImageError
 from edge.manifest.drafts import BuildSecret
-from edge.units import KIB
+from edge.util.units import KIB
 
 SECRET_MAX_BYTES = 500 * KIB  # BuildKit's limit
 MASKED_MIN_LENGTH = 4

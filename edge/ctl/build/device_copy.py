@@ -15,7 +15,7 @@ from edge.ctl.remote import call_client
 from edge.ctl.remote.stream import DeviceStream
 from edge.errors import ImageError, Unreachable, WireError
 from edge.remote.bodies import ImageRequest
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 IDLE_TIMEOUT = 120.0
 

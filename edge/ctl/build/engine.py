@@ -14,7 +14,6 @@ from pathlib import Path
 
 import msgspec
 
-from edge import decoding
 from edge.blobs import stored_layers
 from edge.ctl.build import (
     base_registries,
@@ -31,6 +30,7 @@ from edge.ctl.home import protected_variables
 from edge.ctl.output.interface import Notify
 from edge.errors import ConfigError, ImageError
 from edge.manifest.drafts import Build
+from edge.util import decoding
 
 BUILDER_VARIABLE = "EDGE_BUILDER"
 INFO_ARGUMENTS = {

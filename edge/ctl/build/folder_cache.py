@@ -10,8 +10,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import BinaryIO
 
-from edge import files
 from edge.blobs import image_index
+from edge.util import files
 
 MAX_BYTES = 256 << 20
 

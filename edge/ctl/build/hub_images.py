@@ -14,7 +14,7 @@ from edge.manifest import Reference
 from edge.manifest.builds import LOCAL_PREFIX
 from edge.model import Image, PlatformImage, Workload
 from edge.placement import platforms
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 ON_HUB_SCHEMA = 11
 PACKS_FEATURE = "packs"

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from edge import files
 from edge.errors import StoreError
+from edge.util import files
 
 CACHE_TTL_VERSION = (1, 27)
 """The first Buildah with ``--cache-ttl``, which is that of Podman 4.2."""

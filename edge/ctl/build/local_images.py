@@ -15,11 +15,11 @@ from typing import IO, BinaryIO, cast
 
 import msgspec
 
-from edge import decoding
 from edge.blobs import deltas, image_index, stored_layers
 from edge.blobs.image_index import ImageIndex
 from edge.blobs.packs import ReadRange, zstd  # type: ignore[attr-defined]
 from edge.errors import ImageError, StoreError
+from edge.util import decoding
 
 GZIP_MAGIC = b"\x1f\x8b"
 ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"

@@ -7,7 +7,7 @@ from edge import documents
 from edge.documents import Deployment, ImageOrigin
 from edge.manifest import Manifest
 from edge.model import Image, Workload
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 
 def manifest_origins(parsed: Manifest, workloads: Iterable[Workload]) -> dict[str, ImageOrigin]:

@@ -26,7 +26,7 @@ from edge.manifest.builds import LOCAL_PREFIX
 from edge.manifest.drafts import Build
 from edge.model import Image, PlatformImage, Workload
 from edge.placement import platforms
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 CACHE_RECORDS_FOLDER = "build-times"
 MACHINE_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm/v7"}

@@ -19,8 +19,8 @@ from edge.ctl.waiting.operation import BestEffort, Progress
 from edge.errors import EdgeError, ImageError, RequestError, TemporaryError
 from edge.model import Image, PlatformImage, Workload
 from edge.model.folders import ARCHIVE_PREFIX
-from edge.text_utils import pluralise
-from edge.units import format_size
+from edge.util.text_utils import pluralise
+from edge.util.units import format_size
 
 DELTA_MIN_BYTES = 256 << 10
 """Less than this is uploaded whole, because reading the previous image would take longer."""

@@ -27,7 +27,7 @@ from edge.ctl.home import agent, system
 from edge.ctl.output.exits import ExitCode
 from edge.documents import codec
 from edge.errors import ConfigError
-from edge.units import MIB
+from edge.util.units import MIB
 
 PRELOADED_COMMANDS = ("deploy", "describe", "plan", "show", "why")
 PRELOADED_MODULES = (

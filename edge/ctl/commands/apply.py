@@ -9,7 +9,6 @@ from pathlib import Path
 import click
 from msgspec.structs import replace
 
-from edge import files, rollout_status
 from edge.ctl.apply import changeset, export, mounted_files, promotion
 from edge.ctl.apply.changeset import ChangeSet
 from edge.ctl.apply.folder import read_manifest_folder, write_pinned_builds
@@ -39,7 +38,9 @@ from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.waiting import watch
 from edge.ctl.waiting.operation import DEFAULT_TIMEOUT
 from edge.errors import ConfigError, ManifestError
-from edge.text_utils import join_truncated, pluralise
+from edge.status import rollout_status
+from edge.util import files
+from edge.util.text_utils import join_truncated, pluralise
 
 
 def _check_folder(_ctx: click.Context, _param: click.Parameter, path: Path) -> Path:

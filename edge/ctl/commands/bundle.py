@@ -12,7 +12,7 @@ import click
 import msgspec
 from msgspec import Struct
 
-from edge import __version__, files, units
+from edge import __version__
 from edge.ctl.bundles import report_import
 from edge.ctl.commands import doctor
 from edge.ctl.fleet.fleet import Fleet, open_fleet
@@ -23,7 +23,8 @@ from edge.ctl.remote import fanout
 from edge.ctl.remote.fanout import FanoutResult
 from edge.errors import EdgeError, Unreachable
 from edge.names import is_name
-from edge.text_utils import pluralise, replace_unprintable
+from edge.util import files, units
+from edge.util.text_utils import pluralise, replace_unprintable
 
 CONTENTS_FILE = "CONTENTS.txt"
 DEPLOYMENTS_FILE = "deployments.json"

@@ -2,12 +2,12 @@
 
 import click
 
-from edge import units
 from edge.api.cost import CostRow, Costs, WorkloadCost
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.options import COMPLETE_NODES, GlobalOptions, global_options
 from edge.ctl.output import tables
 from edge.ctl.output.exits import node_not_found
+from edge.util import units
 
 SECONDS_PER_MONTH = 30 * units.DAY
 MIN_SECONDS_FOR_ESTIMATE = 10 * units.MINUTE

@@ -13,13 +13,13 @@ from typing import NamedTuple
 
 import click
 
-from edge import files
 from edge.api.links import ALL_SERIES, SERIES_PATTERN, LinkScope, LinkWish
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.errors import ConfigError, RequestError
-from edge.units import DAY
+from edge.util import files
+from edge.util.units import DAY
 
 DESKTOP_ENV_VARS = ("DISPLAY", "WAYLAND_DISPLAY", "BROWSER")
 """On Linux, a browser is opened only if one of these is set, or a text browser might start."""

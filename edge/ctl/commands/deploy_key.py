@@ -22,7 +22,7 @@ from edge.documents import RestrictedKey
 from edge.errors import EdgeError
 from edge.manifest import scalars
 from edge.trust import grants
-from edge.units import GIB, MIB, format_size
+from edge.util.units import GIB, MIB, format_size
 
 DEFAULT_QUOTA = 5 * GIB
 

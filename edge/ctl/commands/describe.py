@@ -5,7 +5,6 @@ from collections.abc import Iterable, Iterator
 
 import click
 
-from edge import revision_diff
 from edge.api.deployments import Status
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.fleet.fleet import open_fleet
@@ -19,6 +18,7 @@ from edge.ctl.output import tables
 from edge.ctl.output.exits import node_not_found
 from edge.documents import Deployment, compatible
 from edge.model import Workload
+from edge.status import revision_diff
 
 
 @click.group()

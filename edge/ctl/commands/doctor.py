@@ -23,7 +23,7 @@ from edge.ctl.rollout import move_checks, rebalancing
 from edge.ctl.secrets import registry_logins
 from edge.errors import EdgeError
 from edge.health import FleetRows
-from edge.text_utils import pluralise, quoted_command
+from edge.util.text_utils import pluralise, quoted_command
 
 
 @click.command()

@@ -30,7 +30,7 @@ from edge.image.layout.card import ConfigPartitionFiles
 from edge.joinfile import JOIN_MAX, JoinFile
 from edge.manifest import parser
 from edge.networkfile import FILE_BYTES_MAX
-from edge.text_utils import pluralise
+from edge.util.text_utils import pluralise
 
 SOURCE_TREE_RECIPES = Path(edge.__file__).parents[1] / "firmware-images"
 INSTALLED_RECIPES = Path(edge.__file__).parent / "image" / "recipes"

@@ -23,7 +23,7 @@ from edge.image.qemu_guest import SHUTDOWN_TIMEOUT, QemuGuest
 from edge.lab import layout, state
 from edge.lab.network import guests
 from edge.lab.network.guests import VmSwitchPort
-from edge.text_utils import replace_unprintable
+from edge.util.text_utils import replace_unprintable
 
 MAX_VIRTUAL_DEVICES = 16
 POLL_INTERVAL = 0.2

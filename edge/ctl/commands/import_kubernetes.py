@@ -6,14 +6,14 @@ from pathlib import Path
 
 import click
 
-from edge import secret_values
 from edge.ctl.kubernetes import input_files, output_files, translation
 from edge.ctl.kubernetes.translation import ImportedDeployment
 from edge.ctl.options import GlobalOptions, global_options
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import ExitCode
 from edge.manifest import converters
-from edge.text_utils import pluralise
+from edge.secrets import secret_values
+from edge.util.text_utils import pluralise
 
 FOLDER = click.Path(path_type=Path, file_okay=False)
 

@@ -8,7 +8,6 @@ from urllib.parse import urlsplit
 import click
 from msgspec import structs
 
-from edge import files
 from edge.ctl.fleet import mqtt_certificates
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.fleet.mqtt_certificates import PUBLIC_FILE_MODE
@@ -18,6 +17,7 @@ from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import not_found
 from edge.documents import Integration
 from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
+from edge.util import files
 
 TOKEN_BYTES = 32
 PROMETHEUS = "prometheus"

@@ -11,7 +11,7 @@ from edge.ctl.home.keyring import MAX_KEY_UNLOCK_SECONDS
 from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.errors import ConfigError
-from edge.units import HOUR
+from edge.util.units import HOUR
 
 DEFAULT_UNLOCK_SECONDS = 8 * HOUR  # a working day
 

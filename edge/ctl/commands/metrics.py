@@ -17,11 +17,11 @@ from edge.ctl.hub.api import HubClient
 from edge.ctl.options import LOCAL_TIME_PARAM, DefaultCommandGroup, GlobalOptions, global_options
 from edge.ctl.output import series, tables, terminal
 from edge.ctl.output.exits import ExitCode, not_found
-from edge.metric_units import is_counter
 from edge.telemetry.excursions import matches_sensor
 from edge.telemetry.export import TOTAL_COLUMNS, require_zone, total_record
-from edge.text_utils import join_truncated
-from edge.units import DAY
+from edge.telemetry.metric_units import is_counter
+from edge.util.text_utils import join_truncated
+from edge.util.units import DAY
 
 EMPTY_RANGE = "--since must be in the past, and earlier than --until"
 

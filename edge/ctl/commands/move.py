@@ -26,7 +26,7 @@ from edge.ctl.waiting.deploy import Reassignment, deploy_steps
 from edge.ctl.waiting.moves import Move, MoveTracker
 from edge.names import Slot, deployment_of
 from edge.placement import volumes
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 
 @click.command()

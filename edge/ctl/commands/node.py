@@ -35,7 +35,7 @@ from edge.ctl.waiting.drain import KEEPS_DATA_HINT, LEAVE_DATA_HINT, Drain
 from edge.ctl.waiting.moves import MoveTracker
 from edge.documents import Node, Scheduling
 from edge.health.addresses import holder_status
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 node_names_argument = click.argument(
     "names", nargs=-1, required=True, metavar="NAME...", shell_complete=COMPLETE_NODES

@@ -11,7 +11,7 @@ from typing import Any
 import click
 from msgspec import Struct
 
-from edge import files, joinfile
+from edge import joinfile
 from edge.api.nodes import NodeRow
 from edge.ctl.actions import devices as device_actions
 from edge.ctl.actions import replacements
@@ -37,7 +37,8 @@ from edge.ctl.secrets import approval_prompt
 from edge.errors import ConfigError, TrustError
 from edge.placement import replicated, slot_kinds
 from edge.trust import authority
-from edge.units import DAY
+from edge.util import files
+from edge.util.units import DAY
 
 TOKEN_LIFETIME = 7 * DAY  # hardware has to travel, and runs nothing before it is approved
 RUNNING_WITHOUT_HUB = frozenset({"relayed", "cut from hub"})

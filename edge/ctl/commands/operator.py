@@ -33,8 +33,8 @@ from edge.errors import ConfigError, EdgeError
 from edge.health import signers
 from edge.remote.support import SUPPORT_SCHEMA
 from edge.sealing import SigningKey, can_seal, is_key
-from edge.text_utils import join_truncated, pluralise, without_advice
 from edge.trust import recovery
+from edge.util.text_utils import join_truncated, pluralise, without_advice
 
 root_key_option = click.option("--root-key", type=click.Path(path_type=Path), help="Root key file.")
 

@@ -22,7 +22,7 @@ from edge.ctl.options import (
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.errors import EdgeError
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 if TYPE_CHECKING:
     from edge.ctl.deploy.previews.plan import DeployPlan

@@ -15,7 +15,7 @@ from edge.ctl.output import tables, terminal
 from edge.errors import ImageError
 from edge.manifest import Manifest
 from edge.model import Workload
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 
 @click.command()

@@ -11,7 +11,6 @@ from typing import Any
 import click
 import msgspec
 
-from edge import files
 from edge.ctl.actions import secrets as secret_actions
 from edge.ctl.commands.secret import approve_option, prepare_secret_encryption
 from edge.ctl.fleet.fleet import Fleet, open_fleet
@@ -35,7 +34,8 @@ from edge.registry.access import (
 )
 from edge.registry.client import RegistryClient
 from edge.registry.connection import ServerLacksTlsError
-from edge.text_utils import decode_text
+from edge.util import files
+from edge.util.text_utils import decode_text
 
 MAX_CA_CERT_BYTES = 32 * 1024  # bytes; a secret can hold twice as much
 DER_PREFIX = b"0"

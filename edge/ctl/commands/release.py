@@ -29,8 +29,8 @@ from edge.errors import ConfigError, RequestError
 from edge.model import Image, Workload
 from edge.names import deployment_of
 from edge.placement import slot_kinds
-from edge.text_utils import join_truncated, replace_unprintable, truncate
 from edge.trust import grants, release_rules
+from edge.util.text_utils import join_truncated, replace_unprintable, truncate
 
 NOTE_MAX_CHARACTERS = 256
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import click
 from msgspec.structs import asdict, replace
 
-from edge import rollout_status, rotation_status, secret_rotation
+from edge import secret_rotation
 from edge.ctl.actions import holds, rollouts
 from edge.ctl.build import origins
 from edge.ctl.commands.shared import confirmation
@@ -30,7 +30,8 @@ from edge.ctl.waiting import watch
 from edge.ctl.waiting.deploy import RevisionStep, Rotation, Update
 from edge.documents import Deployment
 from edge.errors import EdgeError
-from edge.text_utils import replace_unprintable
+from edge.status import rollout_status, rotation_status
+from edge.util.text_utils import replace_unprintable
 
 
 @click.group()

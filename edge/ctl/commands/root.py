@@ -11,7 +11,6 @@ from pathlib import Path
 import click
 import msgspec
 
-from edge import files
 from edge.ctl.commands.operator import root_key_option
 from edge.ctl.fleet import root_keys, trust_chain
 from edge.ctl.fleet.fleet import PENDING_KEY_SUFFIX, ROOT_KEY_FILE, Fleet, open_fleet
@@ -22,6 +21,7 @@ from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.errors import ConfigError, StoreError, Unreachable
 from edge.sealing import SigningKey, is_key
 from edge.trust import recovery, root_history
+from edge.util import files
 
 RECOVERY_FILE_ADVICE = "replace that with `edgectl fleet recovery-file NEW_FILE`"
 

@@ -24,7 +24,7 @@ from edge.model import MESSAGE_MAX
 from edge.names import deployment_of
 from edge.runs import history
 from edge.runs.history import JobRunRow
-from edge.text_utils import join_truncated, pluralise
+from edge.util.text_utils import join_truncated, pluralise
 
 DEFAULT_PARALLEL = 10
 PARALLEL_MAX = 32

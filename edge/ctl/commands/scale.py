@@ -12,7 +12,7 @@ from click.core import ParameterSource
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import control_labels, manifest, rollout_status
+from edge import control_labels, manifest
 from edge.api.deployments import Status
 from edge.ctl.actions import stops
 from edge.ctl.apply import export
@@ -46,7 +46,8 @@ from edge.manifest.readers import REPLICAS_MAX
 from edge.model import Workload
 from edge.names import REPLICAS_PER_SITE_MAX, deployment_of
 from edge.placement import slot_kinds
-from edge.text_utils import join_truncated
+from edge.status import rollout_status
+from edge.util.text_utils import join_truncated
 
 TIMEOUT_OPTION = click.option(
     "--timeout",

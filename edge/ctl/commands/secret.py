@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from edge import backups, rotation_status, secret_values
+from edge import backups
 from edge.api.nodes import ReplicaRow
 from edge.ctl.actions import secrets as secret_actions
 from edge.ctl.fleet.fleet import Fleet, open_fleet
@@ -43,7 +43,9 @@ from edge.documents import Deployment, Secret
 from edge.errors import RequestError, TrustError
 from edge.names import deployment_of
 from edge.registry import access
-from edge.text_utils import closest_match, join_truncated, pluralise
+from edge.secrets import secret_values
+from edge.status import rotation_status
+from edge.util.text_utils import closest_match, join_truncated, pluralise
 
 approve_option = click.option("--yes", is_flag=True, help="Approve new devices without asking.")
 site_option = click.option(

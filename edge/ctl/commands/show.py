@@ -27,8 +27,8 @@ from edge.ctl.options import (
 from edge.ctl.output import tables, terminal
 from edge.documents import Deployment
 from edge.errors import RequestError
-from edge.text_utils import join_truncated
-from edge.units import format_size
+from edge.util.text_utils import join_truncated
+from edge.util.units import format_size
 
 LABEL_OPTION = click.option(
     "-l",

@@ -26,7 +26,7 @@ from edge.health import addresses
 from edge.health.dns import silent_devices
 from edge.health.rows import group_by_site
 from edge.services import floating_address, site_dns
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 DNS_CONFIRMATION_TIMEOUT = 10.0
 """Seconds to wait for the devices to report that they answer DNS."""

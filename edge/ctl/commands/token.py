@@ -21,9 +21,9 @@ from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, global_o
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import node_not_found, not_found
 from edge.documents import Member, Node, Voucher
-from edge.text_utils import pluralise
 from edge.trust import authority
-from edge.units import DAY
+from edge.util.text_utils import pluralise
+from edge.util.units import DAY
 
 TOKEN_FIELDS = ("site", "labels", "uses", "used", "opens_at", "closes_at", "approve")
 DEFAULT_LIFETIME = DAY

@@ -33,7 +33,7 @@ from edge.documents.upgrades import Upgrade
 from edge.errors import ManifestError
 from edge.image.content import systems
 from edge.manifest.parser import MAX_MANIFEST_BYTES
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 FILE_TYPE = click.Path(exists=True, dir_okay=False, path_type=Path)
 TIMEOUT_OPTION = click.option(

@@ -14,8 +14,8 @@ from edge.ctl.upgrade.session import UpgradeSession
 from edge.image import releases
 from edge.image.content.systems import System
 from edge.rollout.shapes import Rollout
-from edge.text_utils import join_truncated
 from edge.upgrades.bridge import OLD_SCHEMA, BridgeOrder
+from edge.util.text_utils import join_truncated
 
 
 class BridgeOptions(Struct, frozen=True, kw_only=True):

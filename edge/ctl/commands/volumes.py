@@ -15,7 +15,7 @@ from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.remote import call_client, data_holders, volumes
 from edge.ctl.volumes import table, versions
 from edge.remote.bodies import PromoteVolumeRequest
-from edge.text_utils import join_truncated, pluralise
+from edge.util.text_utils import join_truncated, pluralise
 
 FROM_OPTION = click.option(
     "--from", "version", metavar="ID", help="The version to use, as `edgectl volumes` lists it."

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import conditions, units
+from edge import conditions
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.deploy import reattach, submission
 from edge.ctl.deploy.planning import planner
@@ -26,7 +26,8 @@ from edge.documents import Deployment
 from edge.placement import data_moves, replicated, slot_kinds
 from edge.placement.volumes import all_named_volumes
 from edge.remote.bodies import PromoteVolumeRequest, VolumeRequest
-from edge.units import MIB
+from edge.util import units
+from edge.util.units import MIB
 
 RESPONSE_TIMEOUT = 120.0  # seconds; the device only renames folders
 EXPORT_TIMEOUT = 3600.0  # seconds; the device may have to write out a restore point

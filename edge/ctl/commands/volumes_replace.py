@@ -23,7 +23,7 @@ from edge.ctl.waiting.promotion import PromotionTracker
 from edge.errors import EdgeError
 from edge.model import Workload
 from edge.remote.bodies import PromoteVolumeRequest, RestoreVolumeRequest, VolumeRequest
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 
 class _Unit(Struct, frozen=True, kw_only=True):

@@ -19,7 +19,7 @@ from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import not_found
 from edge.errors import RequestError
 from edge.health.backups import describe_backups
-from edge.text_utils import replace_unprintable
+from edge.util.text_utils import replace_unprintable
 
 
 @click.command()

@@ -6,11 +6,11 @@ A git repository also holds other YAML: pipelines, playbooks, program settings.
 import posixpath
 import re
 
-from edge import text_utils
 from edge.ctl.compose.document import yaml_parser
 from edge.ctl.compose.document.nodes import ListNode, MapNode, ScalarNode, YamlNode
 from edge.ctl.compose.loading import TOP_LEVEL_KEYS
 from edge.errors import ManifestError
+from edge.util import text_utils
 
 STANDARD_FILE_STEMS = ("compose", "docker-compose")
 """The standard names of Compose files, without their extensions."""

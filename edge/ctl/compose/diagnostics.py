@@ -2,7 +2,6 @@
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from edge import text_utils
 from edge.ctl.compose.models import (
     IgnoredKey,
     Notice,
@@ -13,6 +12,7 @@ from edge.ctl.compose.models import (
 from edge.errors import ManifestError
 from edge.manifest.drafts import LocalFolder
 from edge.manifest.fields import combined_error
+from edge.util import text_utils
 
 WARNING = "warning: "
 SPREAD_OVER_SITE_NOTICE = (

@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator, Mapping
 from edge.ctl.compose import references
 from edge.ctl.compose.document.nodes import ScalarNode, YamlCursor
 from edge.ctl.compose.models import Notice
-from edge.text_utils import closest_match
+from edge.util.text_utils import closest_match
 
 NESTED_KEYS = {
     "healthcheck": "disable interval retries start_interval start_period test timeout",

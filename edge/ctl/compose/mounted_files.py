@@ -29,7 +29,7 @@ from edge.manifest.config_files import MAX_FILE_COUNT
 from edge.model import FILE_MAX, FILES_MAX
 from edge.model.folders import FolderEntry
 from edge.substitution import LABEL_PLACEHOLDER_PATTERN
-from edge.units import KIB
+from edge.util.units import KIB
 
 RESERVED_BYTES_PER_WORKLOAD = 3 * KIB
 """Bytes reserved for what signing adds, such as image digests and rollout waves."""

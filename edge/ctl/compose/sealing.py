@@ -32,9 +32,9 @@ from edge.manifest import workloads
 from edge.manifest.fields import Place, Source, TomlTable
 from edge.model import FILE_MAX
 from edge.model.folders import FolderEntry
-from edge.secret_files import WORLD_READABLE_PREFIX
+from edge.secrets.secret_files import WORLD_READABLE_PREFIX
 from edge.substitution import LABEL_PLACEHOLDER_PATTERN
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 COMMAND_FIELDS = frozenset({"command", "entrypoint", "health"})
 SECRETS_MAX = 64  # `edge.model.Workload.secrets`

@@ -33,8 +33,8 @@ from edge.manifest.drafts import LocalFolder, Manifest
 from edge.manifest.parser import MAX_MANIFEST_BYTES
 from edge.model import FILE_MAX
 from edge.model.folders import Folder, FolderEntry
-from edge.text_utils import join_truncated
-from edge.units import KIB
+from edge.util.text_utils import join_truncated
+from edge.util.units import KIB
 
 RESERVED_BYTES = 8 * KIB
 """Room for the header and the rollout waves, which signing adds."""

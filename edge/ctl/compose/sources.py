@@ -5,12 +5,12 @@ from collections.abc import Iterable, Sequence
 from errno import EACCES, EFBIG
 from typing import Protocol
 
-from edge import text_utils
 from edge.ctl.compose.document.env_file import EnvFileParser
 from edge.ctl.compose.document.interpolation import Scope
 from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.home import protected_variables
 from edge.errors import ManifestError
+from edge.util import text_utils
 
 DEFAULT_ENV_FILE = ".env"
 EMPTY_FILE = "/dev/null"

@@ -32,7 +32,7 @@ from edge.ctl.dashboard.server import DashboardServer
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.interface import UserInterface
 from edge.errors import ConfigError, EdgeError
-from edge.text_utils import replace_unprintable, sanitise_output
+from edge.util.text_utils import replace_unprintable, sanitise_output
 from edge.web import pages
 
 TICKETS_MAX = 64

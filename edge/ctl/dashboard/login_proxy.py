@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from msgspec import Struct
 
 from edge.errors import ConfigError
-from edge.units import HOUR
+from edge.util.units import HOUR
 
 USER_HEADER = "X-Forwarded-User"
 USER_MAX_CHARS = 254  # as for an email address

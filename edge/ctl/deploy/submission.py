@@ -12,8 +12,8 @@ from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.secrets import approval_prompt, targets
 from edge.documents import Control, Deployment, Document, Node
 from edge.names import NodeName
-from edge.text_utils import join_truncated
 from edge.trust import grants, release_rules
+from edge.util.text_utils import join_truncated
 
 
 def check_schedulable(draft: PreparedDeploy, *, allow_unplaced: bool) -> None:

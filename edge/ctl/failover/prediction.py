@@ -12,14 +12,14 @@ from functools import cached_property
 import msgspec
 from msgspec.structs import replace
 
-from edge import replicated_data
 from edge.ctl.failover.takeovers import FailureSimulator, SiteSnapshot
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import NodeName, Slot, deployment_of, replica_of, workload_of
 from edge.placement import Held, NodeView, ports, slot_kinds, volumes
 from edge.quorum import quorum_size
-from edge.text_utils import format_reasons, join_truncated, names_by_reason
+from edge.status import replicated_data
+from edge.util.text_utils import format_reasons, join_truncated, names_by_reason
 
 TWO_DEVICE_SITE_SIZE = 2
 NO_FAILOVER_MESSAGE = "cannot fail over"

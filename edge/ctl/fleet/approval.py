@@ -22,8 +22,8 @@ from edge.documents import Document, Node, Scheduling, Voucher
 from edge.documents.operator_signed import APPROVAL_PENDING
 from edge.errors import ConfigError
 from edge.names import APPROVAL_LABEL, FACT_PREFIX, LABEL_KEY, is_label
-from edge.text_utils import join_truncated
 from edge.trust import Enrolled, Ledger, approvals
+from edge.util.text_utils import join_truncated
 
 LABEL_KEY_RULE = (
     "a key has at most 63 lower-case letters, digits, '.', '_', '-' and '/', "

@@ -28,7 +28,6 @@ from edge.documents import (
 from edge.documents.base import SettingsDocument
 from edge.errors import ConfigError
 from edge.sealing import Signer
-from edge.text_utils import join_truncated, pluralise
 from edge.trust import (
     Accepted,
     Known,
@@ -40,6 +39,7 @@ from edge.trust import (
     succession,
 )
 from edge.trust.succession import CountersignedDocument
+from edge.util.text_utils import join_truncated, pluralise
 
 REVIEWED_PREFIXES = (*DEVICE_DOCUMENT_PREFIXES, *kinds.SETTINGS_PREFIXES, "deployment/", "control/")
 """The documents that decide what needs a countersignature, in the order of verification."""

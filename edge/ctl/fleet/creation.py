@@ -9,7 +9,7 @@ import tempfile
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from edge import documents, files, names, sealing, trust
+from edge import documents, names, sealing, trust
 from edge.ctl.fleet import trust_chain
 from edge.ctl.fleet.fleet import OPERATOR_KEY_FILE, ROOT_KEY_FILE
 from edge.ctl.home import contexts, keys, trust_store
@@ -17,6 +17,7 @@ from edge.ctl.home.contexts import Context
 from edge.documents import Operator
 from edge.errors import ConfigError, StoreError
 from edge.trust.ledger import root_fingerprint
+from edge.util import files
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

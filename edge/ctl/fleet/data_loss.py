@@ -2,13 +2,13 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from edge import units
 from edge.api.nodes import NodeRow
 from edge.documents import Deployment
 from edge.model import VolumeStatus
 from edge.model.replication import DataStatus
 from edge.names import deployment_of
 from edge.placement import data_moves
+from edge.util import units
 
 
 def describe_data_loss(

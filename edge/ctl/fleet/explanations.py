@@ -12,7 +12,7 @@ from edge.events.query import happened_at, sort_chronologically
 from edge.model import WELL
 from edge.names import Slot
 from edge.placement import Ask, Load, NodeView, reason
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 MAX_HISTORY_STEPS = 20
 OLDEST_HISTORY_STEPS_KEPT = 3

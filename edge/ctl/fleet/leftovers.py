@@ -17,10 +17,10 @@ from edge.api.access import CertificateRow
 from edge.api.links import ALL_SERIES, LinkRow
 from edge.documents import Deployment
 from edge.errors import WireError
-from edge.text_utils import join_truncated
 from edge.trust import Ledger, authority, grants
 from edge.trust.approvals import known_approvals
-from edge.units import DAY
+from edge.util.text_utils import join_truncated
+from edge.util.units import DAY
 
 
 class RemovedOperatorResources(msgspec.Struct, frozen=True, kw_only=True):

@@ -4,11 +4,11 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from edge import sealed_text
 from edge.ctl.home.keys import OperatorKey
 from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
 from edge.errors import EdgeError
-from edge.text_utils import sanitise_output
+from edge.secrets import sealed_text
+from edge.util.text_utils import sanitise_output
 
 KEY_LOCKED_NOTICE = "(its last log lines are encrypted; run `edgectl key unlock` to read them)"
 UnlockedKeyGetter = Callable[[], OperatorKey | None]

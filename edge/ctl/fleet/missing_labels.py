@@ -12,7 +12,7 @@ from edge import placement, substitution
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.placement import NodeView, colocation
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 LISTED_DEVICES_MAX = 10
 

@@ -5,13 +5,14 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from edge import files, names, sealing, tls
+from edge import names, sealing, tls
 from edge.ctl.fleet.fleet import Fleet
 from edge.documents import CertificateRequest, Document, codec
 from edge.errors import ConfigError, WireError
 from edge.sealing import SigningKey
 from edge.trust import hubkeys
 from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
+from edge.util import files
 
 PUBLIC_FILE_MODE = 0o644
 CA_FILE = "ca.crt"

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import conditions, health, rollout_status
+from edge import conditions, health
 from edge.api.alerts import AlertRow
 from edge.api.deployments import RolloutRow
 from edge.api.nodes import NodeRow, ReplicaRow
@@ -19,8 +19,9 @@ from edge.health.addresses import SiteAddress, format_holders, list_addresses
 from edge.health.deployments import is_stopped
 from edge.health.devices import DOWN_STATES, INTENDED_STATES
 from edge.health.expiry import is_reminder
-from edge.rollout_status import format_health
-from edge.text_utils import join_truncated, pluralise, truncate
+from edge.status import rollout_status
+from edge.status.rollout_status import format_health
+from edge.util.text_utils import join_truncated, pluralise, truncate
 
 SECTION_LINES_MAX = 4
 """The most lines under one heading, so that the whole summary fits a terminal of 24 lines."""

@@ -11,12 +11,13 @@ from functools import cache
 
 from msgspec import Struct
 
-from edge import decoding, tls
+from edge import tls
 from edge.ctl.home import contexts, credentials
 from edge.ctl.hub import http_client, paths, session
 from edge.ctl.hub.http_client import PrefetchThread
 from edge.ctl.hub.session import CachedSession
 from edge.errors import EdgeError
+from edge.util import decoding
 
 
 class PrefetchedRequests(Struct, frozen=True, kw_only=True):

@@ -22,9 +22,9 @@ from edge.documents import (
 )
 from edge.documents.base import SettingsDocument
 from edge.errors import WireError
-from edge.text_utils import without_advice
 from edge.trust import Accepted, Ledger, Refused, authority, operator_rules
 from edge.trust.succession import CountersignedDocument
+from edge.util.text_utils import without_advice
 
 EXPECTED_REJECTIONS = frozenset(
     {

@@ -8,7 +8,7 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from edge import documents, envelope, files
+from edge import documents, envelope
 from edge.ctl.fleet import restricted_keys, trust_chain
 from edge.ctl.fleet.fleet import ROOT_KEY_FILE, Fleet
 from edge.ctl.home import keys
@@ -18,6 +18,7 @@ from edge.documents.deploy_keys import RESTRICTED_KEYS_STREAM
 from edge.errors import EdgeError, RequestError, TrustError, Unreachable
 from edge.sealing import SigningKey
 from edge.trust import Known, hubkeys, judge, recovery
+from edge.util import files
 
 RESTRICTED_KEYS_FILE = "restricted-keys.json"
 """The list as it was last signed again, for a hub that is restored from an older backup."""

@@ -7,8 +7,8 @@ from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import findings, tables
 from edge.ctl.output.findings import Finding
 from edge.documents import Trust
-from edge.text_utils import join_truncated, pluralise
 from edge.trust import root_history
+from edge.util.text_utils import join_truncated, pluralise
 
 CHECK = "rotation"
 MAX_NAMES_IN_BRIEF = 20

@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterable
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.output.exits import not_found
 from edge.names import site_and_number
-from edge.text_utils import closest_match
+from edge.util.text_utils import closest_match
 
 
 def unknown_site_problem(nodes: Collection[NodeRow], site: str) -> str:

@@ -11,10 +11,10 @@ import msgspec
 from edge.api.nodes import NodeRow
 from edge.documents import HubSite, KeySet, Operator, Trust, schemas
 from edge.errors import ConfigError
-from edge.text_utils import join_truncated
 from edge.trust import hubkeys, recovery
 from edge.trust.hubkeys import HubKeys
-from edge.units import DAY
+from edge.util.text_utils import join_truncated
+from edge.util.units import DAY
 
 OPERATOR_KEY_LIFETIME = 365 * DAY
 MAX_ROOT_KEYS = 16  # the most that devices accept

@@ -5,11 +5,11 @@ from typing import TypeVar
 
 from msgspec import Struct
 
-from edge import units
 from edge.api.nodes import ReplicaRow
 from edge.api.telemetry import FiguresRow
 from edge.ctl.output import tables
-from edge.text_utils import join_truncated
+from edge.util import units
+from edge.util.text_utils import join_truncated
 
 RATE_METRIC_SUFFIX = "_per_s"
 """Appended to a counter's name for its rate per second."""

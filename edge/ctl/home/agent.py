@@ -13,11 +13,12 @@ from pathlib import Path
 
 import msgspec
 
-from edge import decoding, files, sealing
+from edge import sealing
 from edge.ctl.home import contexts, keyring, system
 from edge.ctl.home.keyring import AgentResponse, UnlockedKeyInfo
 from edge.ctl.home.keys import OperatorKey
 from edge.errors import ConfigError
+from edge.util import decoding, files
 
 SOCKET_NAME = "agent.sock"
 RESPONSE_TIMEOUT = 10.0  # seconds; signing takes microseconds, a busy machine more

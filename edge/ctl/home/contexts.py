@@ -14,12 +14,13 @@ from pathlib import Path
 
 import msgspec
 
-from edge import decoding, files, names, text_utils
+from edge import names
 from edge.ctl.output.exits import not_found
 from edge.errors import ConfigError, EdgeError, StoreError
 from edge.model import Value
 from edge.registry.access import RegistryAccess
-from edge.units import MIB
+from edge.util import decoding, files, text_utils
+from edge.util.units import MIB
 
 CONTEXTS_FILE = "contexts.json"
 MAX_CONTEXTS_FILE_BYTES = MIB  # bytes; some hundred per context

@@ -10,10 +10,11 @@ from pathlib import Path
 
 import msgspec
 
-from edge import decoding, sealing
+from edge import sealing
 from edge.ctl.home import contexts
 from edge.ctl.home.contexts import Context
 from edge.errors import ConfigError
+from edge.util import decoding
 
 DEPLOY_KEY_VARIABLE = "EDGE_DEPLOY_KEY"
 OPERATOR_KEY_VARIABLE = "EDGE_OPERATOR_KEY"

@@ -11,12 +11,13 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta, Struct, field
 
-from edge import decoding, envelope, sealing
+from edge import envelope, sealing
 from edge.ctl.home import keys
 from edge.ctl.home.keys import OperatorKey
 from edge.errors import TrustError
 from edge.names import KeyText, Short
-from edge.units import DAY
+from edge.util import decoding
+from edge.util.units import DAY
 
 MAX_AGENT_MESSAGE_BYTES = 2 * envelope.ENVELOPE_MAX  # a payload in base64, in a request
 MAX_KEY_UNLOCK_SECONDS = 7 * DAY  # seconds; a forgotten unlock ends within a week

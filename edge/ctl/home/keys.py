@@ -23,12 +23,13 @@ import nacl.bindings as sodium
 from msgspec import Meta
 from nacl.exceptions import CryptoError
 
-from edge import decoding, files, sealing
+from edge import sealing
 from edge.ctl.home.protected_variables import PASSPHRASE_VARIABLE
 from edge.errors import ConfigError, KeyMissing, StoreError, TrustError
 from edge.model import Value
 from edge.names import KeyText, Short
-from edge.units import GIB, MIB
+from edge.util import decoding, files
+from edge.util.units import GIB, MIB
 
 MAX_KEY_FILE_BYTES = 20 * MIB  # a recovery file includes the lists of trusted keys
 RECOVERY_HEADING = b"Tutti recovery file, format "

@@ -12,7 +12,6 @@ from pathlib import Path
 
 import msgspec
 
-from edge import decoding, files
 from edge.ctl.home import keys
 from edge.ctl.home.contexts import Context
 from edge.ctl.output.exits import not_found
@@ -22,6 +21,7 @@ from edge.model import Value
 from edge.names import KeyText
 from edge.sealing import SEED_BYTES, OpeningKey, SigningKey
 from edge.trust import recovery
+from edge.util import decoding, files
 
 
 class FleetRecord(Value, frozen=True):

@@ -12,12 +12,13 @@ from itertools import islice
 
 import msgspec
 
-from edge import __version__, decoding, envelope, trust
+from edge import __version__, envelope, trust
 from edge.documents import codec
 from edge.errors import WireError
 from edge.trust import Ledger, Refused, Verdict
 from edge.trust.judge import OpenedEnvelope, apply_rules, verify_opened
 from edge.trust.rule_input import VerificationInput
+from edge.util import decoding
 
 MIN_UNSAVED_ENTRIES = 100  # fewer are checked faster than the file is written
 BATCH_SIZE = 128  # less than a page of a listing, so that the next page loads meanwhile

@@ -15,7 +15,7 @@ from typing import TypeVar
 import msgspec
 from msgspec import Struct, field
 
-from edge import decoding, documents, envelope, files, trust
+from edge import documents, envelope, trust
 from edge.ctl.home import contexts
 from edge.ctl.home.signature_cache import SignatureCache
 from edge.documents import Document, Member, Node, RestrictedKeys, Trust, codec
@@ -23,7 +23,8 @@ from edge.errors import StoreError, TrustError, WireError
 from edge.model import Value
 from edge.trust import Accepted, Approval, Head, Known, Ledger, Refused, ReleaseHead, grants
 from edge.trust.versions import VERSION_JUMP_MAX
-from edge.units import MIB
+from edge.util import decoding, files
+from edge.util.units import MIB
 
 TRUST_CHAIN_FILE = "trust.jsonl"
 DOCUMENT_VERSIONS_FILE = "heads.json"

@@ -16,7 +16,7 @@ from urllib.parse import quote, urlencode
 
 import msgspec
 
-from edge import decoding, documents, envelope, files, legacy_status, units
+from edge import documents, envelope
 from edge.api import hub as hub_api
 from edge.api.access import CertificateRow, Certificates, RevokedIntegrations
 from edge.api.alerts import Alerts
@@ -59,6 +59,8 @@ from edge.documents.schemas import newest_schema
 from edge.errors import ConfigError, RequestError, TrustError, Unreachable, WireError
 from edge.names import APPROVAL_LABEL
 from edge.sealing import Signer
+from edge.status import legacy_status
+from edge.util import decoding, files, units
 
 if TYPE_CHECKING:
     from edge.blobs.hub_client import BlobClient

@@ -21,7 +21,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from edge.errors import ConfigError, TrustError, Unreachable
-from edge.text_utils import format_host_for_url
+from edge.util.text_utils import format_host_for_url
 from edge.web import addresses, client, proxies
 
 CONNECT_TIMEOUT = 5.0  # seconds

@@ -4,7 +4,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from edge import decoding, files
+from edge.util import decoding, files
 
 SESSION_FILE = "session.json"
 MAX_SESSION_FILE_BYTES = 1024 * 1024  # bytes; nearly all of it is the CA certificate

@@ -3,7 +3,7 @@
 from edge.ctl.kubernetes.drafts import DeploymentDraft, PodDraft
 from edge.ctl.kubernetes.fields import ObjectField
 from edge.ctl.kubernetes.objects import KubernetesObject
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 BINDING_KINDS = ("RoleBinding", "ClusterRoleBinding")
 POLICY_ADVICE = "restrict the workloads with `networks`, `internal` and `accepts`"

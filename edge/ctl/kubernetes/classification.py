@@ -13,7 +13,7 @@ from edge.ctl.kubernetes.drafts import DeploymentDraft
 from edge.ctl.kubernetes.fields import ObjectField
 from edge.ctl.kubernetes.objects import WORKLOAD_KINDS, KubernetesObject
 from edge.manifest.fields import format_path
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 HANDLED_KINDS = frozenset(
     {*WORKLOAD_KINDS, *routes.ROUTE_KINDS, *access.BINDING_KINDS, "Service", "NetworkPolicy"}

@@ -12,7 +12,7 @@ from edge.ctl.kubernetes.fields import RENDER_ADVICE, ObjectField
 from edge.manifest.readers import DEFAULT_WORKLOAD, STOP_TIMEOUT_RANGE
 from edge.manifest.sections import CPUS_MIN
 from edge.model import ROOT_CAPABILITIES
-from edge.units import GIB, KIB, MIB, format_exact_duration
+from edge.util.units import GIB, KIB, MIB, format_exact_duration
 
 DEFAULT_GRACE_SECONDS = 30
 SIZE_LIMITS = {"memory": "memory", "ephemeral-storage": "ephemeral_storage"}

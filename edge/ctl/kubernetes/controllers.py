@@ -6,7 +6,7 @@ import re
 from edge.ctl.kubernetes.drafts import DeploymentDraft, PodDraft, WorkloadDraft
 from edge.ctl.kubernetes.fields import ObjectField
 from edge.manifest.sections import JOB_TIMEOUT_RANGE, MAX_JOB_START_DELAY, RETRIES_MAX
-from edge.units import format_exact_duration
+from edge.util.units import format_exact_duration
 
 DEFAULT_BACKOFF_LIMIT = 6
 INIT_RETRIES = 5

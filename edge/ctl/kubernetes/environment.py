@@ -13,7 +13,7 @@ from edge.ctl.kubernetes.data_objects import REDACTED, DataEntry, SecretKey
 from edge.ctl.kubernetes.drafts import DeploymentDraft, PodDraft, ScannedText, WorkloadDraft
 from edge.ctl.kubernetes.fields import ObjectField
 from edge.manifest.scalars import MAX_TEXT_CHARS
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 NODE_NAME = "\0node\0"
 """Stands for the device's name until the rest of a value is escaped. No variable has a NUL."""

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from edge.ctl.kubernetes.drafts import DeploymentDraft, WorkloadDraft
 from edge.ctl.output import toml
 from edge.model import CAPABILITIES
-from edge.text_utils import escape_unprintable
+from edge.util.text_utils import escape_unprintable
 
 _KEY_ORDER = """
 image run needs every replicas require failover order entrypoint command working_folder env secrets

@@ -6,10 +6,10 @@ import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from edge import text_utils
 from edge.ctl.kubernetes.objects import InputFile
 from edge.errors import ManifestError
-from edge.units import MIB
+from edge.util import text_utils
+from edge.util.units import MIB
 
 MAX_INPUT_BYTES = 16 * MIB
 SUFFIXES = frozenset({".yaml", ".yml", ".json"})

@@ -11,7 +11,7 @@ from edge.ctl.kubernetes.fields import RENDER_ADVICE, FieldUsage, ObjectField
 from edge.ctl.kubernetes.report import ImportReport
 from edge.errors import ManifestError
 from edge.names import is_name
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 MAX_OBJECTS = 5000
 DEFAULT_NAMESPACE = "default"

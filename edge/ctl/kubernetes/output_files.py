@@ -5,9 +5,9 @@ from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
-from edge import files
 from edge.ctl.kubernetes.translation import ImportedDeployment
 from edge.errors import ConfigError, StoreError
+from edge.util import files
 
 FILE_MODE = 0o666  # before the umask
 EXECUTABLE_MODE = 0o777

@@ -7,7 +7,7 @@ from edge.ctl.kubernetes import environment
 from edge.ctl.kubernetes.drafts import DeploymentDraft, PodDraft, WorkloadDraft
 from edge.ctl.kubernetes.fields import ObjectField
 from edge.model import Health
-from edge.units import format_exact_duration
+from edge.util.units import format_exact_duration
 
 PROBE_KEYS = ("readinessProbe", "livenessProbe", "startupProbe")
 MERGED_KEYS = (

@@ -3,7 +3,7 @@
 from collections import defaultdict
 
 from edge.ctl.kubernetes.fields import ObjectField
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 
 class ImportReport:

@@ -7,7 +7,7 @@ from edge.ctl.kubernetes.data_objects import DataEntry, SecretKey, without_conte
 from edge.ctl.kubernetes.drafts import DeploymentDraft, ScannedText, WorkloadDraft, unique_name
 from edge.model import FILE_MAX
 from edge.names import LABEL_MAX
-from edge.secret_files import WORLD_READABLE_PREFIX
+from edge.secrets.secret_files import WORLD_READABLE_PREFIX
 
 
 def _stem(key: SecretKey) -> str:

@@ -10,7 +10,7 @@ from edge.ctl.kubernetes.fields import ObjectField
 from edge.ctl.kubernetes.objects import KubernetesObject
 from edge.ctl.kubernetes.projections import ProjectionTranslator, VolumeMount
 from edge.manifest.mounts import SHM_PATH
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 TOKEN_VOLUME_PREFIX = "kube-api-access-"  # noqa: S105 - the API server adds it to every pod
 PROVISIONER_ANNOTATION = "pv.kubernetes.io/provisioned-by"

@@ -5,11 +5,11 @@ import sys
 import time
 from pathlib import Path
 
-from edge import files
 from edge.ctl.home import contexts
 from edge.errors import LabError
 from edge.lab import processes
 from edge.lab.layout import LabLayout
+from edge.util import files
 
 LOGIN_LINK_TIMEOUT = 60.0
 """Seconds to wait for the dashboard's first login link, which normally takes about 1 s."""

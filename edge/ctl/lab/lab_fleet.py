@@ -20,7 +20,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from edge import debug_log, files, joinfile
+from edge import joinfile
 from edge.ctl import main
 from edge.ctl.home import contexts
 from edge.ctl.lab import lab_dashboard
@@ -39,6 +39,7 @@ from edge.lab.layout import (
     LabMachine,
 )
 from edge.lab.servers import postgresql
+from edge.util import debug_log, files
 from node.device import identity
 from node.device.device import CERTIFICATE_FILE, KEYS_FILE
 from node.settings import UplinkType

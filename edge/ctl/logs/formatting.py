@@ -7,7 +7,7 @@ from msgspec import Struct
 from edge import names
 from edge.ctl.logs.lines import LogLine
 from edge.ctl.output import tables
-from edge.text_utils import sanitise_output
+from edge.util.text_utils import sanitise_output
 from node.logs.messages import DEVICE_LOG_NAME
 from node.logs.records import NANOS_PER_SECOND
 

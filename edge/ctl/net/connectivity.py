@@ -2,7 +2,6 @@
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from edge import revision_diff
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.output.findings import Finding, passed_finding, problem_finding, warning_finding
@@ -10,7 +9,8 @@ from edge.documents import Deployment, schemas
 from edge.model import Workload
 from edge.names import deployment_of
 from edge.services import explanations, firewalls, policy
-from edge.text_utils import closest_match, join_truncated
+from edge.status import revision_diff
+from edge.util.text_utils import closest_match, join_truncated
 
 DeploymentsByName = Mapping[str, Deployment]
 ReplicaRows = Sequence[ReplicaRow]

@@ -5,8 +5,8 @@ from collections.abc import Iterable, Mapping
 import msgspec
 from msgspec import Struct
 
-from edge import units
 from edge.ctl.output import tables
+from edge.util import units
 
 
 class TunnelRow(Struct, frozen=True, kw_only=True):

@@ -6,7 +6,6 @@ from concurrent.futures import ThreadPoolExecutor
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import decoding, units
 from edge.api.nodes import ReplicaRow
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import tables
@@ -15,7 +14,8 @@ from edge.ctl.remote import call_client
 from edge.errors import EdgeError
 from edge.names import replica_of
 from edge.remote.bodies import ConnectionAttempts, PingServiceRequest
-from edge.text_utils import join_truncated
+from edge.util import decoding, units
+from edge.util.text_utils import join_truncated
 
 MAX_SOURCE_REPLICAS = 20
 """The most replicas that connections are tested from, to keep the output readable."""

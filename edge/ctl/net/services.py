@@ -4,14 +4,14 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from msgspec import Struct
 
-from edge import revision_diff
 from edge.api.nodes import ReplicaRow
 from edge.ctl.output import tables
 from edge.documents import Deployment
 from edge.placement import ports
 from edge.services import policy
 from edge.services.policy import Service
-from edge.text_utils import LIST_ITEMS_SHOWN, closest_match, join_truncated
+from edge.status import revision_diff
+from edge.util.text_utils import LIST_ITEMS_SHOWN, closest_match, join_truncated
 
 DeploymentsByName = Mapping[str, Deployment]
 ALL_WORKLOADS_SUFFIX = "/*"

@@ -12,7 +12,7 @@ from typing import Protocol, TextIO
 
 from edge.ctl.output import terminal
 from edge.ctl.output.interface import UserInterface
-from edge.text_utils import ELLIPSIS, replace_unprintable
+from edge.util.text_utils import ELLIPSIS, replace_unprintable
 
 ANSI_CURSOR_UP = "\x1b[{}F"
 ANSI_CLEAR_BELOW = "\x1b[J"

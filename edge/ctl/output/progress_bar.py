@@ -9,7 +9,7 @@ import click
 
 from edge.ctl.output import live, terminal
 from edge.ctl.output.interface import Notify
-from edge.text_utils import replace_unprintable
+from edge.util.text_utils import replace_unprintable
 
 ProgressCallback = Callable[[str, float], None]
 BAR_RESOLUTION = 1000

@@ -4,8 +4,8 @@ from collections.abc import Iterable
 
 from edge.api.series import SeriesRow
 from edge.ctl.output import tables
-from edge.metric_units import with_unit
 from edge.telemetry.export import CSV_COLUMNS, format_csv, point_record
+from edge.telemetry.metric_units import with_unit
 
 __all__ = ["CSV_COLUMNS", "format_csv", "format_series", "point_record"]
 

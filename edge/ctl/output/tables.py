@@ -10,13 +10,14 @@ from typing import Any
 
 import msgspec
 
-from edge import conditions, disk_space, units
+from edge import conditions, disk_space
 from edge.api.hub import Event
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.documents import Scope
 from edge.events.query import happened_at
 from edge.names import APPROVAL_LABEL
-from edge.text_utils import escape_unprintable, pluralise, replace_unprintable
+from edge.util import units
+from edge.util.text_utils import escape_unprintable, pluralise, replace_unprintable
 
 PS_FIELDS = (
     "deployment",

@@ -1,6 +1,6 @@
 """Prints data to stdout and messages to stderr.
 
-Control characters are removed first (`edge.text_utils`). The formatters of JSON, YAML and TOML
+Control characters are removed first (`edge.util.text_utils`). The formatters of JSON, YAML and TOML
 escape them beforehand, so that no value changes.
 """
 
@@ -9,7 +9,7 @@ import sys
 import click
 
 from edge.errors import ConfigError, StoreError
-from edge.text_utils import replace_unprintable
+from edge.util.text_utils import replace_unprintable
 
 
 def print_data(text: str) -> None:

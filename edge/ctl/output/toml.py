@@ -4,7 +4,7 @@ import json
 import re
 from collections.abc import Iterator, Mapping
 
-from edge.text_utils import escape_unprintable
+from edge.util.text_utils import escape_unprintable
 
 LINE_WIDTH = 88
 """An array or inline table longer than this many characters is written one item per line."""

@@ -11,10 +11,10 @@ from collections.abc import Mapping
 
 import msgspec
 
-from edge import decoding, text_utils
 from edge.errors import ConfigError
 from edge.registry import access
 from edge.registry.access import DOCKER_HUB, RegistryAccess
+from edge.util import decoding, text_utils
 
 DOCKER_HUB_LEGACY_KEY = "https://index.docker.io/v1/"
 DOCKER_HUB_NAMES = frozenset({DOCKER_HUB, "index.docker.io", "registry-1.docker.io"})

@@ -11,9 +11,9 @@ from typing import TypeVar
 import msgspec
 from msgspec.structs import replace
 
-from edge import decoding
 from edge.model import Image, Serve
 from edge.placement import platforms
+from edge.util import decoding
 
 DEFAULT_ARCHITECTURES = frozenset({"amd64", "arm64", "arm/v7"})
 """The CPU architectures to look up images for if the devices' architectures are unknown."""

@@ -7,13 +7,13 @@ from pathlib import Path
 
 import msgspec
 
-from edge import files
 from edge.ctl.output.interface import Notify
 from edge.ctl.registry import auth_files
 from edge.ctl.registry.auth_files import AuthFile, CredentialHelper
 from edge.errors import ConfigError
 from edge.registry.access import ANONYMOUS_ACCESS, RegistryAccess
-from edge.units import MIB
+from edge.util import files
+from edge.util.units import MIB
 
 MAX_AUTH_FILE_BYTES = MIB
 CREDENTIAL_HELPER_TIMEOUT = 60.0  # seconds; it may prompt the user to unlock a keyring

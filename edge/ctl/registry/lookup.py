@@ -35,7 +35,7 @@ from edge.registry.access import RegistryAccess
 from edge.registry.client import RegistryClient
 from edge.registry.connection import ServerLacksTlsError
 from edge.registry.mirrors import PullSource
-from edge.units import MIB
+from edge.util.units import MIB
 
 MAX_INDEX_NESTING = 3  # depth of nested indexes; more than two has never been seen
 MAX_INDEX_ENTRIES = 256  # across all indexes of an image

@@ -6,8 +6,8 @@ corrupt or modified no longer matches its digest and counts as a cache miss.
 
 from pathlib import Path
 
-from edge import files
 from edge.blobs.image_index import sha256_digest
+from edge.util import files
 
 MAX_CACHED_FILES = 1000  # a few kilobytes each
 

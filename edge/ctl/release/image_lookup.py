@@ -18,8 +18,8 @@ from edge.errors import EdgeError, ImageError, ManifestError, RequestError, Wire
 from edge.manifest import Reference
 from edge.model import Image, PlatformImage, Workload
 from edge.placement import platforms
-from edge.text_utils import join_truncated
 from edge.trust import grants
+from edge.util.text_utils import join_truncated
 
 
 def parse_reference(workload: Workload, text: str) -> Reference:

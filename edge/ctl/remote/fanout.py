@@ -5,14 +5,14 @@ from concurrent.futures import Future, ThreadPoolExecutor, wait
 
 from msgspec import Struct
 
-from edge import decoding
 from edge.api.nodes import NodeRow
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.remote import call_client
 from edge.errors import EdgeError, WireError
 from edge.model import Value
 from edge.remote.bodies import DeviceDiagnosticsRequest
-from edge.units import MIB
+from edge.util import decoding
+from edge.util.units import MIB
 
 DEVICES_MAX = 20
 """The most devices that are queried when the user names none, to keep the output readable."""

@@ -16,7 +16,7 @@ from edge.ctl.remote.stream import DeviceStream
 from edge.errors import EdgeError
 from edge.remote import exec_stream
 from edge.remote.bodies import RunJobRequest
-from edge.text_utils import join_truncated, to_single_line
+from edge.util.text_utils import join_truncated, to_single_line
 
 OUTPUT_TAIL_BYTES = 4096
 

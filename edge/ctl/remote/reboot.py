@@ -5,7 +5,7 @@ from collections.abc import Collection, Generator, Iterable, Iterator
 
 from msgspec.structs import replace
 
-from edge import decoding, disk_space
+from edge import disk_space
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.failover.takeovers import FailureSimulator, SiteSnapshot
 from edge.ctl.fleet import device_rows
@@ -16,7 +16,8 @@ from edge.errors import EdgeError
 from edge.names import NodeName
 from edge.placement import volumes
 from edge.remote.bodies import RebootProgress, RebootRequest
-from edge.text_utils import join_truncated
+from edge.util import decoding
+from edge.util.text_utils import join_truncated
 
 SILENCE_TIMEOUT = 6.0
 """Seconds without progress after which the call is opened again; a device reports every 2 s."""

@@ -19,7 +19,7 @@ from edge.remote import channel, frames
 from edge.remote.channel import DataChunk, FlowCreditGranted, RemoteCallChannel, RemoteCallResult
 from edge.remote.congestion import QUEUE_DELAY, CongestionWindow, SentFrame
 from edge.remote.frames import RemoteCallFrame
-from edge.units import MIB
+from edge.util.units import MIB
 
 POLL_TIMEOUT = 20.0  # seconds of one long poll
 FIRST_KEEPALIVE_DELAY = 5.0  # seconds

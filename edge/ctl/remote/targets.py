@@ -7,7 +7,7 @@ from edge.api.nodes import ReplicaRow
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.documents import Deployment
 from edge.model import Workload
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 ReplicaRows = tuple[ReplicaRow, ...]
 REPLICA_NAME_FORMS: tuple[Callable[[ReplicaRow], tuple[str, ...]], ...] = (

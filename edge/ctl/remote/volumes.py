@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 import msgspec
 from msgspec.structs import replace
 
-from edge import decoding, legacy_status, names
+from edge import names
 from edge.api.nodes import NodeRow, ReplicaRow, VolumeStatusRow
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
@@ -33,9 +33,11 @@ from edge.remote.bodies import (
     VolumeListing,
     VolumeRequest,
 )
-from edge.text_utils import join_truncated
+from edge.status import legacy_status
 from edge.trust import Ledger, authority
-from edge.units import MIB
+from edge.util import decoding
+from edge.util.text_utils import join_truncated
+from edge.util.units import MIB
 
 VOLUME_PATH_PREFIX = "volume/"
 """The prefix that marks a path in `edgectl cp` as a volume rather than a workload."""

@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
-from edge import conditions, units
+from edge import conditions
 from edge.api.deployments import FailureRow, Status
 from edge.api.nodes import ReplicaRow
 from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
@@ -20,7 +20,8 @@ from edge.model import WELL, Run, Workload
 from edge.names import site_and_number, workload_of
 from edge.runs import dependencies
 from edge.runs.history import FAILED_OUTCOMES
-from edge.text_utils import join_truncated
+from edge.util import units
+from edge.util.text_utils import join_truncated
 
 MAX_RESTARTS_BEFORE_FAILURE = 6
 """Restarts after which a replica counts as failed, even if its device reports no failure.

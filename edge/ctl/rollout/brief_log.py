@@ -4,7 +4,7 @@ from msgspec import Struct
 
 from edge.ctl.hub.rollout_views import RolloutView
 from edge.ctl.rollout import outcome, rollout_text
-from edge.rollout_status import ROLLBACK_PHASES
+from edge.status.rollout_status import ROLLBACK_PHASES
 
 FIRST_STATUS_AFTER = 15.0
 """Seconds until the first status line. The interval then doubles, so that a log stays short."""

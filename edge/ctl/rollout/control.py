@@ -15,12 +15,12 @@ from edge.ctl.hub.rollout_views import RolloutView
 from edge.ctl.rollout.outcome import failed_on_all_devices, failed_replicas
 from edge.documents import Control, Deployment
 from edge.rollout import strategies
-from edge.rollout_status import (
+from edge.status.rollout_status import (
     is_paused_by_operator,
 )
-from edge.text_utils import join_truncated
 from edge.trust import evidence
 from edge.trust.evidence import Seen
+from edge.util.text_utils import join_truncated
 
 RolloutAction = Literal["pause", "resume", "promote", "abort"]
 ROLLOUT_WATCH_HINT = "`edgectl rollout watch {name}` shows its progress"

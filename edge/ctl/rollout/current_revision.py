@@ -5,13 +5,13 @@ from contextlib import suppress
 
 from msgspec import Struct
 
-from edge import rollout_status
 from edge.api.deployments import RolloutRow
 from edge.api.nodes import ReplicaRow
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.rollout import old_revisions, outcome
 from edge.documents import Deployment
 from edge.errors import RequestError, TrustError
+from edge.status import rollout_status
 
 
 class CurrentRevision(Struct, frozen=True, kw_only=True):

@@ -16,7 +16,7 @@ from edge.model import Failover
 from edge.names import Slot, deployment_of, workload_of
 from edge.placement import Held, NodeView, colocation, replica_counts, slot_kinds, volumes
 from edge.services import log_policy
-from edge.text_utils import join_truncated, pluralise
+from edge.util.text_utils import join_truncated, pluralise
 
 DRAIN_MESSAGES: Mapping[Failover, str] = {
     "available": "keeps running until its replacement is healthy",

@@ -9,7 +9,7 @@ from types import MappingProxyType
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import control_labels, placement, secret_values
+from edge import control_labels, placement
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.fleet import device_rows
 from edge.ctl.rollout import drain_status
@@ -17,9 +17,10 @@ from edge.documents import Deployment, schemas
 from edge.model import Workload
 from edge.names import NodeName, Slot, deployment_of, slot_order
 from edge.placement import Held, Load, NodeView, colocation, data_moves, slot_kinds, volumes
-from edge.text_utils import join_truncated
+from edge.secrets import secret_values
 from edge.trust import Ledger
 from edge.trust.secrets import withheld
+from edge.util.text_utils import join_truncated
 
 
 class PlacementSnapshot(Struct, frozen=True, kw_only=True):

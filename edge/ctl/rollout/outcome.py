@@ -20,14 +20,14 @@ from edge.conditions import UNVERIFIED_STOPPED
 from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
 from edge.documents import Deployment
 from edge.names import replica_of, workload_of
-from edge.rollout_status import (
+from edge.status.rollout_status import (
     ROLLED_BACK_PHASES,
     diagnose_blocked_devices,
     format_health,
     is_paused_by_operator,
     retry_command,
 )
-from edge.text_utils import join_truncated, names_by_reason
+from edge.util.text_utils import join_truncated, names_by_reason
 
 STARTUP_STATES = frozenset({"pulling", "stopping", "starting"})
 FINISHED_PHASES = frozenset({"done", "promotable"})

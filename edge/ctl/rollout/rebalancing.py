@@ -11,7 +11,7 @@ from edge.ctl.rollout import move_checks
 from edge.ctl.rollout.move_checks import PlacementSnapshot
 from edge.names import NodeName, Slot, deployment_of, slot_order, workload_of
 from edge.placement import Held, slot_kinds
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 SURPLUS_MIN = 3
 """How many more replicas than a neighbour a device must run, if they are of different workloads."""

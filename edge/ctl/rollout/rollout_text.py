@@ -12,15 +12,15 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from msgspec.structs import replace
 
-from edge import units
 from edge.api.deployments import Revision
 from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
 from edge.ctl.output import tables
 from edge.ctl.rollout.outcome import failed_replicas, updating_replicas
 from edge.names import replica_of, site_and_number, workload_of
 from edge.rollout import strategies
-from edge.rollout_status import MAX_SITES_IN_DETAIL, ROLLBACK_PHASES, is_paused_by_operator
-from edge.text_utils import join_truncated, names_by_reason, pluralise
+from edge.status.rollout_status import MAX_SITES_IN_DETAIL, ROLLBACK_PHASES, is_paused_by_operator
+from edge.util import units
+from edge.util.text_utils import join_truncated, names_by_reason, pluralise
 
 MAX_LOGS_SHOWN = 3  # other failed devices are only named
 MAX_LOG_LINES = 20

@@ -17,7 +17,7 @@ from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.output.interface import UserInterface
 from edge.ctl.secrets.eligibility import ApprovalPrompt
 from edge.documents import Node
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 MAX_DEVICES_SHOWN = 5  # with --yes; an operator who has to decide sees all
 APPROVE_DEVICES_HINT = "if the devices are yours, run `edgectl node approve` for each, or add --yes"

@@ -11,7 +11,6 @@ from contextlib import suppress
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from edge import secret_values
 from edge.ctl.fleet import approval, rejections
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import Fleet
@@ -21,7 +20,8 @@ from edge.ctl.secrets.sealed import PlainSecret
 from edge.documents import Deployment, Document, Node, Secret
 from edge.errors import TrustError
 from edge.placement import NodeView
-from edge.text_utils import join_truncated, pluralise
+from edge.secrets import secret_values
+from edge.util.text_utils import join_truncated, pluralise
 
 NO_OWN_COPY = "its newest version was not encrypted for you"
 NO_OWN_COPY_HINT = "ask the operator who set it to run `edgectl secret sync`, or set it again"

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Sequence
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from edge import secret_values, trust
+from edge import trust
 from edge.ctl.fleet import approval, device_rows
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import Fleet
@@ -18,6 +18,7 @@ from edge.ctl.fleet.snapshot import FleetStatus
 from edge.ctl.secrets import recipients
 from edge.ctl.secrets.recipients import RecipientCandidates
 from edge.documents import Deployment
+from edge.secrets import secret_values
 from edge.trust import authority
 
 REASON_UNAPPROVED = "it is not approved"

@@ -4,10 +4,12 @@ import secrets
 from collections.abc import Sequence
 from pathlib import Path
 
-from edge import audit, files, secret_values
+from edge import audit
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.secrets.sealed import MAX_SECRET_BYTES, PlainSecret
 from edge.errors import StoreError
+from edge.secrets import secret_values
+from edge.util import files
 
 RECORDS_PER_REQUEST = 100
 EXPORT_ID_BYTES = 16

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 
 from msgspec.structs import replace
 
-from edge import rotation_status, secret_values, trust
+from edge import trust
 from edge.api.nodes import ReplicaRow
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import Fleet
@@ -19,7 +19,9 @@ from edge.ctl.secrets.sealed import PlainSecret
 from edge.documents import Deployment, Document, Scope, Secret
 from edge.errors import ConfigError, TrustError
 from edge.registry import access
-from edge.text_utils import join_truncated
+from edge.secrets import secret_values
+from edge.status import rotation_status
+from edge.util.text_utils import join_truncated
 
 
 def target_scope_name(fleet: Fleet, name: str) -> str:

@@ -2,11 +2,11 @@
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
-from edge import secret_files, secret_values
 from edge.api.nodes import ReplicaRow
 from edge.documents import Deployment
 from edge.runs import dependencies
-from edge.text_utils import join_truncated
+from edge.secrets import secret_files, secret_values
+from edge.util.text_utils import join_truncated
 
 STARTED_STATES = frozenset({"running", "done", "failed", "unknown"})
 """In any other state, a run-once job has an attempt ahead, which gets the new value."""

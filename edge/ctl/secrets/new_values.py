@@ -9,13 +9,13 @@ import secrets
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 
-from edge import secret_values
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.secrets import sealed, targets
 from edge.ctl.secrets.distribution import SecretDistributor
 from edge.ctl.secrets.sealed import PlainSecret
 from edge.errors import TrustError
+from edge.secrets import secret_values
 
 GENERATED_BYTES = 16
 """Written as 32 hexadecimal digits, which need no quoting in a URL or a shell."""

@@ -20,12 +20,14 @@ from itertools import islice
 import msgspec
 from msgspec.structs import replace
 
-from edge import placement, replicated_data, secret_values
+from edge import placement
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.documents import Deployment, schemas
 from edge.model import Workload
 from edge.names import FACT_PREFIX, NodeName, Slot, deployment_of, workload_of
 from edge.placement import Held, NodeView, Placement, colocation, replica_counts, slot_kinds, spread
+from edge.secrets import secret_values
+from edge.status import replicated_data
 
 
 class RecipientCandidates(msgspec.Struct, frozen=True, kw_only=True):

@@ -6,7 +6,7 @@ Hubs and devices of every release store only the newest version, and reject olde
 from collections.abc import Iterable, Sequence
 from http import HTTPStatus
 
-from edge import documents, envelope, secret_values
+from edge import documents, envelope
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode
@@ -14,7 +14,8 @@ from edge.ctl.secrets import recipients, targets
 from edge.documents import Deployment, Secret
 from edge.errors import RequestError
 from edge.names import deployment_of
-from edge.text_utils import join_truncated
+from edge.secrets import secret_values
+from edge.util.text_utils import join_truncated
 
 
 def devices_with_values(fleet: Fleet) -> dict[str, list[NodeRow]]:

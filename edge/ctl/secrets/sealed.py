@@ -10,13 +10,14 @@ from collections.abc import Iterable, Mapping
 
 from msgspec import Struct
 
-from edge import documents, sealing, secret_values
+from edge import documents, sealing
 from edge.documents import Secret, SecretValue, Trust
 from edge.errors import ConfigError
 from edge.names import is_name
 from edge.sealing import Signer
+from edge.secrets import secret_values
 from edge.trust import Ledger, readers
-from edge.units import KIB
+from edge.util.units import KIB
 
 MAX_SECRET_BYTES = 64 * KIB
 OPERATOR_PREFIX = "operator:"

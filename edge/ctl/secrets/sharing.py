@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import secret_values, trust
+from edge import trust
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import ENROLMENT_PREFIXES
 from edge.ctl.secrets import inventory, sealed, targets
@@ -19,6 +19,7 @@ from edge.documents import Operator, Secret, Trust, codec
 from edge.errors import TrustError
 from edge.registry import access
 from edge.sealing import Opener
+from edge.secrets import secret_values
 from edge.trust import Ledger, recovery, succession
 
 

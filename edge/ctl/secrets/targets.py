@@ -4,14 +4,14 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from msgspec import Struct
 
-from edge import secret_values
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.output.exits import not_found
 from edge.ctl.secrets import sealed
 from edge.errors import ConfigError
 from edge.names import is_name, matches_site
-from edge.text_utils import join_truncated
+from edge.secrets import secret_values
 from edge.trust import Ledger
+from edge.util.text_utils import join_truncated
 
 TARGET_NOUNS = {"site": "site", "node": "device"}
 

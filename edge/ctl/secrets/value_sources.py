@@ -6,11 +6,11 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
-from edge import files
 from edge.ctl.secrets.sealed import MAX_SECRET_BYTES, check_secret_size
 from edge.errors import ConfigError, StoreError
 from edge.names import is_name
-from edge.text_utils import join_truncated
+from edge.util import files
+from edge.util.text_utils import join_truncated
 
 MAX_PROBLEMS_SHOWN = 20
 _IGNORED_PREFIXES = (".", "#", "__macosx", "thumbs.db", "desktop.ini")

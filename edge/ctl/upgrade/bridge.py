@@ -28,11 +28,11 @@ from edge.remote import exec_stream
 from edge.remote.bodies import CopyVolumeRequest, RunJobRequest, VolumeRequest
 from edge.rollout import waves
 from edge.rollout.shapes import Limit
-from edge.text_utils import sanitise_output
-from edge.units import MIB
 from edge.upgrades.bridge import BridgeOrder
 from edge.upgrades.releases import release_id
 from edge.upgrades.states import UpgradeState
+from edge.util.text_utils import sanitise_output
+from edge.util.units import MIB
 
 DEPLOYMENT = "tutti-bridge"
 RESUME_HINT = "run the command again to resume"

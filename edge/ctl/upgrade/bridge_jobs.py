@@ -11,11 +11,11 @@ from typing import Literal
 import msgspec
 from msgspec import Struct
 
-from edge import decoding
 from edge.errors import WireError
 from edge.manifest.fields import MAX_COLLECTION_ENTRIES
 from edge.upgrades import releases
 from edge.upgrades.bridge import BridgeOrder
+from edge.util import decoding
 from node.upgrade.messages import Record
 
 VOLUME = "release"

@@ -12,11 +12,11 @@ from edge.documents.upgrades import Release
 from edge.errors import ConfigError
 from edge.placement import volumes
 from edge.services import policy
-from edge.text_utils import join_truncated, pluralise
-from edge.units import format_duration, format_size
 from edge.upgrades import deadlines, releases
 from edge.upgrades.deadlines import SLOW_RESTART
 from edge.upgrades.releases import version_key
+from edge.util.text_utils import join_truncated, pluralise
+from edge.util.units import format_duration, format_size
 
 ARCHITECTURES = ("amd64", "arm64")
 LEASE_EXTENSION_SCHEMA = 12

@@ -8,7 +8,6 @@ from typing import BinaryIO, NamedTuple
 
 import msgspec
 
-from edge import decoding
 from edge.blobs import deltas, image_index, packs
 from edge.blobs.hub_client import BlobClient
 from edge.ctl.build import folder_cache
@@ -19,8 +18,9 @@ from edge.ctl.output.interface import Notify
 from edge.documents.upgrades import Release
 from edge.errors import EdgeError
 from edge.image.releases import find_cached_release
-from edge.units import format_size
 from edge.upgrades.releases import PACKAGE_SYSTEM, ROOT_BLOB, release_index
+from edge.util import decoding
+from edge.util.units import format_size
 
 CACHE_FOLDER = "packages"
 

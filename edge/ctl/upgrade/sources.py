@@ -5,7 +5,6 @@ import sys
 from collections.abc import Collection, Sequence
 from pathlib import Path
 
-from edge import files
 from edge.ctl.fleet import join_command
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import progress_bar
@@ -18,8 +17,9 @@ from edge.image import releases
 from edge.image.content import recipe, systems
 from edge.manifest import scalars
 from edge.manifest.fields import TomlTable
-from edge.units import KIB
 from edge.upgrades.releases import PACKAGE_SYSTEM
+from edge.util import files
+from edge.util.units import KIB
 
 CHECKSUMS_PATH = Path(sys.prefix) / "share" / "packages" / "SHA256SUMS"
 PACKAGE_ADVICE = "pass --package tutti-node_VERSION_ARCH.deb, or an upgrade.toml"

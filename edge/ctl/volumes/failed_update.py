@@ -14,8 +14,8 @@ from edge.model.replication import DataStatus
 from edge.names import deployment_of
 from edge.placement import slot_kinds
 from edge.placement.volumes import all_named_volumes, named_volumes, writable_mount_sources
-from edge.text_utils import join_truncated, pluralise
-from edge.units import format_duration
+from edge.util.text_utils import join_truncated, pluralise
+from edge.util.units import format_duration
 
 
 class UpdatePoints(Struct, frozen=True, kw_only=True):

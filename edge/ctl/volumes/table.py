@@ -4,10 +4,10 @@ from collections import Counter
 
 from msgspec.structs import replace
 
-from edge import units
 from edge.ctl.output import tables
 from edge.ctl.volumes.rows import BackupRow, FleetVolumes, PointRow, VersionRow, VolumeRow
-from edge.text_utils import join_truncated
+from edge.util import units
+from edge.util.text_utils import join_truncated
 
 TITLES = ("VOLUME", "NODE", "ID", "SIZE", "STATE", "TIME (UTC)", "AGE", "USED BY", "SCOPE", "")
 BACKUPS_SHOWN = 3

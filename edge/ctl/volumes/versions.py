@@ -8,8 +8,8 @@ from edge.ctl.volumes.rows import BackupRow, FleetVolumes, PointRow, VersionRow,
 from edge.model.replication import TAILS_FEATURE
 from edge.placement import data_moves
 from edge.remote.bodies import VolumeRequest, VolumeVersion
-from edge.text_utils import join_truncated
-from edge.units import format_duration
+from edge.util.text_utils import join_truncated
+from edge.util.units import format_duration
 
 
 def find_version(listing: FleetVolumes, volume: VolumeRequest, version: str) -> VersionRow:

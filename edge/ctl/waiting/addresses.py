@@ -9,7 +9,7 @@ from edge.documents import SiteNetwork
 from edge.health import addresses
 from edge.health.rows import group_by_site
 from edge.services.floating_address import State, reported_status
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 TIMEOUT = 30.0  # seconds; connected devices need about six
 

@@ -22,7 +22,7 @@ from edge.errors import EdgeError
 from edge.model import Workload
 from edge.model.replication import VERSIONS_FEATURE
 from edge.placement import slot_kinds
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 POLL_INTERVAL = 2.0
 POINT_TIMEOUT = 20.0

@@ -6,7 +6,7 @@ from collections.abc import Collection
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import conditions, rollout_status, rotation_status, secret_rotation
+from edge import conditions, secret_rotation
 from edge.api.deployments import Status
 from edge.api.nodes import ReplicaRow
 from edge.ctl.fleet import device_rows
@@ -20,7 +20,8 @@ from edge.documents import Deployment, schemas
 from edge.model import Workload
 from edge.names import Slot, matches_site, workload_of
 from edge.placement import slot_kinds
-from edge.text_utils import join_truncated
+from edge.status import rollout_status, rotation_status
+from edge.util.text_utils import join_truncated
 
 SETTLE_POLL_INTERVAL = 0.25  # seconds, while the outcome depends on the time
 RECONNECT_GRACE = 60.0  # seconds for devices to reconnect to a hub that was unavailable

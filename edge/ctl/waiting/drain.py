@@ -19,8 +19,8 @@ from edge.ctl.waiting.operation import DEFAULT_TIMEOUT, Operation, Progress
 from edge.names import deployment_of
 from edge.placement import replicated
 from edge.placement.left_behind import LeftBehindVolume
-from edge.text_utils import join_truncated
 from edge.trust import Ledger
+from edge.util.text_utils import join_truncated
 
 LEAVE_DATA_HINT = "use --leave-data to restart replicas elsewhere with empty volumes"
 KEEPS_DATA_HINT = "a workload with `replicate` moves only with its data"

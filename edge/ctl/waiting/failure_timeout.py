@@ -9,7 +9,7 @@ from edge.ctl.waiting.operation import Operation, Progress
 from edge.documents import SiteNetwork
 from edge.health.addresses import unavailable_state
 from edge.health.rows import group_by_site
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 
 class FailureTimeoutChange(Operation[tuple[NodeRow, ...]], kw_only=True):

@@ -17,7 +17,7 @@ from edge.ctl.output.interface import Notify
 from edge.ctl.output.live import PlainTextProgressView
 from edge.ctl.waiting.operation import Operation, Progress, Rows
 from edge.errors import EdgeError, RequestError, Unreachable
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 LONG_POLL_SECONDS = 20.0  # proxies close requests after 30 or 60 s
 REDRAW_INTERVAL = 1.0  # seconds; the time left is shown to the second

@@ -11,7 +11,7 @@ from edge.ctl.waiting.operation import DEFAULT_TIMEOUT, Operation, Progress
 from edge.ctl.waiting.receipts import Receipts
 from edge.model.replication import DataStatus
 from edge.placement.data_moves import is_diverged_volume
-from edge.text_utils import join_truncated, names_by_reason
+from edge.util.text_utils import join_truncated, names_by_reason
 
 REFUSAL_TIMEOUT = 10.0
 """Seconds to wait for a device to confirm a predicted refusal with its own reason."""

@@ -8,7 +8,7 @@ from edge.api.nodes import NeighbourRow, NodeRow
 from edge.ctl.failover import vote_transfer
 from edge.ctl.waiting.operation import DEFAULT_TIMEOUT, Operation, Progress
 from edge.documents import Voters
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 NEW_VOTER_WAIT = 62.0
 """Seconds that outlast `node.lease.protocol.EXTENDED_LEASE_MAX`."""

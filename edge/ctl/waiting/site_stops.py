@@ -11,7 +11,7 @@ from edge.ctl.rollout import all_at_once
 from edge.ctl.waiting.deploy import DeploymentRows, RevisionStep
 from edge.ctl.waiting.operation import Progress
 from edge.documents import SiteStop
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 RUNNING_STATES = frozenset({"starting", "running", "stopping"})
 

@@ -21,7 +21,7 @@ from edge.ctl.rollout import all_at_once
 from edge.model import Workload
 from edge.rollout.health_timer import HealthTimer
 from edge.runs import dependencies
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 SETTLE_SECONDS = 2.0
 """How long a new Compose service must stay healthy, as it may fail just after its start."""

@@ -7,8 +7,8 @@ from msgspec.structs import replace
 
 from edge.api.upgrades import UpgradeDeviceRow, UpgradeProgress
 from edge.ctl.waiting.operation import Operation, Progress
-from edge.text_utils import join_truncated, pluralise
 from edge.upgrades.states import UpgradeState
+from edge.util.text_utils import join_truncated, pluralise
 
 DONE_STATES = frozenset({UpgradeState.COMMITTED, UpgradeState.REVERTED, UpgradeState.UNAFFECTED})
 

@@ -14,7 +14,7 @@ from typing import Any, get_args
 from edge.errors import ImageError
 from edge.image.content.parts import Architecture, Boot, BuildOptions
 from edge.image.content.wheels import PYTHON_VERSION
-from edge.units import KIB
+from edge.util.units import KIB
 
 MAX_RECIPE_FILE_BYTES = 64 * KIB
 """Size limit for each file of an image recipe. The existing ones are under 3,000 bytes."""

@@ -5,15 +5,16 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from edge import files, names
+from edge import names
 from edge.errors import EdgeError
 from edge.image.content import custom_files, recipe
 from edge.image.content.parts import BuildOptions
 from edge.image.content.recipe import ImageRecipe
 from edge.manifest import converters, fields, scalars
 from edge.manifest.fields import TomlTable
-from edge.units import KIB
 from edge.upgrades.releases import PACKAGE_SYSTEM
+from edge.util import files
+from edge.util.units import KIB
 
 TOP_LEVEL_KEYS = dict.fromkeys(("system", "rollout", "packages"), "")
 SYSTEM_KEYS = dict.fromkeys(

@@ -16,7 +16,7 @@ from edge.errors import ImageError
 from edge.image.content import docstrings, pruning, signatures, tools
 from edge.image.content.parts import Architecture
 from edge.install.extras import TUTTI_PACKAGES
-from edge.units import MIB
+from edge.util.units import MIB
 
 UV_PLATFORMS: dict[Architecture, str] = {
     "amd64": "x86_64-manylinux_2_36",

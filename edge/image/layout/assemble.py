@@ -14,8 +14,8 @@ from edge.image.content.parts import ImageParts, ProgressCallback
 from edge.image.layout import fat, gpt, systemd_boot, tryboot
 from edge.image.layout.card import ConfigPartitionFiles
 from edge.image.layout.gpt import PartitionTable
-from edge.units import MIB
 from edge.upgrades.tryboot import AUTOBOOT_FILE, PARTITION_NAMES, render_autoboot
+from edge.util.units import MIB
 
 SQUASHFS_MAGIC = b"hsqs"
 RELEASE_PATH, FLOOR_PATH = "a/release.json", "floor"

@@ -10,10 +10,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from edge import files
 from edge.errors import ImageError
 from edge.image.content import tools
 from edge.image.content.parts import ProgressCallback
+from edge.util import files
 
 ZSTD_SUFFIX = ".zst"
 ZSTD_LEVEL = "-9"

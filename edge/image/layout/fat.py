@@ -11,7 +11,7 @@ from pathlib import Path, PurePosixPath
 from edge.errors import ImageError
 from edge.image.content import tools
 from edge.image.layout.gpt import SECTOR_BYTES, Partition
-from edge.units import MIB
+from edge.util.units import MIB
 
 MKFS_BLOCK_BYTES = 1024
 """mkfs.vfat takes the file system size in blocks of this many bytes."""

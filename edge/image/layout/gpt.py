@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from edge.errors import ImageError
-from edge.units import MIB
+from edge.util.units import MIB
 
 SECTOR_BYTES = 512
 FIRST_PARTITION_OFFSET = MIB

@@ -9,8 +9,8 @@ from pathlib import Path
 from edge.errors import ImageError
 from edge.image.content.parts import ImageParts
 from edge.image.layout import fat, gpt
-from edge.units import MIB
 from edge.upgrades import tryboot
+from edge.util.units import MIB
 
 BOOT_BLOB_FILE = "boot.img"
 """The ``boot`` blob, next to the root file system."""

@@ -19,7 +19,7 @@ from edge.errors import ImageError
 from edge.manifest import Reference
 from edge.registry import access
 from edge.registry.client import INDEX_MEDIA_TYPES, MANIFEST_TYPES, RawManifest, RegistryClient
-from edge.units import KIB
+from edge.util.units import KIB
 
 LAYER_MEDIA_TYPE = "application/vnd.oci.image.layer.v1.tar+gzip"
 CHUNK_BYTES = 64 * KIB  # small enough that a slow link does not time out

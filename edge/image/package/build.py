@@ -25,7 +25,7 @@ from edge.image.package import debian, libraries, locks
 from edge.image.package.debian import EDGECTL_PACKAGE, HUB_PACKAGE, NODE_PACKAGE, DebianPackage
 from edge.install import apparmor, depends, oci_hook, packages, steps
 from edge.install.extras import TUTTI_PACKAGES
-from edge.units import KIB
+from edge.util.units import KIB
 from node.device.device import STATE_FORMAT_VERSION
 
 SOURCE_ROOT = Path(__file__).parents[3]

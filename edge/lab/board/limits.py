@@ -8,7 +8,7 @@ This module does no I/O. Paths are relative to the cgroup mount.
 
 from typing import Literal
 
-from edge.units import GIB, MIB
+from edge.util.units import GIB, MIB
 
 CpuGroup = Literal["daemon", "podman", "children"]
 """The daemon; Podman with conmon and the OCI runtime; the daemon's child processes."""

@@ -17,7 +17,7 @@ import time
 from contextlib import suppress
 from itertools import count
 
-from edge.units import MIB
+from edge.util.units import MIB
 
 ETH_P_ALL = 0x0003  # linux/if_ether.h
 SOL_PACKET = 263  # linux/socket.h

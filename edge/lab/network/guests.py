@@ -9,12 +9,12 @@ namespace removes all of this, including virtual machines started inside it.
 from dataclasses import dataclass
 from pathlib import Path
 
-from edge import files
 from edge.errors import LabError
 from edge.lab import processes, programs
 from edge.lab.layout import FIRST_VM_IP_OCTET, MAX_VMS, SWITCH_IP_OCTET, LabLayout, mac_address
 from edge.lab.network import switch
 from edge.lab.state import NETNS_DIR
+from edge.util import files
 
 DHCP_LEASE_SECONDS = 3600  # a renewal always gives the same address
 

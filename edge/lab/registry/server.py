@@ -6,10 +6,10 @@ import sys
 import time
 from pathlib import Path
 
-from edge import files
 from edge.errors import LabError
 from edge.lab import processes, programs
 from edge.lab.layout import REGISTRY_PORT, LabLayout, LabMachine
+from edge.util import files
 
 REGISTRY_PROGRAM = "docker-registry"
 START_TIMEOUT = 10.0

@@ -16,9 +16,9 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from edge import files
 from edge.errors import LabError
 from edge.lab import programs
+from edge.util import files
 from hub.broker.mosquitto_config import KEY_FILE
 from hub.broker.products import ejabberd
 

@@ -8,9 +8,9 @@ import secrets
 import shutil
 from pathlib import Path
 
-from edge import files
 from edge.errors import LabError
 from edge.lab import programs
+from edge.util import files
 
 PORT = 5432
 USER = "tutti"

@@ -20,7 +20,7 @@ from edge.errors import ConfigError
 from edge.sim import network
 from edge.sim.network import BROKER, HUB, DirectedLink
 from edge.sim.scenario.manifests import SimManifest
-from edge.units import HOUR, MINUTE
+from edge.util.units import HOUR, MINUTE
 
 FaultKind = Literal[
     "kill", "crash", "pause", "suspend", "clock", "full", "cut", "wipe", "old-disk",

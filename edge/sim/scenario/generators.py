@@ -13,7 +13,7 @@ from edge.sim.scenario import data_faults, faults, strict_groups
 from edge.sim.scenario.faults import RandomFaultConfig, SimFault
 from edge.sim.scenario.manifests import SimManifest
 from edge.sim.scenario.scenario import Scenario
-from edge.units import HOUR
+from edge.util.units import HOUR
 
 MIXED_SCENARIO_SECONDS = 200.0
 STRICT_SCENARIO_SECONDS = 360.0

@@ -11,9 +11,9 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct, field, structs
 
-from edge import decoding, files
 from edge.api.alerts import AlertRow
 from edge.errors import ConfigError, EdgeError, StoreError, Unreachable
+from edge.util import decoding, files
 from hub.alerts.notifications import messages, outbox, receivers, transports, webhook_formats
 from hub.alerts.notifications.outbox import Notification, Outbox, SiteOutbox
 from hub.alerts.notifications.receivers import Email, Receiver, Webhook

@@ -14,7 +14,7 @@ from email.utils import format_datetime
 
 import msgspec
 
-from edge.text_utils import join_truncated, to_single_line
+from edge.util.text_utils import join_truncated, to_single_line
 from hub.alerts.notifications.outbox import Notification
 from hub.alerts.notifications.receivers import Email
 

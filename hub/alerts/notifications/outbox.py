@@ -12,7 +12,7 @@ import msgspec
 from msgspec import structs
 
 from edge.api.alerts import AlertRow
-from edge.units import DAY, HOUR
+from edge.util.units import DAY, HOUR
 
 NOTIFICATIONS_MAX = 200
 """Capacity of the notification queue, enough for a worst-case day. The oldest are dropped."""

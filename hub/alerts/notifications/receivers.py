@@ -30,7 +30,7 @@ from msgspec import Meta, structs
 
 from edge.errors import ConfigError
 from edge.names import Name
-from edge.text_utils import decode_text, explain_toml_error
+from edge.util.text_utils import decode_text, explain_toml_error
 
 ALERTS_CONFIG_FILE = "alerts.toml"
 CONFIG_MAX_BYTES = 64 * 1024  # bytes

@@ -19,9 +19,9 @@ from http import HTTPStatus
 from typing import NamedTuple
 
 from edge import tls
-from edge.debug_log import debug
 from edge.errors import ConfigError, EdgeError, Unreachable
-from edge.text_utils import to_single_line
+from edge.util.debug_log import debug
+from edge.util.text_utils import to_single_line
 from edge.web import client, proxies
 from edge.web.proxies import Proxy
 from hub.alerts.notifications import address_policy, receivers

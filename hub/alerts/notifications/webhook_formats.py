@@ -15,8 +15,8 @@ from msgspec import Struct
 
 from edge import __version__
 from edge.api.alerts import AlertRow
-from edge.text_utils import join_truncated, to_single_line
-from edge.units import HOUR
+from edge.util.text_utils import join_truncated, to_single_line
+from edge.util.units import HOUR
 from hub.alerts.notifications import messages
 from hub.alerts.notifications.outbox import Notification
 from hub.alerts.notifications.receivers import Webhook, WebhookFormat

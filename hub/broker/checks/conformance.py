@@ -21,7 +21,7 @@ from edge import topics
 from edge.errors import EdgeError, Unreachable
 from edge.mqtt.connection import LastWill, MqttSettings
 from edge.names import FleetName, NodeName
-from edge.units import KIB
+from edge.util.units import KIB
 from hub.broker.checks import probe_clients
 from hub.broker.checks.probe_clients import FORBIDDEN_MESSAGE_WAIT, ProbeClient, ProbeInbox
 from hub.broker.publisher import MessageSink

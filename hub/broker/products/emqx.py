@@ -3,7 +3,7 @@
 import json
 from collections.abc import Iterator, Mapping
 
-from edge.units import MIB
+from edge.util.units import MIB
 from hub.broker.mosquitto_config import CA_FILE, CERT_FILE, KEY_FILE, BrokerLimits
 from hub.broker.products import grants
 from hub.broker.products.grants import ExternalBroker

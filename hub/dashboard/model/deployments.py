@@ -7,7 +7,7 @@ from msgspec import Struct
 
 from edge.documents import Deployment
 from edge.model import Workload
-from edge.text_utils import join_truncated, pluralise
+from edge.util.text_utils import join_truncated, pluralise
 from hub.api.rollout_rows import RolloutSnapshot
 from hub.dashboard.model.badges import Badge, count_badges
 from hub.dashboard.model.replicas import ReplicaSummary

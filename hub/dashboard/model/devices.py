@@ -10,7 +10,7 @@ from edge.api.nodes import NodeRow, ReplicaRow
 from edge.api.upgrades import UpgradeDeviceRow
 from edge.health import FleetRows
 from edge.names import NodeName
-from edge.text_utils import join_truncated, pluralise
+from edge.util.text_utils import join_truncated, pluralise
 from hub.dashboard.model.badges import DEVICE_BADGES, Badge
 from hub.dashboard.model.replicas import ReplicaSummary
 from hub.fleet.devices import DeviceStatus

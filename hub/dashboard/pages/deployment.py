@@ -10,8 +10,8 @@ from edge.api.deployments import Revision, RolloutRow, UnitRow
 from edge.documents import Deployment
 from edge.names import replica_of, site_and_number
 from edge.placement.volumes import all_named_volumes
-from edge.rollout_status import MAX_SITES_IN_DETAIL, ROLLBACK_PHASES
-from edge.text_utils import join_truncated, pluralise
+from edge.status.rollout_status import MAX_SITES_IN_DETAIL, ROLLBACK_PHASES
+from edge.util.text_utils import join_truncated, pluralise
 from hub.api import rollout_rows
 from hub.dashboard.model import jobs
 from hub.dashboard.model.badges import WORST_FIRST, Badge

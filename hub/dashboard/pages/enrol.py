@@ -6,7 +6,7 @@ from msgspec import Struct
 
 from edge.api.nodes import VoucherRow
 from edge.names import NodeName
-from edge.text_utils import join_truncated, pluralise
+from edge.util.text_utils import join_truncated, pluralise
 from hub.dashboard.model.devices import group_by_site
 from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.pages.filters import PageFilters

@@ -7,7 +7,7 @@ from msgspec import Struct
 
 from edge.api.hub import Event
 from edge.events.sentences import describe_event
-from edge.units import DAY
+from edge.util.units import DAY
 from hub.dashboard.model.badges import Badge, worst_badge
 from hub.dashboard.pages.filters import PAGE_SIZE, PageFilters
 from hub.dashboard.parts import event_log

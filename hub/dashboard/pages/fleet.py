@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge.text_utils import pluralise
+from edge.util.text_utils import pluralise
 from hub.dashboard.model.badges import DEVICE_FILTER_LABELS, WORST_FIRST, Badge, count_badges
 from hub.dashboard.model.deployments import DeploymentSummary
 from hub.dashboard.model.devices import DeviceSummary, group_by_site

@@ -8,10 +8,10 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.api.series import DEFAULT_ZONE, Period, SeriesRow, TotalRow
-from edge.metric_units import is_counter, unit_of
 from edge.rollout.windows import load_zone
+from edge.telemetry.metric_units import is_counter, unit_of
 from edge.telemetry.series import SeriesPoint
-from edge.units import DAY, HOUR, MINUTE
+from edge.util.units import DAY, HOUR, MINUTE
 from hub.dashboard.pages.filters import SERIES_STATE_LABELS, PageFilters
 from hub.dashboard.pages.rendering import render
 from hub.dashboard.pages.series_table import CHARTS_PATH, TABLE_PATH
@@ -21,7 +21,7 @@ from hub.dashboard.parts.chart_axes import COUNTER_RANGE, DEFAULT_RANGE, RANGES,
 from hub.dashboard.parts.charts import Chart, ChartSeries, draw_chart
 from hub.dashboard.parts.times import TimeFormatter
 from hub.keys import links
-from hub.series import time_zones
+from hub.readings import time_zones
 
 SERIES_PER_CHART = 8
 """As many as there are line colours."""

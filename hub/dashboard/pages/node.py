@@ -7,8 +7,8 @@ from msgspec import Struct
 from edge.api.nodes import NodeRow
 from edge.model import Facts
 from edge.names import NodeName
-from edge.text_utils import join_truncated, pluralise
-from edge.units import GIB
+from edge.util.text_utils import join_truncated, pluralise
+from edge.util.units import GIB
 from hub.api import rows
 from hub.dashboard.model.badges import Badge, count_badges
 from hub.dashboard.model.devices import DeviceSummary, as_sentence, is_or_are, strip_site_prefix

@@ -12,7 +12,7 @@ from typing import Any
 from jinja2 import Environment, PackageLoader, StrictUndefined
 from msgspec import Struct, field
 
-from edge.text_utils import replace_unprintable
+from edge.util.text_utils import replace_unprintable
 
 HTTP_OK = 200
 HTTP_NOT_FOUND = 404

@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 from msgspec import Struct
 
-from edge.text_utils import closest_match, to_single_line
+from edge.util.text_utils import closest_match, to_single_line
 from edge.web import pages as web
 from hub.dashboard.model.badges import DEVICE_FILTER_LABELS
 from hub.dashboard.model.replicas import REPLICA_LABELS

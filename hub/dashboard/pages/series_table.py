@@ -7,7 +7,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.api.series import SeriesRow
-from edge.metric_units import unit_of
+from edge.telemetry.metric_units import unit_of
 from edge.trust import Ledger
 from hub.dashboard.model.badges import Badge
 from hub.dashboard.pages.filters import PAGE_SIZE, PageFilters

@@ -7,8 +7,8 @@ from msgspec import Struct
 from edge.health.addresses import SiteAddress
 from edge.names import NodeName, Slot
 from edge.quorum import quorum_size
-from edge.text_utils import join_truncated, pluralise
-from edge.units import DAY
+from edge.util.text_utils import join_truncated, pluralise
+from edge.util.units import DAY
 from hub.api.takeover_reasons import FailoverCandidates, FailoverCheckInput
 from hub.dashboard.model.badges import Badge, count_badges
 from hub.dashboard.model.devices import DeviceSummary, is_or_are

@@ -10,7 +10,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.api.alerts import AlertRow, Alerts
-from edge.text_utils import pluralise
+from edge.util.text_utils import pluralise
 from hub.alerts.site_problems import replica_site
 from hub.dashboard.model.badges import DEVICE_BADGES, Badge
 from hub.dashboard.model.devices import DeviceSummary

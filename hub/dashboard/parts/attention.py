@@ -17,7 +17,7 @@ from edge.api.nodes import ReplicaRow
 from edge.health import Kind, Problem, Subject
 from edge.health.problems import HUB_ALERTS, deployment_subject
 from edge.health.replicas import FAILURE_KINDS
-from edge.text_utils import join_truncated, pluralise
+from edge.util.text_utils import join_truncated, pluralise
 from hub.alerts.lifecycle import SENSOR_KINDS
 from hub.dashboard.model.badges import DEVICE_BADGES, WORST_FIRST, Badge
 from hub.dashboard.model.devices import (

@@ -10,11 +10,11 @@ import msgspec
 from msgspec import Struct
 
 from edge.api.series import TotalRow
-from edge.text_utils import pluralise
+from edge.util.text_utils import pluralise
 from hub.dashboard.parts.chart_axes import TimeAxis, TimeRange, ValueAxis, fit_value_axis
 from hub.dashboard.parts.charts import ChartSeries, format_value
 from hub.dashboard.parts.times import TimeFormatter
-from hub.series.totals import Calendar
+from hub.readings.totals import Calendar
 
 GAP_FRACTION = 0.15
 """The part of a period that stays free on each side of its bar."""

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from edge.api.telemetry import Point
 from edge.model.metrics import DEFAULT_STALE_AFTER
 from edge.telemetry.series import SeriesPoint, hold_time
-from edge.units import KIB, MIB
+from edge.util.units import KIB, MIB
 from hub.dashboard.parts.chart_axes import TimeAxis
 from hub.dashboard.parts.charts import Chart, ChartSeries, draw_chart
 from hub.telemetry.block import RESOLUTION_SECONDS

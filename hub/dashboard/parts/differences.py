@@ -2,11 +2,11 @@
 
 from msgspec import Struct
 
-from edge import revision_diff
 from edge.documents import Deployment
 from edge.model import Workload
-from edge.revision_diff import FieldDiff
-from edge.text_utils import to_single_line
+from edge.status import revision_diff
+from edge.status.revision_diff import FieldDiff
+from edge.util.text_utils import to_single_line
 
 VALUE_MAX_CHARS = 120
 CONTEXT_CHARS = 20

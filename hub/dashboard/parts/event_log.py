@@ -5,9 +5,9 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec import Struct
 
-from edge import legacy_status
 from edge.api.hub import Event
 from edge.events.sentences import describe_event
+from edge.status import legacy_status
 from hub.dashboard.model.badges import Badge
 
 DEDUPLICATION_WINDOW = 60.0

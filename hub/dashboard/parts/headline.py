@@ -6,7 +6,7 @@ from math import isinf
 from msgspec import Struct
 
 from edge.health import Kind
-from edge.text_utils import pluralise
+from edge.util.text_utils import pluralise
 from hub.dashboard.model.badges import Badge, count_badges
 from hub.dashboard.model.devices import DeviceSummary, is_or_are
 from hub.dashboard.model.snapshot import DashboardSnapshot

@@ -8,7 +8,7 @@ from msgspec import Struct
 
 from edge.model import Neighbour
 from edge.names import NodeName, replica_of
-from edge.text_utils import join_truncated, pluralise
+from edge.util.text_utils import join_truncated, pluralise
 from hub.dashboard.model.devices import DeviceSummary
 from hub.dashboard.model.failures import DeviceFailure
 from hub.fleet.devices import DeviceStatus

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from msgspec import Struct
 
 from edge.api.hub import Event
-from edge.text_utils import pluralise
+from edge.util.text_utils import pluralise
 from hub.dashboard.model.failures import DeviceFailure
 from hub.dashboard.parts.times import TimeFormatter, format_duration
 

@@ -5,7 +5,7 @@ from functools import cache
 
 from edge import names
 from edge.api.series import SeriesRow
-from edge.metric_units import unit_of
+from edge.telemetry.metric_units import unit_of
 from hub.dashboard.model.badges import Badge
 from hub.dashboard.model.devices import natural_sort_key
 from hub.dashboard.parts.charts import format_value

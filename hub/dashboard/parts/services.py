@@ -5,7 +5,7 @@ from collections.abc import Iterable, Sequence
 from msgspec import Struct
 
 from edge.services import policy
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 from hub.dashboard.model.badges import Badge
 from hub.dashboard.model.devices import DeviceSummary
 from hub.dashboard.model.replicas import BADGES_HEALTHIEST_FIRST, ReplicaSummary

@@ -10,7 +10,7 @@ from math import ceil
 from msgspec import Struct
 
 from edge.names import replica_of
-from edge.text_utils import join_truncated, pluralise
+from edge.util.text_utils import join_truncated, pluralise
 from hub.dashboard.model.devices import strip_site_prefix
 from hub.dashboard.model.failures import DeviceFailure, ReplicaFailover
 from hub.dashboard.parts.recoveries import format_seconds

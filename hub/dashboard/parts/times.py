@@ -5,7 +5,7 @@ from zoneinfo import ZoneInfo
 
 from msgspec import Struct
 
-from edge.units import DAY, HOUR, MINUTE
+from edge.util.units import DAY, HOUR, MINUTE
 
 SHOW_AS_SECONDS_BELOW = 120.0
 """Durations shorter than this many seconds are shown in seconds instead of minutes."""

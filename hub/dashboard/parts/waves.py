@@ -7,8 +7,8 @@ from msgspec import Struct
 
 from edge.api.deployments import RolloutRow, UnitRow
 from edge.rollout.shapes import Rollout
-from edge.rollout_status import MAX_SITES_IN_DETAIL, ROLLBACK_PHASES
-from edge.text_utils import join_truncated, pluralise
+from edge.status.rollout_status import MAX_SITES_IN_DETAIL, ROLLBACK_PHASES
+from edge.util.text_utils import join_truncated, pluralise
 from hub.dashboard.model.badges import Badge, count_badges
 from hub.dashboard.model.devices import is_or_are
 

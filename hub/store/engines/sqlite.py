@@ -9,8 +9,8 @@ import sqlalchemy as sa
 from sqlalchemy.engine import Connection
 from sqlalchemy.exc import DBAPIError, SQLAlchemyError
 
-from edge import files
 from edge.errors import StoreError
+from edge.util import files
 
 BUSY_TIMEOUT_MS = 5_000
 """Milliseconds to wait while another process, such as `edge-hub status`, locks the database."""

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from threading import Lock
 
-from edge import files
+from edge.util import files
 from node.containers.config.config_mounts import config_file_host_paths, config_files_digest
 
 FILE_MODE = 0o644

@@ -10,10 +10,10 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
-from edge import files
 from edge.errors import StoreError
 from edge.model import Workload
 from edge.model.folders import FolderArchive, FolderEntry, Permissions
+from edge.util import files
 from node.containers.config.config_files import FOLDER_MODE
 from node.containers.config.config_mounts import mount_host_paths
 from node.containers.layer_store import LayerStore

@@ -11,9 +11,9 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from edge import files
 from edge.errors import StoreError
-from edge.units import MIB
+from edge.util import files
+from edge.util.units import MIB
 from node.containers.config import run_mounts
 from node.containers.replica import Replica
 

@@ -4,7 +4,7 @@ Each job in a workflow run has one folder, which it writes and later jobs read. 
 power cuts and daemon restarts.
 """
 
-from edge.units import MIB
+from edge.util.units import MIB
 from node.containers.replica import Replica
 
 OUTPUT_PATH, INPUT_PATH = "/run/edge/out", "/run/edge/in"

@@ -14,7 +14,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from edge import files
+from edge.util import files
 from netmesh import addresses, netlink
 from netmesh.addresses import NetworkState
 from node.containers.podman_api import PodmanApi, PodmanRequest

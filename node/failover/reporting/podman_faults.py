@@ -9,7 +9,7 @@ from collections.abc import Mapping
 import msgspec
 
 from edge.placement import NodeView
-from edge.text_utils import to_single_line
+from edge.util.text_utils import to_single_line
 from netmesh.view import MeshView
 
 GOSSIP_KEY = "trouble"

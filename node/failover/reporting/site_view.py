@@ -9,7 +9,7 @@ from typing import Any
 
 from msgspec import Struct, field
 
-from edge.boot_wait import BOOT_WAIT_REASON
+from edge.conditions import BOOT_WAIT_REASON
 from edge.model import Detour, Neighbour
 from edge.names import Slot
 from edge.sealing import to_text

@@ -17,7 +17,7 @@ from edge.blobs.image_index import LAYERS_MAX, ImageIndex, Layer
 from edge.blobs.podman_store import StorageEntry
 from edge.blobs.stored_layers import StoredLayer
 from edge.errors import EdgeError, RuntimeFailure, StoreError, TemporaryError, WireError
-from edge.units import MIB
+from edge.util.units import MIB
 from node.images.registry_proxy import manifest, pack_sources
 from node.images.registry_proxy.messages import (
     ProxyMessage,

@@ -8,10 +8,10 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 import msgspec
 
-from edge import decoding
 from edge.blobs import image_index
 from edge.blobs.image_index import TAR_MEDIA_TYPE, ImageIndex, Layer
 from edge.errors import WireError
+from edge.util import decoding
 
 MAX_UNPACK_RATIO = 8
 """Unpacked size per compressed byte, for the most compressible layers."""

@@ -5,8 +5,8 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 
-from edge import workers
-from edge.workers import Worker
+from edge.util import workers
+from edge.util.workers import Worker
 from node.images.registry_proxy import messages
 from node.images.registry_proxy.messages import (
     ProxyReply,

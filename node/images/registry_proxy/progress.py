@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 from msgspec import Struct
 
-from edge.units import MIB
+from edge.util.units import MIB
 from node.images.registry_proxy.messages import ProxyMessage, PullProgress
 
 PROGRESS_INTERVAL = 15.0

@@ -17,7 +17,7 @@ from edge.errors import EdgeError, RuntimeFailure, TemporaryError, Unreachable, 
 from edge.registry import mirrors
 from edge.registry.client import RegistryClient
 from edge.registry.mirrors import PullSource
-from edge.units import MIB
+from edge.util.units import MIB
 from node.images.registry_proxy import manifest
 from node.images.registry_proxy.manifest import GZIP_SIZE_FIELD_BYTES, ImageLayer
 from node.images.registry_proxy.messages import ServeImageRequest

@@ -5,8 +5,8 @@ from typing import Annotated, Literal
 import msgspec
 from msgspec import Meta, Struct
 
-from edge import decoding
 from edge.names import Counter, Digest, Short
+from edge.util import decoding
 from node.images.source_config import SHARING_PREFIX
 
 TOKEN_BYTES = 16

@@ -9,10 +9,11 @@ from typing import assert_never
 
 import msgspec
 
-from edge import image_keys, workers
+from edge import image_keys
 from edge.blobs.stored_layers import StoredFile
 from edge.documents.upgrades import Release
-from edge.workers import SocketWorker
+from edge.util import workers
+from edge.util.workers import SocketWorker
 from netmesh.mesh import Mesh, seconds_since_boot
 from node.desired.agent import Agent
 from node.images.sharing import access, claims, messages

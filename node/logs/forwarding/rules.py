@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from edge.disk_space import DISK_RESERVE
 from edge.model import Log
-from edge.units import MIB
+from edge.util.units import MIB
 
 MIN_DISK_BACKLOG = 8 * MIB
 """Bytes of finished copies kept per producer, so that a burst outlasts a collector's next scan."""

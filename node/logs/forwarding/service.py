@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from edge import conditions
 from edge.model import ReplicaStatus
 from edge.services import log_policy
-from edge.units import MINUTE
+from edge.util.units import MINUTE
 from node.containers import log_config, log_rotation
 from node.containers.log_config import LogLocations
 from node.containers.podman_api import run_in_thread

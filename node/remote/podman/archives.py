@@ -9,9 +9,9 @@ from pathlib import Path, PurePosixPath
 
 import msgspec
 
-from edge import decoding
 from edge.errors import ConfigError, WireError
 from edge.remote.bodies import CopyDestinationInfo
+from edge.util import decoding
 from node.containers import podman_api
 from node.containers.podman_api import HTTP_NOT_FOUND, PodmanApi
 from node.remote.podman import podman_stream

@@ -11,8 +11,8 @@ from urllib.parse import quote, urlencode, urlsplit
 
 import msgspec
 
-from edge.debug_log import debug
 from edge.errors import RuntimeFailure, Unreachable
+from edge.util.debug_log import debug
 from node.containers import podman_api
 from node.containers.podman_api import API_VERSION, HTTP_BAD_REQUEST, HTTP_NOT_FOUND
 

@@ -8,7 +8,7 @@ from edge.remote.bodies import (
     PromoteVolumeRequest,
     VolumeRequest,
 )
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 from node.containers import podman_api, stored_volumes
 from node.containers.podman_api import PodmanRequest
 from node.remote import call as calls

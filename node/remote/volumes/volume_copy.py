@@ -23,7 +23,7 @@ from edge.remote.bodies import (
     RestoreVolumeRequest,
     VolumeRequest,
 )
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 from node.containers import podman_api
 from node.containers.podman_api import PodmanRequest
 from node.containers.set_aside import SetAside

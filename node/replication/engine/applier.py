@@ -10,7 +10,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Self, assert_never
 
-from edge.files import write_at
+from edge.util.files import write_at
 from node.replication.engine import reading
 from node.replication.engine.operations import (
     SET_ID_BITS,

@@ -18,9 +18,9 @@ from typing import BinaryIO, NamedTuple
 import msgspec
 from msgspec.structs import asdict, replace
 
-from edge import decoding, files
 from edge.errors import StoreError, WireError
-from edge.units import MIB
+from edge.util import decoding, files
+from edge.util.units import MIB
 from node.device import checksum
 from node.replication.engine import operations, reading
 from node.replication.engine.applier import FOLDER_FLAGS, Applier, open_folder, sync_file_system

@@ -12,8 +12,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
 
-from edge import files
 from edge.errors import TemporaryError
+from edge.util import files
 from node.replication.engine.jobs import Writer
 
 MAX_PAUSE = 2.0  # seconds

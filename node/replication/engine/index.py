@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from edge.units import MIB
+from edge.util.units import MIB
 from node.replication.engine.operations import (
     BLOCK_BYTES,
     CHUNK_BYTES,

@@ -32,8 +32,8 @@ from typing import assert_never
 import msgspec
 from msgspec import Struct, field
 
-from edge import files
 from edge.errors import EdgeError, TemporaryError, Unreachable, WireError
+from edge.util import files
 from node.replication.engine import (
     copy_store,
     file_removal,

@@ -15,8 +15,8 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import decoding, files
-from edge.units import MIB
+from edge.util import decoding, files
+from edge.util.units import MIB
 from node.replication.engine import digests, reading
 from node.replication.engine.digests import VolumesDigest
 from node.replication.engine.index import CopyIndex

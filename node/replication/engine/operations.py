@@ -13,9 +13,9 @@ from typing import Annotated, Literal, TypeVar
 import msgspec
 from msgspec import Meta, Struct
 
-from edge import decoding
 from edge.errors import WireError
-from edge.units import MIB
+from edge.util import decoding
+from edge.util.units import MIB
 
 BLOCK_BYTES = 4096
 """Blocks are compared one by one."""

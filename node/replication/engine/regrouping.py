@@ -10,8 +10,8 @@ from contextlib import suppress
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import files
 from edge.errors import StoreError
+from edge.util import files
 from node.device.state_files import StateFile, StateFolder
 from node.replication.engine.copy_store import CopyStore
 from node.replication.engine.jobs import RegroupJob

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from edge import files
+from edge.util import files
 
 HEADER = struct.Struct(">QI32s")
 """The number of the write, the length of the value, and a checksum."""

@@ -12,7 +12,7 @@ from typing import TypeVar
 from msgspec import Struct, field
 
 from edge.errors import TemporaryError
-from edge.units import MIB
+from edge.util.units import MIB
 from node.replication.engine import freezer, operations, scanner
 from node.replication.engine.index import CopyIndex
 from node.replication.engine.jobs import JobResult

@@ -18,9 +18,9 @@ import msgspec
 from msgspec import Meta, Struct
 from msgspec.structs import replace
 
-from edge import decoding
 from edge.errors import EdgeError, Unreachable, WireError
 from edge.sealed_socket import SealedChannel
+from edge.util import decoding
 from node.replication.engine import freezer, markers, operations, snapshots
 from node.replication.engine.copy_store import CopyStore
 from node.replication.engine.index import CopyIndex

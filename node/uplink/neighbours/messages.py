@@ -10,8 +10,9 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta
 
-from edge import decoding, envelope, units
+from edge import envelope
 from edge.names import Counter
+from edge.util import decoding, units
 
 MAX_MESSAGE_BYTES = 600  # bytes of one message (`netmesh.wire`)
 CHUNK_BYTES = 512  # bytes of a bundle in one message

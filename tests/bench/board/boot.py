@@ -10,9 +10,9 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
-from edge import files
 from edge.lab.board import cgroups, limits
 from edge.lab.layout import LabMachine
+from edge.util import files
 from tests.bench import usage
 from tests.bench.board import releases
 from tests.bench.board.releases import Release

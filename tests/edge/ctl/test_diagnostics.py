@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from edge import conditions, legacy_status
+from edge import conditions
 from edge.api.alerts import AlertRow
 from edge.api.hub import Event, HubStorage
 from edge.api.nodes import FactsRow, NodeRow, ReplicaRow, Replicas
@@ -11,7 +11,8 @@ from edge.ctl import diagnostics
 from edge.health import FleetRows
 from edge.model import MIB
 from edge.services import site_dns
-from edge.text_utils import quoted_command
+from edge.status import legacy_status
+from edge.util.text_utils import quoted_command
 from hub.alerts.models import Alert
 from tests.support import builders as a
 from tests.support.health import LOCAL

@@ -12,7 +12,7 @@ from edge.health import Kind, find_problems
 from edge.model import Run
 from edge.model.jobs import JobStatus
 from edge.runs import schedule
-from edge.units import DAY, HOUR
+from edge.util.units import DAY, HOUR
 from hub.api import rows
 from hub.store.state import HubState
 from tests.support import builders

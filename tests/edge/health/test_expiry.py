@@ -12,7 +12,7 @@ from edge import tls
 from edge.documents import CertificateRequest
 from edge.health import FleetRows, expiry
 from edge.health.rows import Credential
-from edge.units import DAY
+from edge.util.units import DAY
 from hub.alerts import inputs
 from hub.alerts.lifecycle import RESOLVE_DELAY
 from hub.alerts.loop import AlertEvaluator

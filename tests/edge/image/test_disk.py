@@ -8,7 +8,7 @@ from edge.image import disk
 from edge.image.content import tools
 from edge.image.disk import ConfigPartitionUpdate
 from edge.image.layout import card, compression, fat, gpt
-from edge.units import MIB
+from edge.util.units import MIB
 from tests.support import images
 
 NOW = 1_000_000.0

@@ -10,7 +10,7 @@ import pytest
 
 from edge.errors import ImageError
 from edge.image import flash
-from edge.units import MIB
+from edge.util.units import MIB
 from tests.support import images
 
 

@@ -4,7 +4,7 @@ import json
 
 from edge.image import target
 from edge.image.target import MIN_STATE_PARTITION_SIZE, BlockDevice
-from edge.units import GIB
+from edge.util.units import GIB
 
 
 def device(**changes: object) -> dict[str, object]:

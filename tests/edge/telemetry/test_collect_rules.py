@@ -11,7 +11,7 @@ from edge import manifest
 from edge.model.metrics import Collect
 from edge.telemetry import collect_dry_run, collect_payloads, collect_rules
 from edge.telemetry.collect_rules import CollectedValue, ReceiptTime
-from edge.units import DAY, HOUR
+from edge.util.units import DAY, HOUR
 from tests.support import sensor_messages
 
 NOW = datetime.fromisoformat("2027-01-03T12:00:00Z").timestamp()

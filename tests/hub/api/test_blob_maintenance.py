@@ -11,7 +11,7 @@ from edge.blobs import hub_client
 from edge.blobs.image_index import sha256_digest
 from edge.blobs.packs import PIECE_BYTES
 from edge.errors import RequestError
-from edge.units import DAY
+from edge.util.units import DAY
 from hub.api import blob_maintenance
 from hub.blobs import inventory, retention
 from hub.blobs.collector import GarbageCollector

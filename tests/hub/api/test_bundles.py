@@ -17,7 +17,7 @@ from edge.mqtt.events import MqttMessage
 from edge.names import FleetName, NodeName
 from edge.rollout.shapes import Limit, Rollout, Wave
 from edge.trust import Ledger, judge
-from edge.units import HOUR
+from edge.util.units import HOUR
 from hub.api import rows
 from hub.api.routes import Api, ApiInfo
 from hub.broker.publisher import Publisher

@@ -19,7 +19,7 @@ from hypothesis import strategies as st
 
 from edge import documents, envelope
 from edge.documents import Session
-from edge.rate_limit import RateLimit
+from edge.util.rate_limit import RateLimit
 from hub.api import openapi
 from hub.api.routes import ROUTE_GROUPS, Api, ApiInfo
 from tests.support import asgi, builders, offline_hub

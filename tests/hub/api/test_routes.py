@@ -7,8 +7,8 @@ import pytest
 from edge import documents, envelope
 from edge.documents import Scope, Session
 from edge.errors import StoreError
-from edge.rate_limit import RateLimit
 from edge.sealing import SigningKey
+from edge.util.rate_limit import RateLimit
 from hub.api import requests, routes
 from hub.api.routes import Api, ApiInfo
 from hub.intake.writer import StateWriter

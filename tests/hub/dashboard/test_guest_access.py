@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from edge.rate_limit import RateLimit
+from edge.util.rate_limit import RateLimit
 from hub.api.polling import LongPoller
 from hub.dashboard.guest_access import GUEST_COOKIE_NAME, SharedDashboardApp
 from hub.dashboard.routes import Dashboard

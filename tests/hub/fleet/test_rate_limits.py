@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edge.rate_limit import RateLimit
+from edge.util.rate_limit import RateLimit
 from hub.fleet import rate_limits
 from hub.fleet.rate_limits import MAX_TRACKED_CLIENTS, RateLimiter, ResourceQuota
 

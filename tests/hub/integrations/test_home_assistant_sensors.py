@@ -5,7 +5,7 @@ import json
 import pytest
 
 from edge.mqtt.events import PublishResult
-from edge.units import HOUR
+from edge.util.units import HOUR
 from hub.broker.publisher import Publisher
 from tests.support import builders as a
 from tests.support import offline_hub

@@ -7,7 +7,7 @@ import pytest
 
 from edge.errors import ConfigError
 from edge.health import Kind
-from edge.units import DAY
+from edge.util.units import DAY
 from hub import settings
 from hub.remote_write.exporter import RemoteWriteExporter
 from tests.support import builders, offline_hub, receivers

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from edge.errors import ConfigError, StoreError
-from edge.settings import FILE_BYTES_MAX
+from edge.util.settings import FILE_BYTES_MAX
 from hub.alerts.notifications.receivers import CONFIG_MAX_BYTES
 from hub.keys import identity
 from hub.store import backup

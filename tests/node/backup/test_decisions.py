@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from edge.model.backup_status import BackupRecord
-from edge.units import DAY, HOUR
+from edge.util.units import DAY, HOUR
 from node.backup import output, restore_choice, retention, snapshots, timing
 from node.backup.failures import BackupError
 from node.backup.output import ResticOutput

@@ -9,9 +9,10 @@ from dataclasses import replace
 
 import pytest
 
-from edge import documents, files, joinfile
+from edge import documents, joinfile
 from edge.errors import ConfigError, Damaged, RequestError, Unreachable
 from edge.names import is_name
+from edge.util import files
 from node.boot import join
 from node.boot.join import EnrolmentIO, UnattendedEnrolment
 from node.device import device

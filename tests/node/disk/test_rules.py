@@ -2,7 +2,7 @@
 
 import pytest
 
-from edge.units import GIB, MIB
+from edge.util.units import GIB, MIB
 from node.disk import rules
 from node.disk.rules import Consumer, DiskStats, Space
 

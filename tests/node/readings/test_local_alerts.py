@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from edge import files
 from edge.model.metrics import AlertRule
+from edge.util import files
 from node.readings.local_alerts import LocalAlerts
 from node.readings.recorder import Reading
 from tests.support import builders

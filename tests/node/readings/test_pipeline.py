@@ -7,7 +7,7 @@ from itertools import pairwise
 import pytest
 
 from edge.mqtt.events import PublishResult
-from edge.units import DAY, HOUR
+from edge.util.units import DAY, HOUR
 from node.readings import spool, store
 from node.readings.recorder import Reading
 from tests.support.readings import START, SensorDevice, series_key

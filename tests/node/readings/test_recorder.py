@@ -9,7 +9,7 @@ from tempfile import mkdtemp
 
 import pytest
 
-from edge.units import DAY, HOUR
+from edge.util.units import DAY, HOUR
 from node.readings import posts
 from node.readings.recorder import TOO_MANY_BACKDATED, TOO_MANY_SERIES, Reading
 from tests.support.readings import START, SensorDevice, series_key

@@ -2,7 +2,7 @@
 
 import pytest
 
-from edge.units import DAY, HOUR
+from edge.util.units import DAY, HOUR
 from node.replication.handover_log import HandoverLog, follow_role
 from node.replication.inputs import UnitInput
 from node.replication.lineage import Lineage

@@ -5,9 +5,10 @@ from typing import Any
 import msgspec
 import pytest
 
-from edge import envelope, sealed_text
+from edge import envelope
 from edge.errors import StoreError
 from edge.rollout.shapes import Wave, Window
+from edge.secrets import sealed_text
 from node.desired.agent import Agent
 from node.desired.decide import FailoverDecision
 from node.desired.report import build_report

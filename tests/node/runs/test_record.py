@@ -2,7 +2,7 @@
 
 import msgspec
 
-from edge import decoding
+from edge.util import decoding
 from node.runs.record import MAX_RUNS_KEPT, JobRecord, JobRun
 
 

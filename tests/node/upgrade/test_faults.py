@@ -5,8 +5,8 @@ from contextlib import suppress
 import pytest
 from msgspec.structs import replace
 
-from edge import files
 from edge.errors import StoreError
+from edge.util import files
 from node.settings import Settings
 from node.upgrade import self_test
 from node.upgrade.exchange import Exchange

@@ -5,8 +5,8 @@ from functools import partial
 import pytest
 
 from edge.errors import StoreError
-from edge.rate_limit import TokenBucket
 from edge.runs import history
+from edge.util.rate_limit import TokenBucket
 from hub.intake import device_events
 from hub.intake.mqtt import EVENT_RATE_LIMIT
 from node.device import journal

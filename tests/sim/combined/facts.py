@@ -21,7 +21,7 @@ from edge.sim import fleet
 from edge.sim.device.runtime import FAULT_VARIABLE, ContainerRun
 from edge.sim.network import BROKER, HUB
 from edge.sim.simulation import Simulation
-from edge.units import DAY, HOUR, MINUTE
+from edge.util.units import DAY, HOUR, MINUTE
 from tests.sim.combined.stop_log import StopLog, held_workload
 
 VALUE = "freezer"

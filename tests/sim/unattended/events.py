@@ -27,7 +27,7 @@ with the database (``db``), with its ``copy``, with neither (``spare``), or with
 from dataclasses import dataclass, replace
 from random import Random
 
-from edge.units import HOUR
+from edge.util.units import HOUR
 from tests.sim.unattended.shops import BACKUP_INTERVAL, Shop
 
 WEIGHTS = {"update": 2, "power": 5, "cable": 4, "split": 4, "death": 1, "blackout": 3, "wait": 0}

@@ -10,7 +10,7 @@ import sys
 from fnmatch import fnmatch
 from pathlib import Path
 
-from edge import files
+from edge.util import files
 from node.upgrade import main
 
 CUTS = Path("/var/lib/tutti-upgrade/cuts")

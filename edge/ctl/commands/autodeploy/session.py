@@ -18,7 +18,7 @@ from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import ExitCode
 from edge.errors import ConfigError
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 POLL_INTERVAL = 0.15
 SCAN_PAUSE_FACTOR = 4

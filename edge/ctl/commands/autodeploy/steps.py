@@ -30,7 +30,7 @@ from edge.ctl.output.exits import CommandExit, ExitCode, exit_code_for
 from edge.errors import EdgeError, TemporaryError
 from edge.manifest import Manifest
 from edge.remote.bodies import DeviceLogsRequest
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 DEVICES_MAX = 3
 """How many devices a saved file may change without ``--on``."""

@@ -16,9 +16,9 @@ from multiprocessing import Pipe
 from multiprocessing.connection import Connection
 from typing import NoReturn
 
-from edge import debug_log
 from edge.ctl import main
 from edge.ctl.build.cancellation import CLEANUP_TIMEOUT
+from edge.util import debug_log
 
 STOP_TIMEOUT = CLEANUP_TIMEOUT + 5.0
 """Seconds for a child to end its builder and delete its temporary files."""

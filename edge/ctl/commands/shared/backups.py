@@ -4,7 +4,7 @@ import posixpath
 import threading
 from pathlib import Path
 
-from edge import conditions, legacy_status
+from edge import conditions
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
@@ -12,8 +12,9 @@ from edge.ctl.remote import archive, call_client, data_holders, volumes
 from edge.ctl.volumes import versions
 from edge.ctl.volumes.rows import BackupRow, VersionRow, VolumeRow
 from edge.remote.bodies import BackUpVolumeRequest, RestoreVolumeRequest, VolumeRequest
-from edge.text_utils import join_truncated
-from edge.units import KIB
+from edge.status import legacy_status
+from edge.util.text_utils import join_truncated
+from edge.util.units import KIB
 
 NOTICE_DELAY = 5.0  # seconds
 SLOW = "this takes a while if the volume is large, or the device's disk is full"

@@ -13,7 +13,7 @@ from edge.ctl.home import contexts
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.manifest import Manifest
-from edge.text_utils import join_truncated, pluralise
+from edge.util.text_utils import join_truncated, pluralise
 
 
 def prepare_with_notices(

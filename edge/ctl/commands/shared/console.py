@@ -16,7 +16,7 @@ from edge.ctl.remote.stream import DeviceStream
 from edge.errors import EdgeError, StoreError
 from edge.remote import exec_stream
 from edge.remote.bodies import TerminalSize
-from edge.text_utils import REPLACEMENT_CHARACTER, is_printable
+from edge.util.text_utils import REPLACEMENT_CHARACTER, is_printable
 
 READ_SIZE = 8 * 1024  # bytes; a paste, or a part of a file
 ALLOWED_CONTROL_CHARS = frozenset("\n\t")

@@ -13,9 +13,9 @@ from pathlib import Path
 
 import click
 
-from edge import files
 from edge.ctl.output import terminal
 from edge.errors import RequestError, StoreError, TrustError
+from edge.util import files
 
 READABLE_BY_OTHERS = stat.S_IRGRP | stat.S_IROTH
 UNKNOWN_PATH = "the output file"

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from edge import files, joinfile, sealing
+from edge import joinfile, sealing
 from edge.ctl.commands.shared import join_file_output
 from edge.ctl.fleet import join_command
 from edge.ctl.fleet.fleet import Fleet, normalise_hub_url
@@ -16,7 +16,8 @@ from edge.documents import Revocation, Voucher
 from edge.errors import ConfigError
 from edge.joinfile import JoinFile
 from edge.trust.ledger import root_fingerprint
-from edge.units import KIB
+from edge.util import files
+from edge.util.units import KIB
 
 TOKEN_ID_BYTES = 6  # 48 bits keep the token ids of one fleet unique
 TOKEN_BACKDATE_SECONDS = 300.0

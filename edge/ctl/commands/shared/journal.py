@@ -9,8 +9,8 @@ from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.remote import call_client
 from edge.ctl.remote.stream import DeviceStream
 from edge.remote.bodies import UNIT_PATTERN, JournalRequest
-from edge.text_utils import sanitise_output
-from edge.units import MIB
+from edge.util.text_utils import sanitise_output
+from edge.util.units import MIB
 
 
 def print_journal(

@@ -2,7 +2,6 @@
 
 from collections.abc import Collection
 
-from edge import secret_values
 from edge.ctl.failover import voter_status
 from edge.ctl.fleet import data_loss
 from edge.ctl.fleet.fleet import Fleet
@@ -12,6 +11,7 @@ from edge.ctl.secrets import registry_logins
 from edge.documents import Secret
 from edge.health import backups
 from edge.registry import access, error_responses
+from edge.secrets import secret_values
 
 
 def print_data_loss(fleet: Fleet, devices: Collection[str]) -> bool:

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from edge.ctl.compose.document.nodes import ListNode, MapNode, ScalarNode, UnsetVariable, YamlNode
 from edge.manifest.scalars import quote_value
-from edge.units import KIB, MIB
+from edge.util.units import KIB, MIB
 
 MAX_VARIABLE_NESTING = 20
 MAX_SUBSTITUTED_LENGTH = 64 * KIB  # in one value; a manifest or a mounted file holds no more

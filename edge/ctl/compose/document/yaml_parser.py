@@ -10,11 +10,11 @@ from collections.abc import Iterator
 import yaml  # type: ignore[import-untyped]
 from msgspec.structs import replace
 
-from edge import text_utils
 from edge.ctl.compose.document.nodes import ListNode, MapNode, ScalarNode, YamlNode
 from edge.errors import ManifestError
 from edge.manifest.scalars import quote_value
-from edge.units import KIB, MIB
+from edge.util import text_utils
+from edge.util.units import KIB, MIB
 
 MAX_COMPOSE_BYTES = 256 * KIB  # the largest public Compose files have 60 KB
 MAX_NESTING_DEPTH = 50

@@ -8,7 +8,6 @@ from errno import EFBIG, ENOENT, ENOTDIR
 
 from msgspec.structs import replace
 
-from edge import text_utils
 from edge.ctl.compose import placeholders, sources
 from edge.ctl.compose.document.env_file import EnvFileParser
 from edge.ctl.compose.document.interpolation import Scope, TooLargeError
@@ -21,6 +20,7 @@ from edge.ctl.compose.document.nodes import (
 from edge.ctl.compose.models import ComposeService, ManifestField, Notice, SecretSource, Translation
 from edge.ctl.compose.service import passwords, syntax
 from edge.ctl.home import protected_variables
+from edge.util import text_utils
 
 _LITERAL_NAME = re.compile(r"[^$=]+=")
 

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 from edge.ctl.compose.document.nodes import ScalarNode, YamlCursor
 from edge.ctl.compose.models import ComposeService, IgnoredKey, Notice, Translation
 from edge.manifest.scalars import quote_value
-from edge.text_utils import closest_match
+from edge.util.text_utils import closest_match
 
 _TRANSLATED = """
 build cap_add cap_drop command configs container_name cpus depends_on deploy devices

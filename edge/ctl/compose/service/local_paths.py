@@ -19,7 +19,7 @@ from edge.ctl.compose.service import folders, mounts
 from edge.ctl.compose.service.mounts import ComposeMount
 from edge.model import FILE_MAX, FILES_MAX
 from edge.model.folders import Folder
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 LEGACY_FILES_MAX = 32
 _FILE_NAME = re.compile(

@@ -8,7 +8,7 @@ from edge.ctl.compose.models import ComposeService, IgnoredKey, ManifestField, N
 from edge.ctl.compose.service import networks, ports
 from edge.manifest.converters import PORTS_MAX
 from edge.manifest.sections import ALIASES_MAX, EXPOSED_PORTS_KEYWORD, IP_LIKE_NAME_PATTERN
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 _NAME = re.compile(r"(?!\d+$)[A-Za-z0-9]([A-Za-z0-9_.-]{0,62}[A-Za-z0-9])?", re.ASCII)
 _EXPOSED = re.compile(r"\d{1,5}(-\d{1,5})?(/\w*)?", re.ASCII)

@@ -21,7 +21,7 @@ from edge.ctl.compose.models import (
     manifest_fields,
 )
 from edge.manifest.converters import PORTS_MAX
-from edge.text_utils import format_host_for_url
+from edge.util.text_utils import format_host_for_url
 
 _RANGE = re.compile(r"(\d{1,5})(?:-(\d{1,5}))?", re.ASCII)
 _ADVICE = 'write "8080:80", with the host port first'

@@ -9,7 +9,7 @@ from decimal import Decimal
 
 from edge.ctl.compose.document.nodes import YamlCursor
 from edge.names import LABEL_MAX
-from edge.units import GIB, KIB, MIB
+from edge.util.units import GIB, KIB, MIB
 
 _SIZE = re.compile(r"(\d{1,18}(?:\.\d{1,6})?) ?([bkmgt]?)(?:i?b)?", re.IGNORECASE)
 _UNITS = {"": 1, "b": 1, "k": KIB, "m": MIB, "g": GIB, "t": 1024 * GIB}

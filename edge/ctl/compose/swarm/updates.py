@@ -15,7 +15,7 @@ from edge.ctl.compose.service import syntax
 from edge.ctl.compose.stack_files import find, text_at
 from edge.errors import ManifestError
 from edge.manifest import rollout, scalars
-from edge.units import DAY
+from edge.util.units import DAY
 
 DEFAULT_MONITOR = 5.0  # seconds, as in Swarm
 UPDATE_KEYS = ("parallelism", "delay", "monitor", "failure_action", "order", "max_failure_ratio")

@@ -4,14 +4,14 @@ import posixpath
 
 from msgspec.structs import replace
 
-from edge import secret_files
 from edge.ctl.deploy.fitting import kept_volumes
 from edge.ctl.deploy.loading.request import DeployRequest
 from edge.envelope import PAYLOAD_MAX
 from edge.manifest.drafts import LocalFolder
 from edge.model import Volume, Workload
 from edge.placement import volumes
-from edge.units import KIB
+from edge.secrets import secret_files
+from edge.util.units import KIB
 
 
 def without_archives(request: DeployRequest, reason: str) -> DeployRequest:

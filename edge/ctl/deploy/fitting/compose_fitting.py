@@ -12,8 +12,8 @@ from edge.ctl.compose import privileges
 from edge.documents import Scope
 from edge.model import Port, Workload
 from edge.placement import NodeView, volumes
-from edge.text_utils import join_truncated
 from edge.trust import host_access
+from edge.util.text_utils import join_truncated
 
 SYSCTLS_SCHEMA = 8  # `edge.model.Workload.sysctls`
 

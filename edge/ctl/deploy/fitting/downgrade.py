@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from edge import placement, secret_files
+from edge import placement
 from edge.ctl.build import hub_images
 from edge.ctl.compose import privileges
 from edge.ctl.deploy.fitting import mount_downgrade
@@ -18,7 +18,8 @@ from edge.documents import schemas
 from edge.errors import ConfigError
 from edge.model import Workload
 from edge.placement import NodeView, cdi
-from edge.text_utils import join_truncated
+from edge.secrets import secret_files
+from edge.util.text_utils import join_truncated
 
 COMPOSE_SCHEMA = 11
 """The schema version that added the fields which the steps remove."""

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from edge.ctl.compose.service import syntax
 from edge.model import Volume, Workload
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 
 def keep_volumes(

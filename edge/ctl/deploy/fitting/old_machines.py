@@ -13,7 +13,7 @@ from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import Snapshot
 from edge.documents import Deployment, schemas
 from edge.names import workload_of
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 
 def drop_temporary_mark(request: DeployRequest, fleet: Fleet) -> StepResult:

@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterator, Mapping
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import placement, secret_files, secret_values, substitution
+from edge import placement, substitution
 from edge.documents import Deployment
 from edge.manifest.drafts import LocalFolder
 from edge.manifest.mounts import SECRET_VARIABLE_PREFIX
@@ -20,7 +20,8 @@ from edge.model import Workload
 from edge.model.folders import FolderEntry, Mount
 from edge.names import Slot, workload_of
 from edge.placement import Held, NodeView
-from edge.text_utils import join_truncated
+from edge.secrets import secret_files, secret_values
+from edge.util.text_utils import join_truncated
 
 
 class DeployContent(Struct, frozen=True, kw_only=True):

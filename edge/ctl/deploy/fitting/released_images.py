@@ -4,7 +4,6 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from edge import rollout_status
 from edge.ctl.build import origins
 from edge.ctl.deploy.loading.request import DeployNotice, DeployRequest, StepResult
 from edge.ctl.deploy.revisions import unverified
@@ -13,6 +12,7 @@ from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.rollout import current_revision, old_revisions
 from edge.documents import Deployment
 from edge.errors import ConfigError, TrustError
+from edge.status import rollout_status
 
 
 def with_released_images(fleet: Fleet, request: DeployRequest) -> StepResult:

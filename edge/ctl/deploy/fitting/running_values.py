@@ -6,7 +6,7 @@ from edge import placement, substitution
 from edge.errors import ConfigError
 from edge.names import NodeName, Slot, workload_of
 from edge.placement import NodeView, slot_kinds
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 
 def check_running_values(

@@ -25,9 +25,9 @@ from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.secrets import eligibility, handover
 from edge.names import workload_of
-from edge.secret_files import SECRET_FILES_FEATURE
-from edge.text_utils import join_truncated
-from edge.units import DAY
+from edge.secrets.secret_files import SECRET_FILES_FEATURE
+from edge.util.text_utils import join_truncated
+from edge.util.units import DAY
 
 FLEET_ID_LENGTH = 12
 

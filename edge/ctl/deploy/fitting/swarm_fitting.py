@@ -15,7 +15,7 @@ from edge.documents import Deployment
 from edge.manifest.swarm import SwarmPlacement
 from edge.model import Port, Workload
 from edge.placement import ports, volumes
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 SITE_PORTS_SCHEMA = 6  # `edge.model.Workload.publish`
 

@@ -7,13 +7,14 @@ from errno import EFBIG, EINVAL
 from pathlib import Path
 from stat import S_ISDIR, S_ISREG
 
-from edge import files, folders
+from edge import folders
 from edge.ctl.home.protected_files import ProtectedFiles
 from edge.errors import ConfigError
 from edge.folders import GIT_FOLDER, FolderContents
 from edge.model.folders import Folder, FolderEntry
-from edge.text_utils import pluralise
-from edge.units import MIB, format_size
+from edge.util import files
+from edge.util.text_utils import pluralise
+from edge.util.units import MIB, format_size
 
 PERMISSION_BITS = 0o777  # without set-uid, set-gid and sticky
 MAX_DEPTH = 64

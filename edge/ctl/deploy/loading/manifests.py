@@ -21,8 +21,8 @@ from edge.ctl.deploy.loading.project_folder import (
 from edge.ctl.home import contexts
 from edge.errors import ConfigError, ManifestError
 from edge.manifest import Manifest, builds, folder_archives, values
-from edge.text_utils import UTF_16_BOMS
-from edge.units import KIB
+from edge.util.text_utils import UTF_16_BOMS
+from edge.util.units import KIB
 
 if TYPE_CHECKING:
     from edge.ctl.compose.project import ConversionResult

@@ -11,7 +11,7 @@ from edge.ctl.deploy.loading import local_folders
 from edge.ctl.home.protected_files import ProtectedFiles
 from edge.folders import FolderContents
 from edge.model.folders import FolderEntry
-from edge.units import MIB
+from edge.util.units import MIB
 
 MAX_PROJECT_FILE_BYTES = MIB
 """Size limit for a manifest, a Compose file or a file they refer to. Parsers may allow less."""

@@ -10,8 +10,8 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from edge import files
 from edge.errors import StoreError
+from edge.util import files
 
 FOLDER = "shown-notes"
 _POSITION = re.compile(r"^.*?:\d+: ")

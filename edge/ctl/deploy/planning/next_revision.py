@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from edge import documents, rollout_status
+from edge import documents
 from edge.ctl.deploy.loading.request import DeployRequest
 from edge.ctl.deploy.planning import permissions, site_exceptions
 from edge.ctl.deploy.revisions import port_conflicts, retries, unverified, wave_resolution
@@ -20,8 +20,9 @@ from edge.envelope import PAYLOAD_MAX
 from edge.errors import ConfigError, ManifestError, TrustError
 from edge.manifest.values import size_advice
 from edge.rollout import strategies
-from edge.text_utils import join_truncated
+from edge.status import rollout_status
 from edge.trust import authority, grants, release_rules
+from edge.util.text_utils import join_truncated
 
 
 def build_revision(fleet: Fleet, request: DeployRequest) -> Deployment:

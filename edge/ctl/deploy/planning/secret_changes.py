@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from contextlib import suppress
 
-from edge import backups, secret_values, trust
+from edge import backups, trust
 from edge.ctl.deploy.loading.request import DeployRequest
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
@@ -20,6 +20,7 @@ from edge.ctl.secrets.distribution import SecretChanges, SecretDistributor
 from edge.ctl.secrets.eligibility import SecretEligibility
 from edge.documents import Deployment
 from edge.errors import ConfigError, TrustError
+from edge.secrets import secret_values
 
 OLD_PASSWORD_NOTE = "a database keeps its old password until you change it there"  # noqa: S105
 

@@ -13,7 +13,7 @@ from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.rollout import current_revision
 from edge.documents import Deployment, SiteStop
 from edge.errors import ConfigError, RequestError, TrustError
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 
 def with_holds(fleet: Fleet, request: DeployRequest) -> DeployRequest:

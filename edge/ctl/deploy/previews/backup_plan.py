@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
-from edge import backups, revision_diff
+from edge import backups
 from edge.ctl.deploy.previews.impact import ImpactInput
 from edge.ctl.deploy.previews.plan import DeployPlan
 from edge.ctl.failover.prediction import Prediction
@@ -12,8 +12,9 @@ from edge.documents import Deployment
 from edge.model import Backup, Workload
 from edge.names import NodeName, matches_site
 from edge.placement import NodeView, data_moves, platforms, slot_kinds, volumes
-from edge.text_utils import join_truncated
-from edge.units import MIB
+from edge.status import revision_diff
+from edge.util.text_utils import join_truncated
+from edge.util.units import MIB
 
 LOCAL_SPACE = (
     "its device needs twice the volumes' size for them and a local copy, and up to 4 times with"

@@ -8,8 +8,8 @@ from msgspec.structs import replace
 from edge.ctl.deploy.previews import by_site, network_policy, plan_text
 from edge.ctl.deploy.previews.plan import DeployPlan
 from edge.ctl.failover import prediction
-from edge.revision_diff import SectionDiff
-from edge.text_utils import join_truncated, names_by_reason, pluralise
+from edge.status.revision_diff import SectionDiff
+from edge.util.text_utils import join_truncated, names_by_reason, pluralise
 
 
 def format_update(plan: DeployPlan) -> str:

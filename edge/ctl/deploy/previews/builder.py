@@ -37,9 +37,9 @@ from edge.ctl.secrets import targets
 from edge.documents import Deployment, SiteNetwork
 from edge.model import Workload
 from edge.names import workload_of
-from edge.revision_diff import diff_revisions
 from edge.runs import dependencies
-from edge.text_utils import join_truncated
+from edge.status.revision_diff import diff_revisions
+from edge.util.text_utils import join_truncated
 
 
 def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision) -> PreparedDeploy:

@@ -5,7 +5,6 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from msgspec.structs import replace
 
-from edge import units
 from edge.ctl.deploy.previews import value_plan
 from edge.ctl.deploy.previews.impact import ImpactInput
 from edge.ctl.deploy.previews.plan import DeployPlan, ReplicaChange, SiteDownload, SiteOverview
@@ -16,9 +15,10 @@ from edge.names import NodeName, replica_of, site_and_number
 from edge.placement import slot_kinds
 from edge.placement.assignment import Unplaced
 from edge.rollout import waves
-from edge.rollout_status import MAX_SITES_IN_DETAIL
 from edge.runs import dependencies
-from edge.text_utils import join_truncated, names_by_reason, pluralise
+from edge.status.rollout_status import MAX_SITES_IN_DETAIL
+from edge.util import units
+from edge.util.text_utils import join_truncated, names_by_reason, pluralise
 
 MAX_SIMILAR_LINES = 3
 

@@ -5,14 +5,14 @@ from itertools import combinations
 
 from msgspec.structs import replace
 
-from edge import replicated_data
 from edge.ctl.deploy.previews.impact import ImpactInput
 from edge.ctl.deploy.previews.plan import DeployPlan, ReplicaChange
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import NodeName, replica_of, workload_of
 from edge.placement import Held, colocation, data_moves, locality, volumes
-from edge.text_utils import join_truncated, names_by_reason
+from edge.status import replicated_data
+from edge.util.text_utils import join_truncated, names_by_reason
 
 
 def add_data_warnings(

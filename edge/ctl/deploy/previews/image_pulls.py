@@ -10,14 +10,14 @@ from collections.abc import Hashable, Iterable, Iterator, Mapping
 
 from msgspec.structs import replace
 
-from edge import units
 from edge.ctl.deploy.previews.impact import ImpactInput, truncate_device_warnings
 from edge.ctl.deploy.previews.plan import DeployPlan, ReplicaChange
 from edge.disk_space import DISK_RESERVE, IMAGE_UNPACK_SIZE_FACTOR
 from edge.model import Image, PlatformImage
 from edge.names import NodeName
 from edge.placement import platforms
-from edge.text_utils import join_truncated, pluralise
+from edge.util import units
+from edge.util.text_utils import join_truncated, pluralise
 
 CHANGE_KINDS_WITHOUT_PULL = frozenset({"unchanged", "removed"})
 LayerSizes = Mapping[str, int]

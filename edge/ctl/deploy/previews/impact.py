@@ -15,7 +15,6 @@ import msgspec
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from edge import revision_diff, secret_files, secret_values, units
 from edge.ctl.deploy.previews.plan import DeployPlan, ReplicaChange
 from edge.documents import Deployment, schemas
 from edge.model import Workload
@@ -24,9 +23,12 @@ from edge.placement import Held, NodeView, slot_kinds
 from edge.placement.views import SYSTEM_RESERVED_MEMORY
 from edge.rollout import order, strategies, waves
 from edge.rollout.shapes import Rollout
-from edge.secret_files import SECRET_FILES_FEATURE
+from edge.secrets import secret_files, secret_values
+from edge.secrets.secret_files import SECRET_FILES_FEATURE
 from edge.site_features import TRANSITIONS_FEATURE
-from edge.text_utils import join_truncated
+from edge.status import revision_diff
+from edge.util import units
+from edge.util.text_utils import join_truncated
 from edge.virtual_machines import KVM_DEVICE
 
 CONTAINER_START_SECONDS = 2.0

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from edge.api.nodes import NodeRow
 from edge.ctl.deploy.previews.plan import DeployPlan
 from edge.model import NO_TIMEOUT_FEATURE, Workload
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 
 def outdated_device_warnings(

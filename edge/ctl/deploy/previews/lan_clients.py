@@ -9,7 +9,7 @@ from edge.ctl.deploy.previews.plan import DeployPlan
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.placement.ports import WILDCARD_ADDRESSES
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 
 def find_unpublished(

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from edge import placement, rotation_status
+from edge import placement
 from edge.api.nodes import NodeRow
 from edge.ctl.build import hub_images
 from edge.ctl.deploy.loading.request import DeployNotice, DeployRequest
@@ -16,8 +16,9 @@ from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.secrets import handover, job_warnings
 from edge.names import NodeName, Slot, replica_of, workload_of
+from edge.status import rotation_status
 from edge.substitution import NODE_LABEL
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 
 def add_manifest_warnings(

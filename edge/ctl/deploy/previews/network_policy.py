@@ -8,14 +8,14 @@ from collections.abc import Iterator, Mapping
 
 from msgspec.structs import replace
 
-from edge import revision_diff
 from edge.ctl.deploy.previews import log_access
 from edge.ctl.deploy.previews.plan import DeployPlan, NetworkPolicyChange, ReplicaChangeKind
 from edge.documents import Deployment
 from edge.names import deployment_of
 from edge.placement.ports import FUNCTION_PORT_MIN, SUGGESTED_PORT, http_trigger_host_ports
 from edge.services import explanations, policy
-from edge.text_utils import join_truncated
+from edge.status import revision_diff
+from edge.util.text_utils import join_truncated
 
 Deployments = Mapping[str, Deployment]
 ALL_WORKLOADS = "*"

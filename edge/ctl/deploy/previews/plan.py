@@ -13,7 +13,7 @@ from typing import Literal
 
 import msgspec
 
-from edge import manifest, placement, replicated_data, revision_diff
+from edge import manifest, placement
 from edge.ctl.compose import privileges
 from edge.ctl.deploy.revisions import overrides
 from edge.ctl.failover.prediction import Prediction
@@ -24,9 +24,10 @@ from edge.model import Workload
 from edge.names import NodeName, Slot, slot_order, workload_of
 from edge.placement import NodeView, Placement, slot_kinds
 from edge.placement.assignment import explain_together
-from edge.revision_diff import SectionDiff
 from edge.rollout import replacement
-from edge.text_utils import names_by_reason
+from edge.status import replicated_data, revision_diff
+from edge.status.revision_diff import SectionDiff
+from edge.util.text_utils import names_by_reason
 
 NO_WORKLOADS: Mapping[Slot, Workload] = MappingProxyType({})
 ReplicaChangeKind = Literal["new", "moved", "changed", "unchanged", "removed"]

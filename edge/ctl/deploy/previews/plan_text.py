@@ -3,14 +3,14 @@
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from edge import units
 from edge.ctl.deploy.previews import by_site, network_policy
 from edge.ctl.deploy.previews.plan import DeployPlan, ReplicaChange, SiteDownload
 from edge.ctl.failover import prediction
 from edge.ctl.output.tables import pick_fields
 from edge.names import replica_of
-from edge.revision_diff import FieldDiff, SectionDiff
-from edge.text_utils import pluralise
+from edge.status.revision_diff import FieldDiff, SectionDiff
+from edge.util import units
+from edge.util.text_utils import pluralise
 
 CHANGE_SYMBOLS = {"new": "+", "moved": ">", "changed": "~", "unchanged": "=", "removed": "-"}
 DIFF_SECTION_SYMBOLS = {"added": "+", "removed": "-", "changed": "~"}

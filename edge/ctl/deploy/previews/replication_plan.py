@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator, Mapping
 
 from msgspec.structs import replace
 
-from edge import backups, placement, replicated_data, secret_values
+from edge import backups, placement
 from edge.ctl.deploy.previews import impact
 from edge.ctl.deploy.previews.impact import ImpactInput
 from edge.ctl.deploy.previews.plan import DeployPlan
@@ -19,9 +19,11 @@ from edge.model import Workload
 from edge.model.replication import TAILS_FEATURE, VERSIONS_FEATURE, Replicate
 from edge.names import NodeName, deployment_of, workload_of
 from edge.placement import Load, NodeView, colocation, data_moves, slot_kinds, volumes
-from edge.text_utils import format_reasons, join_truncated, pluralise
+from edge.secrets import secret_values
+from edge.status import replicated_data
 from edge.trust import Ledger, secrets
-from edge.units import format_duration
+from edge.util.text_utils import format_reasons, join_truncated, pluralise
+from edge.util.units import format_duration
 
 MAX_SITES_SHOWN = 3
 MIN_BOOT_WAIT = 10.0

@@ -18,7 +18,7 @@ from edge.manifest.drafts import LocalFolder
 from edge.model.folders import Folder
 from edge.names import NodeName
 from edge.placement import volumes
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 MAX_LISTED_FILES = 100
 MAX_VOLUME_STEM = 50  # leaves room for a revision number

@@ -12,7 +12,7 @@ from edge.placement.renames import strict_predecessors
 from edge.placement.slot_kinds import replica_id_separator
 from edge.rollout.replacement import can_keep_container
 from edge.site_features import are_transitions_supported
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 
 def overlap_warnings(inputs: ImpactInput, changes: Sequence[ReplicaChange]) -> Iterator[str]:

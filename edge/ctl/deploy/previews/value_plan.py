@@ -6,7 +6,7 @@ from edge import substitution
 from edge.ctl.output import toml
 from edge.documents import Deployment
 from edge.placement import NodeView
-from edge.text_utils import join_truncated, names_by_reason
+from edge.util.text_utils import join_truncated, names_by_reason
 
 
 def describe_values(

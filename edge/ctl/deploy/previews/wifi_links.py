@@ -10,7 +10,7 @@ from edge.documents import Deployment
 from edge.model.status import WIFI_PROBLEM
 from edge.names import NodeName, Slot, workload_of
 from edge.placement import slot_kinds
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 
 def add_wifi_warning(

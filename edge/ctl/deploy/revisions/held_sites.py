@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from edge import control_labels, revision_diff, substitution
+from edge import control_labels, substitution
 from edge.ctl.deploy.revisions import overrides
 from edge.documents import Deployment
 from edge.errors import ConfigError
@@ -17,7 +17,8 @@ from edge.model import HeldProgram, ValueTable, Workload
 from edge.model.workloads import HELD_PROGRAMS_MAX, PROGRAM_FIELDS
 from edge.names import matches_site
 from edge.rollout.replacement import PLACEHOLDER_IMAGE
-from edge.text_utils import join_truncated, names_by_reason
+from edge.status import revision_diff
+from edge.util.text_utils import join_truncated, names_by_reason
 
 FIXED_SETTINGS: Mapping[str, Callable[[Workload], object]] = {
     "`ports`": lambda each: each.ports,

@@ -15,7 +15,7 @@ from edge.model import Workload
 from edge.placement import slot_kinds
 from edge.placement.slot_kinds import is_active
 from edge.runs import dependencies
-from edge.text_utils import pluralise
+from edge.util.text_utils import pluralise
 
 
 def is_stopped(workload: Workload) -> bool:

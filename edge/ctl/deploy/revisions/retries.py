@@ -6,10 +6,10 @@ Devices never retry a revision that failed.
 from collections.abc import Iterable
 from typing import Literal
 
-from edge import rollout_status
 from edge.api.deployments import RolloutRow
 from edge.api.nodes import ReplicaRow
 from edge.documents import Deployment
+from edge.status import rollout_status
 
 FailureExtent = Literal["", "partial", "rolled-back"]
 

@@ -6,7 +6,7 @@ from edge import placement
 from edge.documents import Deployment, schemas
 from edge.names import matches_site
 from edge.placement import NodeView
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 
 def unknown_site_warnings(deployment: Deployment, nodes: Collection[NodeView]) -> Iterator[str]:

@@ -8,7 +8,7 @@ from edge.documents.operator_signed import ALL_WORKLOADS
 from edge.errors import ConfigError
 from edge.model import Workload
 from edge.runs import dependencies
-from edge.text_utils import join_truncated
+from edge.util.text_utils import join_truncated
 
 
 def after_stop(

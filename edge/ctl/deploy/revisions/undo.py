@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from msgspec.structs import replace
 
-from edge import control_labels, secret_files
+from edge import control_labels
 from edge.api.deployments import Revision
 from edge.ctl.deploy.revisions import overrides, wave_resolution
 from edge.ctl.deploy.revisions.held_sites import has_same_programs, without_holds
@@ -21,7 +21,8 @@ from edge.documents import Deployment
 from edge.model import Workload
 from edge.placement import slot_kinds
 from edge.rollout.shapes import Rollout, Wave
-from edge.text_utils import join_truncated
+from edge.secrets import secret_files
+from edge.util.text_utils import join_truncated
 
 AncestorLoader = Callable[[Deployment, int], Deployment]
 """Returns the verified revision with a given number, from a later verified revision."""

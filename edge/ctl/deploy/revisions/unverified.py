@@ -9,13 +9,14 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from edge import documents, revision_diff
+from edge import documents
 from edge.api.nodes import ReplicaRow
 from edge.ctl.build import origins
 from edge.documents import Deployment, ImageOrigin
 from edge.model import Workload
 from edge.rollout import replacement
-from edge.text_utils import join_truncated
+from edge.status import revision_diff
+from edge.util.text_utils import join_truncated
 
 
 def is_already_running(before: Deployment, after: Deployment, rows: Iterable[ReplicaRow]) -> bool:

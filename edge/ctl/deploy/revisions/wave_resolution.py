@@ -27,8 +27,8 @@ from edge.placement import NodeView
 from edge.rollout import strategies
 from edge.rollout.shapes import Rollout, Wave
 from edge.rollout.waves import finder, lot
-from edge.rollout_status import ROLLBACK_PHASES
-from edge.text_utils import join_truncated
+from edge.status.rollout_status import ROLLBACK_PHASES
+from edge.util.text_utils import join_truncated
 
 
 def rollout_devices(

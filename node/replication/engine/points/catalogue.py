@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge.units import DAY
+from edge.util.units import DAY
 from node.replication import restore_points
 from node.replication.engine.jobs import PointInfo
 from node.replication.engine.points.delta_file import Delta

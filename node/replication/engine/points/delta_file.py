@@ -15,8 +15,8 @@ import msgspec
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from edge import files
 from edge.errors import StoreError, WireError
+from edge.util import files
 from node.replication.engine import copy_store, operations, snapshots
 from node.replication.engine.copy_store import Growth
 from node.replication.engine.operations import (

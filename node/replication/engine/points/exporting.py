@@ -3,8 +3,8 @@
 from collections.abc import Callable
 from contextlib import suppress
 
-from edge import files
 from edge.errors import StoreError, TemporaryError
+from edge.util import files
 from node.replication.engine.applier import sync_file_system
 from node.replication.engine.copy_store import CopyStore
 from node.replication.engine.jobs import BACKUPS_FOLDER, STAGED_FOLDER, ExportJob, JobResult

@@ -18,9 +18,9 @@ from pathlib import Path
 import msgspec
 from msgspec.structs import replace
 
-from edge import decoding, files
 from edge.errors import EdgeError
-from edge.units import MIB
+from edge.util import decoding, files
+from edge.util.units import MIB
 from node.replication import restore_points
 from node.replication.engine import copy_store, snapshots
 from node.replication.engine.copy_store import Growth

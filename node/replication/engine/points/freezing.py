@@ -11,7 +11,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from edge import files
+from edge.util import files
 from node.replication.engine import copy_store
 from node.replication.engine.applier import sync_file_system
 from node.replication.engine.copy_store import CopyStore, Growth

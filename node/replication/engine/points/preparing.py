@@ -7,8 +7,8 @@ copy is read while syncs go on, and the base needs no update until the next poin
 
 import shutil
 
-from edge import files
 from edge.errors import TemporaryError
+from edge.util import files
 from node.replication.engine import copy_store, snapshots
 from node.replication.engine.applier import sync_file_system
 from node.replication.engine.copy_store import CopyStore, Growth

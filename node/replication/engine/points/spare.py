@@ -12,7 +12,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from edge.errors import StoreError
-from edge.units import HOUR, MIB
+from edge.util.units import HOUR, MIB
 from node.device.state_files import StateFile, StateFolder
 from node.replication.engine import copy_store, snapshots
 from node.replication.engine.copy_store import Growth

@@ -8,7 +8,7 @@ from typing import TypeVar
 
 import msgspec
 
-from edge.units import HOUR
+from edge.util.units import HOUR
 from node.replication import restore_points
 from node.replication.engine import copy_store
 from node.replication.engine.applier import sync_file_system

@@ -11,7 +11,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from edge.errors import StoreError
-from edge.units import MIB
+from edge.util.units import MIB
 from node.replication import restore_points
 from node.replication.engine import copy_store, snapshots
 from node.replication.engine.copy_store import CopyStore, Growth, NoSpaceError

@@ -3,11 +3,12 @@
 import pytest
 from msgspec.structs import replace
 
-from edge import manifest, revision_diff
+from edge import manifest
 from edge.api.nodes import FactsRow, NodeRow
 from edge.ctl.apply import export
 from edge.ctl.build import hub_images
 from edge.ctl.deploy.fitting import downgrade
+from edge.status import revision_diff
 from tests.support import builders as a
 
 NAME = manifest.reference("localhost/web/web")

@@ -16,7 +16,7 @@ from edge.documents import schemas
 from edge.model import Held, Neighbour
 from edge.mqtt.events import MqttMessage
 from edge.sealing import SigningKey
-from edge.units import DAY
+from edge.util.units import DAY
 from hub.fleet.devices import DevicePresence
 from node.lease.protocol import EXTENDED_LEASE_MAX
 from tests.edge.ctl.commands import test_move

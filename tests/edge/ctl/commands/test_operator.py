@@ -12,7 +12,7 @@ from edge.ctl.commands.dashboard import dashboard
 from edge.ctl.fleet import leftovers
 from edge.ctl.fleet.fleet import OPERATOR_KEY_FILE
 from edge.ctl.output import terminal
-from edge.units import DAY
+from edge.util.units import DAY
 from tests.support import builders
 from tests.support.builders import NOW
 

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from edge import manifest, revision_diff, substitution
+from edge import manifest, substitution
 from edge.ctl.apply import export
 from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.deploy.fitting import old_machines
@@ -15,6 +15,7 @@ from edge.ctl.deploy.revisions import wave_resolution
 from edge.ctl.deploy.revisions.site_waves import RolloutDevice
 from edge.ctl.output import toml
 from edge.errors import ConfigError, ManifestError
+from edge.status import revision_diff
 from tests.support import builders as a
 from tests.support.compose_files import converted, parse
 

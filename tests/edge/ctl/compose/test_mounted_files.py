@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from edge import manifest, revision_diff, substitution
+from edge import manifest, substitution
 from edge.ctl.apply import export, mounted_files
 from edge.ctl.commands.shared import input_files
 from edge.ctl.deploy.fitting import downgrade, plaintext
@@ -12,6 +12,7 @@ from edge.documents import schemas
 from edge.errors import ConfigError, ManifestError
 from edge.model import Volume
 from edge.model.folders import Permissions
+from edge.status import revision_diff
 from edge.trust import host_access
 from tests.support import builders
 

@@ -1,9 +1,9 @@
 """Decrypting the last log lines of failing replicas."""
 
-from edge import sealed_text
 from edge.ctl.fleet import log_tails
 from edge.ctl.home.keys import OperatorKey
 from edge.errors import TrustError
+from edge.secrets import sealed_text
 from tests.support import rollout_samples
 from tests.support.builders import OPERATOR, OPERATOR_SEAL, opening_key
 

@@ -2,9 +2,9 @@
 
 import io
 
-from edge import text_utils
 from edge.ctl.output import live
 from edge.ctl.output.live import PlainTextProgressView, TerminalProgressView
+from edge.util import text_utils
 
 
 def draw(*frames, size=(80, 24)):

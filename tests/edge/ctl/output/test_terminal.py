@@ -1,7 +1,7 @@
 """Data goes to stdout and messages to stderr."""
 
-from edge import text_utils
 from edge.ctl.output import terminal
+from edge.util import text_utils
 
 
 def test_prints_data_to_stdout_and_one_line_messages_to_stderr(capsys):

@@ -2,7 +2,6 @@
 
 import pytest
 
-from edge import rollout_status
 from edge.ctl.rollout import outcome
 from edge.ctl.rollout.outcome import (
     RolloutDone,
@@ -12,6 +11,7 @@ from edge.ctl.rollout.outcome import (
     RolloutStalled,
     RolloutSuperseded,
 )
+from edge.status import rollout_status
 from tests.edge.ctl.fleet.test_overview import findings, summarise
 from tests.support.rollout_samples import bad, control_row, proved, rollout_view, unit
 

@@ -4,7 +4,6 @@ from typing import Any
 
 import pytest
 
-from edge import rotation_status
 from edge.api.deployments import Status
 from edge.api.nodes import ReplicaRow
 from edge.ctl.output import tables
@@ -14,6 +13,7 @@ from edge.ctl.waiting.deploy import DeploymentRows, Rotation, deploy_steps
 from edge.ctl.waiting.operation import Steps
 from edge.health import FleetRows
 from edge.model.metrics import Collect
+from edge.status import rotation_status
 from node.rollout.secret_rotation import SecretPin, SecretRotation
 from tests.support import builders as a
 from tests.support.health import doctor_findings

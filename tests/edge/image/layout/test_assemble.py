@@ -8,7 +8,7 @@ from edge.errors import ImageError
 from edge.image.content import tools
 from edge.image.layout import assemble, card, fat, gpt
 from edge.image.layout.card import ConfigPartitionFiles
-from edge.units import MIB
+from edge.util.units import MIB
 from tests.support import images
 
 

@@ -4,7 +4,7 @@ import pytest
 
 from edge.errors import ImageError
 from edge.image.layout import compression
-from edge.units import MIB
+from edge.util.units import MIB
 from tests.support import images
 
 

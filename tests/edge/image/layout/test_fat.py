@@ -6,7 +6,7 @@ from edge.errors import ImageError
 from edge.image.content import tools
 from edge.image.layout import fat
 from edge.image.layout.fat import FatVolume
-from edge.units import MIB
+from edge.util.units import MIB
 
 EPOCH = 1735689600
 

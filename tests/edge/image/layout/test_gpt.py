@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from edge.errors import ImageError
 from edge.image.content import tools
 from edge.image.layout import gpt
-from edge.units import MIB
+from edge.util.units import MIB
 
 DIGEST = "ab" * 32
 

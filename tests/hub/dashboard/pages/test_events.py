@@ -1,5 +1,5 @@
 from edge.api.hub import Event
-from edge.units import DAY
+from edge.util.units import DAY
 from hub.dashboard.pages import events, filters
 from hub.dashboard.pages.events import EventsPage
 from hub.dashboard.parts.times import TimeFormatter

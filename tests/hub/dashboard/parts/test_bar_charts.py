@@ -8,7 +8,7 @@ from edge.api.series import TotalRow
 from hub.dashboard.parts.bar_charts import draw_bars
 from hub.dashboard.parts.chart_axes import TimeAxis, TimeRange
 from hub.dashboard.parts.charts import ChartSeries
-from hub.series.time_zones import load_calendar
+from hub.readings.time_zones import load_calendar
 
 DAY = 86_400
 NOW = int(datetime(2026, 10, 27, 12, tzinfo=UTC).timestamp())

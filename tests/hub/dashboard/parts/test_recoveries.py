@@ -1,5 +1,5 @@
 from edge.api.hub import Event
-from edge.units import DAY
+from edge.util.units import DAY
 from hub.dashboard.model import failures
 from hub.dashboard.parts import recoveries
 from hub.dashboard.parts.times import TimeFormatter

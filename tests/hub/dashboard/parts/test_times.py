@@ -1,6 +1,6 @@
 from datetime import timedelta, timezone
 
-from edge.units import DAY
+from edge.util.units import DAY
 from hub.dashboard.parts import times
 from hub.dashboard.parts.times import TimeFormatter
 from tests.support.corner_shops import NOW, at

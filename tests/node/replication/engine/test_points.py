@@ -12,7 +12,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from edge.remote.bodies import ListedPoint
-from edge.units import DAY, HOUR, MIB
+from edge.util.units import DAY, HOUR, MIB
 from node.replication.engine import copy_store, jobs, snapshots
 from node.replication.engine.copy_store import CopyStore
 from node.replication.engine.points import catalogue, folder, store, trees

@@ -15,7 +15,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from edge.units import MIB
+from edge.util.units import MIB
 from node.replication.engine import jobs, scanner
 from node.replication.engine.operations import BLOCK_BYTES, MAX_DEPTH
 from tests.support.file_changes import CHANGES, apply_changes

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from edge.sealed_socket import SealedChannel
-from edge.units import MIB
+from edge.util.units import MIB
 from node.replication.engine import jobs, operations, transfer
 from node.replication.engine.jobs import JobResult
 from node.replication.engine.operations import Attributes, Delete, Put, SetAttributes, Shape, Write

@@ -4,7 +4,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edge.ctl.commands.shared.console import ALLOWED_CONTROL_CHARS, OutputSanitizer
-from edge.text_utils import is_printable
+from edge.util.text_utils import is_printable
 
 
 def test_keeps_text_newlines_and_tabs():

@@ -3,7 +3,6 @@
 import msgspec
 import pytest
 
-from edge import secret_files
 from edge.ctl.deploy.previews import impact
 from edge.model import MIB, Health, Port, Resources, Run, Serve, Volume
 from edge.names import NodeName, Slot
@@ -11,6 +10,7 @@ from edge.placement import Held
 from edge.rollout.order import IMAGE_VOLUMES_FEATURE, stops_first
 from edge.rollout.shapes import Limit, Wave, Window
 from edge.rollout.waves import wave_of
+from edge.secrets import secret_files
 from tests.support import builders as a
 from tests.support.deploy_plans import (
     impact_input,

@@ -3,13 +3,14 @@
 import pytest
 from msgspec.structs import replace
 
-from edge import manifest, revision_diff, rollout_status, trust
+from edge import manifest, trust
 from edge.ctl.apply import export
 from edge.ctl.deploy.revisions import undo, wave_resolution
 from edge.ctl.deploy.revisions.site_waves import RolloutDevice
 from edge.errors import ManifestError
 from edge.rollout import waves, windows
 from edge.rollout.shapes import WHOLE, Limit, Wave
+from edge.status import revision_diff, rollout_status
 from hub.rollouts import budget
 from hub.rollouts.models import RolloutReplica
 from node.rollout.revision_rules import RolloutGates, check_update

@@ -1,0 +1,1 @@
+"""The rules for secrets that devices, the hub and `edgectl` share."""

@@ -1,0 +1,188 @@
+"""Translates the status texts of Tutti 0.3.0 and earlier into conditions and problems.
+
+This is the only module that parses such text. The hub applies it to the reports of older devices,
+and `edgectl` to the rows of an older hub. The texts are those of released programs, so they never
+change. A new kind of condition needs nothing here.
+"""
+
+import re
+from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
+
+from edge import conditions
+from edge.api.conditions import condition_rows
+from edge.conditions import Promotion
+from edge.documents import Report, schemas
+from edge.model import Condition, DeviceProblem
+from edge.util.text_utils import quoted_command
+
+if TYPE_CHECKING:  # devices do not load these
+    from edge.api.alerts import Alerts
+    from edge.api.deployments import Status
+    from edge.api.hub import Event
+    from edge.api.nodes import NodeRow, ReplicaRow, Replicas
+
+RUNTIME_PROBLEM = "runtime"
+"""The kind of problem of a device that cannot run containers."""
+FIREWALL_PROBLEM = "firewall"
+CDI_PROBLEM = "cdi"
+
+_BOOT_WAIT = "it may still be booting, so data and run-once jobs wait for it up to 5 minutes"
+_RUNS_COPY = "runs the revision as Tutti 0.2.0 would; upgrade the device"
+_ROTATION_PREFIXES = {
+    "waiting": "secret rotation pending: ",
+    "baking": "secret rotation in progress: ",
+    "failed": "secret rotation failed: ",
+}
+_RESOLVING = " (resolving)"
+_EXIT_REGEX = r"ended with exit code (-?\d{1,10})"
+_PROMOTE_REGEX = r"edgectl volumes promote ([\w-]+/[\w-]+)@([\w-]+)(?: (--[\w-]+))?"
+_NO_TABLE_WARNING = "DNS for containers is unavailable"
+_NETWORK_WARNING_KINDS = {
+    _NO_TABLE_WARNING: "nftables",
+    "nft -f failed": "nftables",
+    "dnsmasq failed": "dns",
+    "cannot answer containers' DNS queries": "dns",
+    "cannot reach other devices": "wireguard",
+    "cannot forward connections": "wireguard",
+    "wg ": "wireguard",
+    "ip ": "wireguard",
+}
+
+
+def translate_report(report: Report) -> Report:
+    """Return a report with the typed fields that its device could not send."""
+    report = schemas.restore_upgrade_status(report)
+    if schemas.CONDITIONS_CAPABILITY in report.schemas:
+        return report
+    failures = {(each.slot, each.version): each.reason for each in report.failures}
+    replicas = []
+    for status in report.replicas:
+        failure = failures.get((status.slot, status.version), "")
+        replicas.append(replace(status, conditions=_parse_reason(status.reason, failure)))
+    neighbours = (replace(each, is_awaited=each.reason == _BOOT_WAIT) for each in report.neighbours)
+    return replace(report, replicas=tuple(replicas), neighbours=tuple(neighbours))
+
+
+def translate_replicas(response: "Replicas") -> tuple["ReplicaRow", ...]:
+    """Return the rows of a hub's replica list, with their conditions."""
+    if response.has_conditions:
+        return response.replicas
+    return tuple(map(_translate_row, response.replicas))
+
+
+def translate_status(status: "Status") -> "Status":
+    """Return a deployment's status with the conditions of its replicas."""
+    if status.has_conditions:
+        return status
+    failures = {(each.slot, each.node, status.version): each.reason for each in status.failures}
+    rows = (
+        _translate_row(row, failures.get((row.slot, row.node, row.revision), ""))
+        for row in status.replicas
+    )
+    return replace(status, replicas=tuple(rows), has_conditions=True)
+
+
+def translate_alerts(response: "Alerts") -> "Alerts":
+    """Return a hub's alerts with ``is_resolving``, which older hubs put only into the text."""
+    alerts = (
+        replace(row, is_resolving=row.is_resolving or row.text.endswith(_RESOLVING))
+        for row in response.alerts
+    )
+    return replace(response, alerts=tuple(alerts))
+
+
+def translate_event(event: "Event") -> "Event":
+    """Return an event with the cause or outcome that an older hub stored only in its text."""
+    if event.cause or event.outcome:
+        return event
+    heading = event.text.partition(":")[0]
+    if event.kind == "alert":
+        return replace(event, outcome=heading.rpartition(" ")[2])
+    if event.kind == "refused" and not event.node:
+        return replace(event, cause=heading)
+    if event.subject == "broker" and "speaks MQTT 3.1.1 only" in event.text:
+        return replace(event, cause="no-mqtt5")
+    return event
+
+
+def device_problems(row: "NodeRow") -> tuple[DeviceProblem, ...]:
+    """Return all problems of a device, including those that have a field of their own."""
+    problems: list[DeviceProblem] = []
+    if row.trouble:
+        advice = "fix the reported problem on the device"
+        problems.append(DeviceProblem(RUNTIME_PROBLEM, row.trouble, advice))
+    problems += row.problems
+    if row.firewall:
+        from edge.services import firewalls  # noqa: PLC0415 - it loads the scheduler
+
+        summary = firewalls.describe_blocking_firewall(row.firewall)
+        advice = f"on {row.name}: {firewalls.allow_containers_command(row.firewall)}"
+        problems.append(DeviceProblem(FIREWALL_PROBLEM, summary, advice))
+    for text in row.cdi_problems:
+        summary, _, remedy = text.rpartition("; ")
+        advice = f"on {row.name}: {remedy}" if summary else ""
+        problems.append(DeviceProblem(CDI_PROBLEM, summary or text, advice, is_limitation=True))
+    return tuple(problems)
+
+
+def network_warning_kind(text: str) -> str:
+    """Return the kind of problem that a device's network event warns of, or ""."""
+    kinds = (kind for prefix, kind in _NETWORK_WARNING_KINDS.items() if text.startswith(prefix))
+    return next(kinds, "")
+
+
+def is_missing_table_warning(text: str) -> bool:
+    """Return whether a device's event warns that the daemon started without its nftables table."""
+    return text.startswith(_NO_TABLE_WARNING)
+
+
+def is_empty_wave_pause(reason: str) -> bool:
+    """Return whether an older hub stored this reason for pausing at a wave without replicas."""
+    return reason.endswith("; deploy again to choose other devices, or promote to skip the wave")
+
+
+def is_unknown_call_error(message: str) -> bool:
+    """Return whether a remote call failed because the device is too old to know it."""
+    return message.endswith("this device's edge-node is too old")
+
+
+def _translate_row(row: "ReplicaRow", failure: str = "") -> "ReplicaRow":
+    return replace(row, conditions=condition_rows(_parse_reason(row.reason, failure)))
+
+
+def _parse_reason(reason: str, failure: str) -> tuple[Condition, ...]:
+    """Return a replica's conditions; ``failure`` is the reason of its reported crash loop."""
+    if not (reason or failure):
+        return ()
+    parsed = [_parse_rotation(reason), _parse_promotion(reason)]
+    if match := re.match(_EXIT_REGEX, reason) or re.match(_EXIT_REGEX, failure):
+        parsed.append(conditions.create(conditions.EXIT, match[1]))
+    if problem := reason.partition("log forwarding: ")[2]:
+        parsed.append(conditions.create(conditions.LOG_FORWARDING, "failed", problem=problem))
+    if reason.endswith(_RUNS_COPY):
+        parsed.append(conditions.create(conditions.COMPATIBLE_COPY, "running"))
+    if command := quoted_command(reason):
+        parsed.append(conditions.advise(command))
+    return tuple(filter(None, parsed))
+
+
+def _parse_rotation(reason: str) -> Condition | None:
+    state = next((e for e, prefix in _ROTATION_PREFIXES.items() if reason.startswith(prefix)), "")
+    if state != "failed":
+        return conditions.create(conditions.ROTATION, state) if state else None
+    listed = reason.partition("with the new value of ")[2].partition(":")[0]
+    secrets = " ".join(name for name in listed.split(", ") if "/" in name)
+    return conditions.create(conditions.ROTATION, state, secrets=secrets)
+
+
+def _parse_promotion(reason: str) -> Condition | None:
+    match = re.search(_PROMOTE_REGEX, reason)
+    if match is None:
+        return None
+    promotion = Promotion(*match.groups(""))
+    if promotion.node == "NODE":
+        return conditions.create(conditions.RECOVERY, "restore")
+    summary, _, remedy = reason.partition("; ")
+    return promotion.to_condition(summary if remedy.endswith(promotion.command) else "")

@@ -1,0 +1,88 @@
+"""Reads the API's status of a rollout, for both `edgectl`'s commands and `edge.health`."""
+
+from collections.abc import Iterable
+
+from edge.api.deployments import RolloutRow
+from edge.api.nodes import ReplicaRow
+from edge.documents import Deployment
+from edge.names import workload_of
+from edge.runs import dependencies
+from edge.trust import evidence
+from edge.util.text_utils import join_truncated
+
+MAX_SITES_IN_DETAIL = 5
+"""With more sites, plans and progress are summarised by site."""
+ROLLED_BACK_PHASES = frozenset({"failed", "aborted"})
+ROLLBACK_PHASES = ROLLED_BACK_PHASES | {"going-back"}
+"""The phases during and after a rollback."""
+
+
+def is_paused_by_operator(rollout: RolloutRow) -> bool:
+    command = rollout.control
+    if command is None or rollout.phase != "paused":
+        return False
+    return command.action == "pause" and command.target == rollout.version
+
+
+def diagnose_blocked_devices(rollout: RolloutRow) -> tuple[str, str]:
+    """Return why the ``stranded`` devices cannot proceed, and the command that unblocks them."""
+    is_rollback = rollout.phase in ROLLBACK_PHASES
+    verb, action = ("roll back", "abort") if is_rollback else ("update", "promote")
+    cause = "the devices that tested the revision were revoked, or their reports are unusable"
+    problem = f"{join_truncated(rollout.stranded)} cannot {verb} without health reports: {cause}"
+    return problem, f"edgectl rollout {action} {rollout.name}"
+
+
+def format_health(healthy: int, unverified: int, total: int) -> str:
+    """Count a deployment's replicas for people; ``healthy`` excludes the unverified ones."""
+    if unverified and not healthy:
+        return f"{unverified}/{total} replicas not verified"
+    text = f"{healthy}/{total} replicas healthy"
+    return f"{text}, {unverified} not verified" if unverified else text
+
+
+def retry_command(name: str, version: int) -> str:
+    """Return the command that deploys a revision's content again, without its manifest."""
+    return f"edgectl rollout undo {name} --to {version}"
+
+
+def has_empty_wave(newest: Deployment, status: RolloutRow | None) -> bool:
+    """Return whether the current wave has too few devices or workloads left to pass."""
+    if not (newest.rollout and status) or status.phase not in {"rolling", "paused"}:
+        return False
+    started = [each for each in status.units if each.wave <= status.wave]
+    hosts = [evidence.Seen(node=each.node, proved=True) for each in started]
+    is_last = status.wave >= status.waves
+    is_stalled = status.phase == "paused" and not (is_last or is_paused_by_operator(status))
+    if is_stalled and newest.rollout.waves_by == "site":
+        untested = {workload_of(e.slot) for e in status.units} - {
+            workload_of(e.slot) for e in started
+        }
+        if untested and all(each.proved for each in started):
+            return True
+    return not (is_last or evidence.is_enough(newest.name, newest.rollout, status.wave, hosts))
+
+
+def needs_other_waves(newest: Deployment, status: RolloutRow | None) -> bool:
+    """Return whether the current wave is empty, or waits only for devices that cannot test it."""
+    if has_empty_wave(newest, status):
+        return True
+    if not (newest.rollout and status):
+        return False
+    if status.wave >= status.waves or is_paused_by_operator(status):
+        return False
+    pending = [each for each in status.units if each.wave <= status.wave and not each.proved]
+    faulty = [
+        e for e in pending if e.bad or e.missing_need or e.unverified == "clock" or not e.online
+    ]
+    if newest.rollout.waves_by != "site":
+        return bool(pending) and len(faulty) == len(pending)
+    return bool(pending) and {each.site for each in pending} == {each.site for each in faulty}
+
+
+def failed_run_once_jobs(newest: Deployment, rows: Iterable[ReplicaRow]) -> list[ReplicaRow]:
+    """Return the replicas of run-once jobs that failed in a revision."""
+    known = newest.workloads_by_name
+    jobs = {name for name in known if dependencies.is_run_once_job(name, known)}
+    failed = (newest.name, newest.version, "failed")
+    return [e for e in rows if (e.deployment, e.revision, e.state) == failed and e.workload in jobs]

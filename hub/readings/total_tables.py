@@ -1,0 +1,236 @@
+"""The tables of counters and their daily totals in ``metrics.db``.
+
+A commit only marks from when a counter's days are outdated. They are stored later, and always
+before their points expire. Triggers keep the marks, so that an older release keeps them too.
+"""
+
+from collections.abc import Iterable, Iterator
+from itertools import chain
+from sqlite3 import Connection
+from typing import NamedTuple
+
+from edge.names import COUNTER_MAX
+from edge.telemetry.metric_units import COUNTER_SUFFIX
+from edge.telemetry.series import SeriesKey, SeriesPoint
+from edge.util.units import DAY
+from hub.readings import tables, totals
+from hub.readings.records import StoredSeries
+from hub.readings.totals import Calendar, Checkpoint, PeriodTotal, Reading
+
+POINTS_PER_QUERY = 2000
+# A counter outlives its row in `series`. If that is deleted before its newest point has expired,
+# an operator has forgotten the series.
+SCHEMA = f"""
+CREATE TABLE IF NOT EXISTS counters (
+    id INTEGER PRIMARY KEY, series INTEGER UNIQUE, source TEXT, sensor TEXT, name TEXT,
+    outdated_since INTEGER DEFAULT 0, expired_until INTEGER DEFAULT 0, zone TEXT,
+    last_node TEXT, last_site TEXT, last_at INTEGER,
+    UNIQUE (source, sensor, name)
+);
+CREATE TABLE IF NOT EXISTS days (
+    counter INTEGER REFERENCES counters ON DELETE CASCADE,
+    start INTEGER, end INTEGER, zone TEXT, value REAL, estimated INTEGER,
+    reading_at INTEGER, reading REAL, value_at_reading REAL, estimated_at_reading INTEGER,
+    PRIMARY KEY (counter, start)
+) WITHOUT ROWID;
+CREATE TRIGGER IF NOT EXISTS counter_created AFTER INSERT ON series
+WHEN new.name GLOB '*{COUNTER_SUFFIX}' BEGIN
+    INSERT INTO counters (series, source, sensor, name)
+    VALUES (new.id, new.source, new.sensor, new.name)
+    ON CONFLICT DO UPDATE SET series = new.id, last_at = NULL;
+END;
+CREATE TRIGGER IF NOT EXISTS counter_deleted AFTER DELETE ON series BEGIN
+    DELETE FROM counters WHERE series = old.id
+        AND EXISTS (SELECT 1 FROM points WHERE (bucket, series, at)
+            = (old.at / {tables.BUCKET_SECONDS}, old.id, old.at));
+    UPDATE counters SET last_node = old.node, last_site = old.site, last_at = old.at
+    WHERE series = old.id;
+END;
+CREATE TRIGGER IF NOT EXISTS counter_point_inserted AFTER INSERT ON points BEGIN
+    UPDATE counters SET outdated_since = new.at
+    WHERE series = new.series AND (outdated_since IS NULL OR outdated_since > new.at);
+END;
+CREATE TRIGGER IF NOT EXISTS counter_point_updated AFTER UPDATE ON points BEGIN
+    UPDATE counters SET outdated_since = new.at
+    WHERE series = new.series AND (outdated_since IS NULL OR outdated_since > new.at);
+END;
+CREATE TRIGGER IF NOT EXISTS counter_point_deleted AFTER DELETE ON points BEGIN
+    UPDATE counters SET expired_until = old.at + old.seconds
+    WHERE series = old.series AND expired_until < old.at + old.seconds;
+END;
+INSERT OR IGNORE INTO counters (series, source, sensor, name)
+SELECT id, source, sensor, name FROM series WHERE name GLOB '*{COUNTER_SUFFIX}'
+"""  # noqa: S608 - only constants
+_COUNTERS = """
+SELECT counters.id, series, coalesce(site, last_site), zone, outdated_since, expired_until
+FROM counters LEFT JOIN series ON series.id = series
+"""
+_DayRow = tuple[int, int, int, str, float, int, int | None, float, float, int]
+
+
+class Counter(NamedTuple):
+    """How far the stored days of a counter are valid."""
+
+    id: int
+    series: int
+    site: str
+    zone: str | None
+    """The site's time zone when its days were last stored."""
+    outdated_since: int | None
+    """The start of the oldest point that has changed since then."""
+    expired_until: int
+    """The end of the newest point that has been deleted."""
+
+    def valid_until(self, calendar: Calendar) -> int:
+        if self.zone != calendar.name:
+            return 0
+        return COUNTER_MAX if self.outdated_since is None else self.outdated_since
+
+
+def read_counter(connection: Connection, series: int) -> Counter | None:
+    row = connection.execute(f"{_COUNTERS} WHERE series = ?", [series]).fetchone()
+    return Counter(*row) if row else None
+
+
+def read_counters(connection: Connection) -> list[Counter]:
+    return [Counter(*row) for row in connection.execute(_COUNTERS)]
+
+
+def oldest_outdated_time(connection: Connection) -> int:
+    """Return the start of the oldest point that the stored days do not include yet."""
+    query = "SELECT coalesce(min(outdated_since), ?) FROM counters"
+    return int(connection.execute(query, [COUNTER_MAX]).fetchone()[0])
+
+
+def read_expired_series(connection: Connection) -> dict[SeriesKey, StoredSeries]:
+    """Return the counters that have only days left."""
+    query = """
+    SELECT series, source, sensor, name, last_node, last_site, last_at FROM counters
+    WHERE last_at IS NOT NULL
+    """
+    expired = {}
+    for series, source, sensor, name, node, site, at in connection.execute(query):
+        key = SeriesKey(source, sensor, name)
+        expired[key] = StoredSeries(series, key, node, node, site, 0, SeriesPoint(at, 0, 0, 0, 0))
+    return expired
+
+
+def read_days(
+    connection: Connection, counter: Counter, calendar: Calendar, since: int
+) -> Iterator[PeriodTotal]:
+    """Yield the days from ``since`` on, and maybe earlier ones. Outdated days are calculated."""
+    resumed = _find_resumable_day(connection, counter, counter.valid_until(calendar))
+    query = "SELECT * FROM days WHERE counter = ? AND start >= ? AND start < ?"
+    span = (counter.id, since - 2 * DAY, resumed.start if resumed else 0)
+    stored = map(_to_total, connection.execute(query, span).fetchall())
+    return chain(stored, _calculate_days(connection, counter, calendar, resumed))
+
+
+def read_hours(
+    connection: Connection, counter: Counter, calendar: Calendar, since: int
+) -> Iterator[PeriodTotal]:
+    """Yield the hours from ``since`` on that still have their points, and maybe earlier ones."""
+    day = _find_resumable_day(connection, counter, min(since, counter.valid_until(calendar)))
+    level = day.checkpoint.reading if day and day.checkpoint else None
+    if level and not counter.expired_until <= level.at <= max(since, counter.expired_until):
+        level = None
+    points = _read_points(connection, counter, level.at if level else counter.expired_until)
+    return totals.sum_periods(totals.find_increases(points, level), calendar)
+
+
+def store_days(connection: Connection, counter: Counter, calendar: Calendar) -> int:
+    """Replace a counter's outdated days; return how many points that has added up."""
+    resumed = _find_resumable_day(connection, counter, counter.valid_until(calendar))
+    start = resumed.start if resumed else -COUNTER_MAX
+    days = list(_calculate_days(connection, counter, calendar, resumed))
+    rows = [_to_row(counter, day) for day in days]
+    connection.execute("DELETE FROM days WHERE counter = ? AND start >= ?", (counter.id, start))
+    connection.executemany("INSERT INTO days VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", rows)
+    statement = "UPDATE counters SET outdated_since = NULL, zone = ? WHERE id = ?"
+    connection.execute(statement, (calendar.name, counter.id))
+    return sum(day.readings for day in days)
+
+
+def delete_days(connection: Connection, before: int) -> None:
+    """Delete the days that start before a time, and the counters that then have nothing left."""
+    # Naming the counters makes this one seek for each, instead of a scan of all days.
+    statement = "DELETE FROM days WHERE counter IN (SELECT id FROM counters) AND start < ?"
+    connection.execute(statement, [before])
+    connection.execute("""
+        DELETE FROM counters WHERE last_at IS NOT NULL
+            AND NOT EXISTS (SELECT 1 FROM days WHERE counter = id)
+    """)
+
+
+def delete_counters(connection: Connection, keys: Iterable[SeriesKey]) -> None:
+    connection.executemany("DELETE FROM counters WHERE (source, sensor, name) = (?, ?, ?)", keys)
+
+
+def _find_resumable_day(connection: Connection, counter: Counter, until: int) -> PeriodTotal | None:
+    """Like `_find_checkpoint`, but go back further if that reading may be part of a spike."""
+    day = _find_checkpoint(connection, counter, until)
+    if day is None or day.checkpoint is None:
+        return day
+    at, value = day.checkpoint.reading
+    end = at + totals.GLITCH_MAX
+    following = tables.read_points(connection, counter.series, at, end)
+    following += tables.read_points(connection, counter.series, end, COUNTER_MAX, limit=1)
+    if all(point.last >= value for point in following):
+        return day
+    return _find_checkpoint(connection, counter, min(until, at - int(totals.GLITCH_MAX)))
+
+
+def _find_checkpoint(connection: Connection, counter: Counter, until: int) -> PeriodTotal | None:
+    """Return the day whose checkpoint precedes ``until``, or None to begin with the first point.
+
+    If points after that checkpoint have expired, a later one must do. A late point before it is
+    then ignored, which loses nothing: the next reading of the counter includes its increase.
+    """
+    days = "SELECT * FROM days WHERE counter = :id AND reading_at"
+    queries = [f"{days} BETWEEN :expired AND :until ORDER BY start DESC LIMIT 1"]
+    if counter.expired_until:
+        queries.append(f"{days} >= :expired ORDER BY start LIMIT 1")
+        queries.append(f"{days} IS NOT NULL ORDER BY start DESC LIMIT 1")
+    values = {"id": counter.id, "expired": counter.expired_until, "until": until}
+    for query in queries:
+        if row := connection.execute(query, values).fetchone():
+            return _to_total(row)
+    return None
+
+
+def _calculate_days(
+    connection: Connection, counter: Counter, calendar: Calendar, resumed: PeriodTotal | None
+) -> Iterator[PeriodTotal]:
+    level = None
+    if resumed and resumed.checkpoint:
+        level, resumed.value, resumed.is_estimated = resumed.checkpoint
+    points = _read_points(connection, counter, level.at if level else 0)
+    return totals.sum_periods(totals.find_increases(points, level), calendar, resumed)
+
+
+def _read_points(connection: Connection, counter: Counter, since: int) -> Iterator[SeriesPoint]:
+    """Yield the points by their end. After a failover, windows of two lengths can overlap."""
+    while True:
+        points = tables.read_points(
+            connection, counter.series, since, COUNTER_MAX, limit=POINTS_PER_QUERY
+        )
+        yield from sorted(points, key=lambda point: (point.at + point.seconds, -point.last))
+        if len(points) < POINTS_PER_QUERY:
+            return
+        since = points[-1].at + 1
+
+
+def _to_total(row: _DayRow) -> PeriodTotal:
+    _, start, end, zone, value, estimated, at, reading, value_then, estimated_then = row
+    total = PeriodTotal(start, end, zone, value, bool(estimated))
+    if at is not None:
+        total.checkpoint = Checkpoint(Reading(at, reading), value_then, bool(estimated_then))
+    return total
+
+
+def _to_row(counter: Counter, total: PeriodTotal) -> tuple[object, ...]:
+    row = (counter.id, total.start, total.end, total.zone, total.value, total.is_estimated)
+    if total.checkpoint is None:
+        return (*row, None, None, None, None)
+    reading, value, is_estimated = total.checkpoint
+    return (*row, *reading, value, is_estimated)

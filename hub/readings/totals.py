@@ -1,0 +1,237 @@
+"""Turns the points of a counter into its increase in each local hour or day.
+
+The last value of a window counts as read at the window's end. The increase between two readings
+is spread evenly over the time between them, so the totals always add up to the counter's increase.
+"""
+
+from collections import deque
+from collections.abc import Iterable, Iterator
+from datetime import datetime, time, timedelta, tzinfo
+from typing import NamedTuple
+
+from msgspec import Struct
+
+from edge.api.series import Period, TotalRow
+from edge.model.metrics import DEFAULT_STALE_AFTER
+from edge.telemetry.series import SeriesPoint
+from edge.util.units import HOUR
+
+GAP_MIN = DEFAULT_STALE_AFTER
+"""Splitting a longer time between two readings makes an estimate."""
+GLITCH_MAX = HOUR
+"""How long a counter may repeat a wrong value, such as 0, before that counts."""
+SPIKE_TOLERANCE = 0.25
+"""The share of a jump by which a counter may move during a spike."""
+JUMP_MIN = 100
+"""A counter that doubles in one step may have been replaced, unless it is this small."""
+DECIMALS = 6
+"""Rounding hides the error of subtracting large floats."""
+
+
+class Reading(NamedTuple):
+    """A counter's value at a time."""
+
+    at: int
+    value: float
+
+
+class Increase(NamedTuple):
+    """What a counter has counted from ``start`` until a reading."""
+
+    start: int
+    reading: Reading
+    amount: float
+    is_estimated: bool
+    is_fall: bool = False
+
+
+class Checkpoint(NamedTuple):
+    """A reading, with its period's total up to it. A calculation can resume from here."""
+
+    reading: Reading
+    value: float
+    is_estimated: bool
+
+
+class PeriodTotal(Struct, gc=False):
+    """The increase of a counter in the time from ``start`` to ``end``."""
+
+    start: int
+    end: int
+    zone: str
+    value: float = 0.0
+    is_estimated: bool = False
+    checkpoint: Checkpoint | None = None
+    """At the last reading in the period that was no fall."""
+    readings: int = 0
+    """How many this calculation has added."""
+
+
+class Calendar(NamedTuple):
+    """The hours or days of a time zone."""
+
+    per: Period
+    name: str
+    zone: tzinfo
+
+    def period_at(self, at: int) -> tuple[int, int]:
+        """Return the start and end of the period that contains a time."""
+        local = datetime.fromtimestamp(at, self.zone)
+        if self.per == "hour":
+            start = at - local.minute * 60 - local.second
+            return start, start + int(HOUR)
+        midnight = datetime.combine(local.date(), time(), self.zone)
+        end = int((midnight + timedelta(days=1)).timestamp())
+        return int(midnight.timestamp()), max(end, at + 1)
+
+    def open_period(self, at: int) -> PeriodTotal:
+        """Return an empty total from a time on; it is an estimate if that is within a period."""
+        start, end = self.period_at(at)
+        return PeriodTotal(at, end, self.name, is_estimated=at != start)
+
+
+class _PointQueue:
+    """Points in order, with a lookahead."""
+
+    def __init__(self, points: Iterable[SeriesPoint]) -> None:
+        self._unread = iter(points)
+        self._ahead: deque[SeriesPoint] = deque()
+
+    def pop(self) -> SeriesPoint | None:
+        return self._ahead.popleft() if self._ahead else next(self._unread, None)
+
+    def skip_spike(self, level: Reading, first: SeriesPoint) -> bool:
+        """If the counter stays near ``first`` and then returns to ``level``, skip to its return."""
+        tolerance = (first.last - level.value) * SPIKE_TOLERANCE
+        seen = []
+        while point := self.pop():
+            seen.append(point)
+            if _to_reading(point).at <= _to_reading(first).at:
+                continue
+            if 0 <= point.last - level.value <= tolerance:
+                is_estimated = point.is_approximate or _is_reset(first.last, point.last)
+                self._ahead.appendleft(point._replace(is_approximate=is_estimated))
+                return True
+            if abs(point.last - first.last) > tolerance or point.at - first.at >= GLITCH_MAX:
+                break
+        self._ahead.extendleft(reversed(seen))
+        return False
+
+
+def find_increases(points: Iterable[SeriesPoint], level: Reading | None) -> Iterator[Increase]:
+    """Yield the increases after the reading ``level``; the points are ordered by their end.
+
+    A fall waits for the following points. It is ignored if the counter returns to its level.
+    So is a spike, but that counts until the counter has returned.
+    """
+    fallen: list[SeriesPoint] = []
+    queue = _PointQueue(points)
+    while point := queue.pop():
+        reading = _to_reading(point)
+        if level is None:
+            level = reading
+            continue
+        if reading.at <= (_to_reading(fallen[-1]) if fallen else level).at:
+            continue
+        if point.last > level.value > 0 and queue.skip_spike(level, point):
+            continue
+        if fallen and point.last < level.value:
+            if point.last == fallen[0].last and point.at - fallen[0].at < GLITCH_MAX:
+                fallen.append(point)
+                continue
+            for lower in fallen:
+                yield _increase(level, lower)._replace(is_fall=True)
+                level = _to_reading(lower)
+        fallen = [point] if point.last < level.value else []
+        if not fallen:
+            yield _increase(level, point)
+            level = reading
+
+
+def sum_periods(
+    increases: Iterable[Increase], calendar: Calendar, resumed: PeriodTotal | None = None
+) -> Iterator[PeriodTotal]:
+    """Yield consecutive totals. The first and last are estimates if readings cover only a part.
+
+    ``resumed`` is the total at its checkpoint, which the increases follow. It keeps its zone.
+    """
+    total = resumed
+    covered_until = resumed.checkpoint.reading.at if resumed and resumed.checkpoint else 0
+    for increase in increases:
+        covered_until = increase.reading.at
+        if total is None:
+            start, end = calendar.period_at(increase.start)
+            total = PeriodTotal(start, end, calendar.name, is_estimated=start < increase.start)
+        while True:
+            _add_share(total, increase)
+            if covered_until <= total.end:
+                break
+            yield total
+            total = calendar.open_period(total.end)
+        total.readings += 1
+        if not increase.is_fall:
+            total.checkpoint = Checkpoint(increase.reading, total.value, total.is_estimated)
+    if total is not None:
+        total.is_estimated |= covered_until < total.end
+        yield total
+
+
+def list_rows(
+    totals: Iterable[PeriodTotal], calendar: Calendar, since: int, until: int
+) -> Iterator[TotalRow]:
+    """Yield the periods that start in [since, until), blank where there is no total.
+
+    If ``since`` is 0, they begin with the first total.
+    """
+    listed_until = calendar.period_at(since - 1)[1] if since else None
+    for total in totals:
+        if listed_until is not None:
+            yield from _blank_rows(calendar, listed_until, min(total.start, until))
+        if total.start >= until:
+            return
+        if total.start >= since:
+            yield TotalRow(
+                start=total.start,
+                end=total.end,
+                zone=total.zone,
+                value=round(total.value, DECIMALS),
+                is_estimated=total.is_estimated,
+            )
+        if total.end >= since:
+            listed_until = total.end
+    if listed_until is not None:
+        yield from _blank_rows(calendar, listed_until, until)
+
+
+def _blank_rows(calendar: Calendar, start: int, until: int) -> Iterator[TotalRow]:
+    while start < until:
+        end = calendar.period_at(start)[1]
+        yield TotalRow(start=start, end=end, zone=calendar.name, value=None)
+        start = end
+
+
+def _add_share(total: PeriodTotal, increase: Increase) -> None:
+    seconds = increase.reading.at - increase.start
+    overlap = min(total.end, increase.reading.at) - max(total.start, increase.start)
+    if overlap > 0:
+        total.value += increase.amount * (overlap / seconds)
+        total.is_estimated |= increase.is_estimated or (overlap < seconds and seconds > GAP_MIN)
+
+
+def _increase(level: Reading, point: SeriesPoint) -> Increase:
+    reading = _to_reading(point)
+    if point.last >= level.value:
+        amount = point.last - level.value
+        is_jump = level.value > 0 and amount > max(level.value, JUMP_MIN)
+        return Increase(level.at, reading, amount, point.is_approximate or is_jump)
+    is_reset = _is_reset(level.value, point.last)
+    amount = max(point.high - level.value, 0) + point.last if is_reset else 0.0
+    return Increase(level.at, reading, amount, is_estimated=True)
+
+
+def _is_reset(before: float, after: float) -> bool:
+    return 0 <= after < before / 2
+
+
+def _to_reading(point: SeriesPoint) -> Reading:
+    return Reading(point.at + point.seconds, point.last)

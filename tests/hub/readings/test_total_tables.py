@@ -1,0 +1,159 @@
+"""Stored days stay right while points arrive late, expire, or get another time zone."""
+
+import random
+from contextlib import closing
+
+import pytest
+
+from edge.telemetry.series import SeriesKey, SeriesPoint
+from edge.util.units import GIB
+from hub.readings import time_zones, total_tables, totals
+from hub.readings.database import MetricsDatabase
+from hub.readings.records import ReceivedPoints
+from hub.readings.total_rollup import TotalsRollup
+from tests.hub.readings.test_totals import DAY, HOUR, describe, list_rows, readings
+
+KEY = SeriesKey("app/meter~north", "", "energy_kwh_total")
+END = 100 * DAY
+
+
+class Meter:
+    def __init__(self, database):
+        self.database = database
+        self.zone = "UTC"
+        self.rollup = TotalsRollup(lambda _: self.zone)
+
+    def store(self, points):
+        received = ReceivedPoints(key=KEY, node="n1", site="north", send_every=60, points=points)
+        self.database.store([received], END)
+
+    def maintain(self, expired_before=0):
+        with self.database.transaction() as connection:
+            self.rollup.store_next(connection, self.rollup.list_due(connection, END))
+        self.database.trim(expired_before, GIB)
+
+    def rows(self, until, per="day", since=0):
+        with self.database.transaction() as connection:
+            return [
+                row
+                for counter in total_tables.read_counters(connection)
+                for row in self.rollup.read(connection, counter.series, per, (since, until), None)
+            ]
+
+
+@pytest.fixture
+def meter(tmp_path):
+    with closing(MetricsDatabase(tmp_path)) as database:
+        yield Meter(database)
+
+
+def random_curve(chance):
+    """Return ten days with gaps, resets, small falls and glitches."""
+    values = []
+    level = 1000
+    while len(values) < 480:
+        level = chance.choices([level + chance.randrange(4), 0, level * 3 // 4], [40, 1, 1])[0]
+        values += chance.choices([[level], [0], [0, 0], [None] * 60], [60, 2, 1, 1])[0]
+    return readings(*values, every=1800)
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_neither_order_nor_repeats_change_the_result(meter, seed):
+    chance = random.Random(seed)
+    points = random_curve(chance)
+    batches = [points[start : start + 23] for start in range(0, len(points), 23)] * 2
+    chance.shuffle(batches)
+    for batch in batches:
+        meter.store(batch)
+        if chance.random() < 0.7:
+            meter.maintain()
+    assert meter.rows(12 * DAY) == list_rows(points, "day", until=12 * DAY)
+    hours = list_rows(points, since=5 * DAY, until=7 * DAY)
+    assert meter.rows(7 * DAY, "hour", since=5 * DAY) == hours
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_days_are_complete_even_if_points_expire_at_once(meter, seed):
+    points = random_curve(random.Random(seed))
+    for start in range(0, len(points), 17):
+        meter.store(points[start : start + 17])
+        meter.maintain(expired_before=points[start].at)
+    assert meter.rows(12 * DAY) == list_rows(points, "day", until=12 * DAY)
+
+
+@pytest.mark.parametrize("start", [100, 142, 144, 145, 287])
+def test_a_spike_is_taken_out_of_stored_days(meter, start):
+    values = [1000 + n + 500 * (start <= n < start + 4) for n in range(433)]
+    points = readings(*values, every=600)
+    meter.store(points[:start])
+    for point in points[start : start + 6]:
+        meter.store([point])
+        meter.maintain()
+    meter.store(points[start + 6 :])
+    rows = meter.rows(4 * DAY)
+    assert [each.value for each in rows] == [144, 144, 144]
+    assert {each.value for each in meter.rows(4 * DAY, "hour", since=2 * DAY)} == {6}
+    meter.maintain(END)
+    assert meter.rows(4 * DAY) == rows
+
+
+def test_points_wait_for_their_days_unless_the_file_is_far_too_large(meter):
+    meter.store(readings(*range(49)))
+    meter.database.trim(END, GIB)
+    assert describe(meter.rows(3 * DAY)) == "24 24"
+    assert meter.database.trim(0, 1)[0] == 49
+
+
+def test_expired_hours_are_blank_and_their_repeat_changes_nothing(meter):
+    points = readings(*range(73))
+    meter.store(points)
+    meter.maintain(expired_before=2 * DAY + 2 * HOUR)
+    assert describe(meter.rows(2 * DAY + 5 * HOUR, "hour", since=2 * DAY)) == "- - - 1 1"
+    meter.store(points[:30:7])
+    meter.maintain()
+    assert describe(meter.rows(4 * DAY)) == "24 24 24"
+
+
+@pytest.mark.parametrize(
+    ("zone", "expired_before", "expected", "kept"),
+    [
+        ("Europe/Berlin", 0, "~23 24 24 24 ~1", 0),
+        ("Europe/Berlin", 2 * DAY + HOUR, "24 24 ~23 24 ~1", 2),
+        ("America/New_York", 2 * DAY + HOUR, "24 24 ~5 24 ~19", 2),
+    ],
+)
+def test_a_new_zone_applies_as_far_back_as_points_go(meter, zone, expired_before, expected, kept):
+    meter.store(readings(*range(97)))
+    meter.maintain(expired_before)
+    meter.zone = zone
+    rows = meter.rows(5 * DAY)
+    assert describe(rows) == expected
+    assert [each.zone for each in rows] == ["UTC"] * kept + [zone] * (5 - kept)
+    meter.maintain(END)
+    assert meter.rows(5 * DAY) == rows
+
+
+def test_a_meter_that_returns_after_its_series_expired_continues(meter):
+    meter.store(readings(*range(25)))
+    meter.maintain(END)
+    assert not meter.database.series
+    meter.store(readings(*range(72, 97), start=4 * DAY))
+    assert describe(meter.rows(5 * DAY)) == "24 ~24 ~24 24"
+
+
+def test_a_long_window_may_overlap_the_short_ones_of_another_device(meter):
+    meter.store(readings(100, 160, 220, seconds=HOUR))
+    meter.store(readings(110, 120, 130, start=DAY + 600, every=600))
+    assert describe(meter.rows(DAY + 2 * HOUR, "hour")) == "60 60"
+
+
+def test_a_changed_window_is_counted_again(meter):
+    meter.store(readings(0, 5))
+    meter.maintain()
+    meter.store([SeriesPoint(DAY + HOUR - 60, 60, 7, 7, 7)])
+    assert describe(meter.rows(2 * DAY)) == "~7"
+
+
+def test_a_zone_that_this_hub_lacks_is_replaced_by_utc_under_its_name():
+    calendar = time_zones.load_calendar("day", "Mars/Olympus")
+    assert calendar.open_period(DAY) == totals.PeriodTotal(DAY, 2 * DAY, "UTC")
