@@ -250,3 +250,13 @@ def test_successor_that_has_started_moves_without_the_old_site(world):
     on(world, "n1")  # the old site cannot confirm its new plan
     assert deploy(world, {"new": STRICT | on(world, "n5")}, {}, timeout=20) == ExitCode.OK
     assert_one_at_a_time(world, "new.1")
+
+
+def test_rename_onto_the_name_of_another_workload_needs_a_stop(world):
+    other = STRICT | {"command": ["other"]}
+    assert deploy(world, {"db": STRICT, "web": other}, {}) == ExitCode.OK
+    assert deploy(world, {"web": STRICT}, {}) != ExitCode.OK
+    assert [each.is_running for each in world.run_for(20).container_runs] == [True, True]
+    assert run(world, "stop shop/db --yes") == ExitCode.OK
+    assert deploy(world, {"web": STRICT}, {}) == ExitCode.OK
+    assert [each.slot for each in world.container_runs if each.is_running] == ["shop/web.1"]

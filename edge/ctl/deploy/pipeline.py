@@ -114,12 +114,13 @@ def prepare_deploy(
 def _reused_name_problem(fleet: Fleet, draft: PreparedDeploy) -> str:
     newest = draft.before
     after = draft.deployment
-    if newest is None or not reused_names.may_reuse_name(newest, after):
+    if newest is None or all(each.failover != "strict" for each in after.workloads):
         return ""
-    in_use = {after.fallback}
-    for row in fleet.snapshot.replicas():
-        if row.deployment == after.name:
-            in_use |= {row.revision, row.wanted}
+    rows = [row for row in fleet.snapshot.replicas() if row.deployment == after.name]
+    problem = reused_names.unordered_rename_problem(newest, after, {row.workload for row in rows})
+    if problem or not reused_names.may_reuse_name(newest, after):
+        return problem
+    in_use = {after.fallback, *(row.revision for row in rows), *(row.wanted for row in rows)}
     numbers = sorted(in_use - {0, newest.version})
     older = (old_revisions.fetch_unverified_revision(fleet, after.name, each) for each in numbers)
     return reused_names.reused_name_problem([each for each in older if each], newest, after)

@@ -41,7 +41,7 @@ class Limit(StrEnum):
 
     BECOMING_STRICT = "an `available` copy is out of reach (concepts/failover.md#strict-mode)"
     NO_PAIR = "a rename has also changed the mode (concepts/failover.md#strict-mode)"
-    NAME_KEPT = "a name passed on within one deploy (concepts/failover.md#strict-mode)"
+    NAME_KEPT = "a rename also edits and reuses a name (concepts/failover.md#strict-mode)"
     NO_FAILOVER = "the replica cannot fail over (concepts/failover.md#choosing-a-failover-mode)"
     NO_STANDBY = "no neighbour qualifies (concepts/failover.md#takeover-order)"
     NO_MAJORITY = "too few devices are connected (concepts/failover.md#voters-and-quorum)"

@@ -6,9 +6,12 @@ The manifests name each program in a variable, which a rename keeps and Tutti do
 from collections.abc import Iterator
 from itertools import combinations, pairwise
 
+from msgspec.structs import replace
+
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import deployment_of, parts_of, workload_of
+from edge.rollout.replacement import container_spec
 from edge.sim.device.runtime import SLOW_STOP_SECONDS, ContainerRun
 from edge.sim.results import invariants
 from tests.sim.combined.facts import Facts
@@ -72,8 +75,12 @@ def _are_copies(facts: Facts, first: ContainerRun, second: ContainerRun) -> bool
 def _is_name_kept(facts: Facts, *runs: ContainerRun) -> bool:
     """Return whether one deploy gave a container's name to another program.
 
-    Only the oracle's variable distinguishes that from an update of the workload with that name.
+    Only the oracle's variable distinguishes that from an update of the workload with that name,
+    unless the renamed program has kept its settings.
     """
+    first, second = (container_spec(replace(facts.workload(each), name="")) for each in runs)
+    if first == second:
+        return False
     names = {workload_of(each.slot) for each in runs}
     if len(names) == 1 or not any(names <= {*facts.revision(e).workloads_by_name} for e in runs):
         return False

@@ -3,14 +3,10 @@
 from collections.abc import Iterator, Sequence
 from itertools import product
 
-from msgspec.structs import replace
-
 from edge.ctl.deploy.previews.impact import ImpactInput
 from edge.ctl.deploy.previews.plan import ReplicaChange
-from edge.model import Workload
 from edge.placement.renames import strict_predecessors
 from edge.placement.slot_kinds import replica_id_separator
-from edge.rollout.replacement import can_keep_container
 from edge.site_features import are_transitions_supported
 from edge.util.text_utils import join_truncated
 
@@ -19,7 +15,6 @@ def overlap_warnings(inputs: ImpactInput, changes: Sequence[ReplicaChange]) -> I
     yield from _mode_warnings(inputs, changes)
     yield from _rename_warnings(inputs, changes)
     yield from _combined_edit_warnings(inputs, changes)
-    yield from _reused_name_warnings(inputs, changes)
 
 
 def _mode_warnings(inputs: ImpactInput, changes: Sequence[ReplicaChange]) -> Iterator[str]:
@@ -47,26 +42,6 @@ def _combined_edit_warnings(inputs: ImpactInput, changes: Sequence[ReplicaChange
                 f"{new.name} may start while the old {old.name} still runs, because only one of"
                 " them is strict. To prevent that, change failover in a deploy of its own"
             )
-
-
-def _reused_name_warnings(inputs: ImpactInput, changes: Sequence[ReplicaChange]) -> Iterator[str]:
-    """Warn if a workload gets another one's settings, and a revision has both of their names."""
-    before = inputs.old_workloads
-    after = inputs.new_workloads
-    running = {each.workload for each in changes if each.before}
-    strict = (e for e in before.values() if e.failover == "strict" and e.name in running)
-    ending = (each for each in strict if not _is_same_program(each, after.get(each.name)))
-    starting = (e for e in after.values() if not _is_same_program(e, before.get(e.name)))
-    for old, new in product(ending, starting):
-        if (old.name in after or new.name in before) and _is_same_program(old, new):
-            yield (
-                f"{new.name} may start while the old {old.name} still runs, because a revision has"
-                " both names. If this is a rename, reuse the name in a later deploy"
-            )
-
-
-def _is_same_program(workload: Workload, other: Workload | None) -> bool:
-    return other is not None and can_keep_container(workload, replace(other, name=workload.name))
 
 
 def _rename_warnings(inputs: ImpactInput, changes: Sequence[ReplicaChange]) -> Iterator[str]:

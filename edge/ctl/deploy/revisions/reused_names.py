@@ -5,13 +5,44 @@ Voters do not order two names that a revision has side by side (`edge.placement.
 beside the first ``a``. The same happens if a workload is renamed to a name that is being removed.
 """
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
+from itertools import product
+
+from msgspec.structs import replace
 
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.placement.renames import strict_only_in
 from edge.placement.slot_kinds import replica_id_separator
 from edge.rollout.replacement import container_spec
+
+
+def unordered_rename_problem(
+    newest: Deployment, after: Deployment, running: Collection[str]
+) -> str:
+    """Return a problem if one deploy renames a ``running`` workload and reuses a name, or ""."""
+    ending = (each for each in _changed_programs(newest, after) if each.name in running)
+    for old, new in product(ending, _changed_programs(after, newest)):
+        is_reused = old.name in after.workloads_by_name or new.name in newest.workloads_by_name
+        if is_reused and _is_same_program(old, replace(new, name=old.name)):
+            reused = old.name if old.name in after.workloads_by_name else new.name
+            return (
+                f"the strict workload {old.name} is renamed to {new.name} while the name {reused}"
+                " passes to another workload, so it could run under both names. Reuse the name in"
+                f" a later deploy, or first run `edgectl stop {after.name}/{old.name}`"
+            )
+    return ""
+
+
+def _changed_programs(revision: Deployment, other: Deployment) -> list[Workload]:
+    """Return the strict workloads that ``other`` lacks, or has with other container settings."""
+    namesakes = other.workloads_by_name
+    return [
+        each
+        for each in revision.workloads
+        if each.failover == "strict"
+        if each.name not in namesakes or not _is_same_program(each, namesakes[each.name])
+    ]
 
 
 def may_reuse_name(newest: Deployment, after: Deployment) -> bool:

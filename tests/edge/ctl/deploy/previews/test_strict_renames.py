@@ -39,19 +39,3 @@ def test_warns_of_a_change_of_the_mode(modes):
 @pytest.mark.parametrize("modes", [("available", "strict"), ("strict", "available")])
 def test_warns_of_a_rename_that_also_changes_the_mode(modes):
     assert len(warnings(modes=modes)) == 1
-
-
-@pytest.mark.parametrize(
-    ("programs", "count"),
-    [({"old": "2", "new": "1"}, 1), ({"old": "1", "new": "1"}, 0), ({"old": "2", "new": "3"}, 0)],
-)
-def test_warns_of_a_rename_that_gives_the_old_name_to_another_program(programs, count):
-    def revision(commands):
-        strict = (
-            builders.workload(k, failover="strict", command=(v,)) for k, v in commands.items()
-        )
-        return builders.deployment(workloads=tuple(strict))
-
-    inputs = ImpactInput(before=revision({"old": "1"}), after=revision(programs), nodes={})
-    change = ReplicaChange(slot="web/old.1", workload="old", kind="changed", node="n1", before="n1")
-    assert len(list(strict_renames.overlap_warnings(inputs, [change]))) == count

@@ -18,6 +18,8 @@ def revision(text: str, failover: str) -> Deployment:
 
 def is_refused(history: str, failover: str = "strict") -> bool:
     *older, newest, after = (revision(each, failover) for each in history.split(","))
+    if reused_names.unordered_rename_problem(newest, after, newest.workloads_by_name):
+        return True
     is_checked = reused_names.may_reuse_name(newest, after)
     return is_checked and bool(reused_names.reused_name_problem(older, newest, after))
 
@@ -30,10 +32,21 @@ def test_name_of_an_unfinished_rename_is_refused(history: str) -> None:
     assert not is_refused(history, "available")
 
 
+@pytest.mark.parametrize("history", ["a1, b1 a2", "a1 b2, b1", "a1 b2, a2 b1", "a1 b2, b1 c2"])
+def test_rename_and_reuse_in_one_deploy_are_refused_while_the_workload_runs(history: str) -> None:
+    assert is_refused(history)
+    assert not is_refused(history, "available")
+    newest, after = (revision(each, "strict") for each in history.split(","))
+    assert not reused_names.unordered_rename_problem(newest, after, running=())
+
+
 @pytest.mark.parametrize(
     "history",
     [
         pytest.param("b1, b1 a2", id="finished"),
+        pytest.param("a1, a1 b1", id="copied"),
+        pytest.param("a1 b1, b1", id="copy-removed"),
+        pytest.param("a1 b2, a3 b4", id="updated"),
         pytest.param("a1, b1, a1", id="undone"),
         pytest.param("a1, b1, a3", id="undone-and-updated"),
         pytest.param("a1 c2, b1 d2, a1 d2", id="partly-undone"),
