@@ -31,6 +31,7 @@ class Cause(StrEnum):
     ROLLOUT_HALTED = "the rollout has halted (guides/rollouts.md#effect-on-other-devices)"
     NO_CANARY = "the first site cannot test a workload (guides/rollouts.md#waves-of-sites)"
     OUTSIDE_HOURS = "a workload is outside its hours (guides/deploy.md#operating-hours)"
+    UNKNOWN_TAKEOVER = "a move to another site left a duplicate (concepts/failover.md#limitations)"
     NEED_STOPPED = "a dependency is stopped at a site (guides/customers.md#stop-a-site)"
 
 
@@ -204,6 +205,8 @@ def _revision_gaps(facts: Facts, revision: Deployment) -> Iterator[Gap]:
         check = _job_gap if workload.run else _service_gap
         if text := check(facts, workload, own):
             causes = frozenset(find_causes(facts, revision, slot, workload))
+            if _has_left_takeover_behind(facts, own):
+                causes |= {Cause.UNKNOWN_TAKEOVER}
             needed = with_dependencies(revision, workload)
             related = frozenset(e.name for each in needed for e in placement_group(revision, each))
             is_outage = not workload.run and not any(e.is_running for e in own)
@@ -211,6 +214,25 @@ def _revision_gaps(facts: Facts, revision: Deployment) -> Iterator[Gap]:
     if revision.together:
         for text in invariants.find_colocation_violations(runs, [revision.name]):
             yield Gap(revision.name, text)
+
+
+def _has_left_takeover_behind(facts: Facts, runs: list[ContainerRun]) -> bool:
+    """Return whether a replica was evicted from a site whose takeover the hub could not know.
+
+    A later revision must remove the duplicate.
+    """
+    running = {each.node: each for each in runs if each.is_running}
+    sites = {facts.devices[each].site for each in running}
+    if not len(running) == len(sites) == 2 or any(e.is_strict for e in running.values()):
+        return False
+    slot = runs[0].slot
+    takeovers = (e for e in facts.simulation.trace.lines if (e.kind, e.slot) == ("takeover", slot))
+    return any(
+        all(taken.node in facts.disturbed_between(each, each) for each in (taken.at, evicted_at))
+        for taken, (device, evicted_at) in product(takeovers, facts.evictions)
+        if taken.node in running and device in facts.site_of(taken.node) - {taken.node}
+        if evicted_at > signed_at(facts.newest[deployment_of(slot)])
+    )
 
 
 def _service_gap(facts: Facts, workload: Workload, runs: list[ContainerRun]) -> str:

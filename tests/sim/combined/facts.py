@@ -67,7 +67,7 @@ class Facts:
         """The names of the limits that the oracle has applied."""
         self._disturbances: dict[str, list[list[float]]] = defaultdict(list)
         """The periods in which each device was down, out of reach or hit by another fault."""
-        self._evictions: list[tuple[str, float]] = []
+        self.evictions: list[tuple[str, float]] = []
         """When each device was drained, relabelled or revoked."""
         self._has_left_data = False
         simulation.injector.data_monitor.must_keep_data = self._must_keep_data
@@ -88,13 +88,13 @@ class Facts:
                 self.deleted_at[document.name] = self.now
             case Revocation():
                 self.revoked = {self.simulation.environment.names[e] for e in document.devices}
-                self._evictions += [(name, self.now) for name in self.revoked]
+                self.evictions += [(name, self.now) for name in self.revoked]
             case Control():
                 self.controls[document.name, document.target].append(document.action)
             case Node():
                 old_role = self.devices[document.name].labels.get("role")
                 if document.scheduling == "drained" or document.labels.get("role") != old_role:
-                    self._evictions.append((document.name, self.now))
+                    self.evictions.append((document.name, self.now))
                 self.devices[document.name] = document
                 self.changed_at.append(self.now)
                 self._has_left_data |= control_labels.drain_leaves_data(document.labels)
@@ -124,7 +124,7 @@ class Facts:
 
     def mark_moved_jobs(self) -> None:
         """Find the attempts that the next device repeats (guides/jobs.md#stop-and-drain)."""
-        for run, (device, at) in product(self.simulation.container_runs, self._evictions):
+        for run, (device, at) in product(self.simulation.container_runs, self.evictions):
             if run.attempt and run.ended_at and run.node == device:
                 times = (at, run.ended_at)
                 is_unheard = all(
