@@ -47,6 +47,9 @@ def check_deployed(facts: Facts, revision: Deployment, process: Process) -> Iter
             continue  # a staged rollout does not wait for offline devices
         if not workload.run and _fails_with_both_revisions(facts, revision, runs):
             continue  # `deploy` only warns (docs/guides/rollouts.md)
+        is_partial = "partly deployed" in process.output
+        if is_partial and _needs_failing_service(facts, revision, workload, allowed):
+            continue
         yield f"{slot} has not been healthy in revision {revision.version}"
 
 
@@ -71,8 +74,24 @@ def _fails_with_both_revisions(
 ) -> bool:
     """Return whether one device has run a faulty program in a revision and its rollback target."""
     bad = [each for each in runs if is_bad(facts.workload(each))]
-    devices = {each.node for each in bad if each.version == revision.fallback}
-    return any(each.version == revision.version and each.node in devices for each in bad)
+    devices = {e.node for e in bad if revision.fallback in {e.version, e.started_in}}
+    return any(revision.version in {e.version, e.started_in} and e.node in devices for e in bad)
+
+
+def _needs_failing_service(
+    facts: Facts, revision: Deployment, workload: Workload, devices: set[str]
+) -> bool:
+    """Return whether a dependency fails here with both revisions, but works somewhere else.
+
+    That does not fail a rollout (guides/rollouts.md#effect-on-other-devices).
+    """
+    for needed in with_dependencies(revision, workload):
+        runs = [e for e in facts.runs(revision.name) if workload_of(e.slot) == needed.name]
+        local = [each for each in runs if each.node in devices]
+        is_working = any(each.is_running and facts.was_ready(each) for each in runs)
+        if is_working and _fails_with_both_revisions(facts, revision, local):
+            return True
+    return False
 
 
 def check_removed(facts: Facts, name: str, kept: set[str], began_at: float) -> Iterator[str]:
