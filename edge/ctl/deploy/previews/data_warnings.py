@@ -10,7 +10,7 @@ from edge.ctl.deploy.previews.plan import DeployPlan, ReplicaChange
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import NodeName, replica_of, workload_of
-from edge.placement import Held, colocation, data_moves, locality, volumes
+from edge.placement import Held, colocation, data_moves, locality, replicated, volumes
 from edge.status import replicated_data
 from edge.util.text_utils import join_truncated, names_by_reason
 
@@ -164,25 +164,33 @@ def _unmounted(inputs: ImpactInput) -> Iterator[str]:
 
 
 def _remounted(inputs: ImpactInput, changes: Collection[ReplicaChange]) -> Iterator[str]:
-    """Warn if a replica mounts a volume again, but cannot return to the device that has it."""
+    """Warn if a replica mounts a volume again, but cannot return to the device that has it.
+
+    Replication brings the volume to the replica only if that device still has its history.
+    """
     workloads = inputs.new_workloads
-    added = {
-        name: volumes.named_volumes(new) - volumes.named_volumes(old)
-        for name, old in inputs.old_workloads.items()
-        if (new := workloads.get(name))
-        and not replicated_data.replicating_workload(inputs.after, new)
-    }
-    if not any(added.values()):
+    added = [
+        (change, volume)
+        for change in changes
+        if change.node and change.node == change.before
+        if (old := inputs.running_workload(change)) and (new := workloads.get(change.workload))
+        for volume in sorted(volumes.named_volumes(new) - volumes.named_volumes(old))
+    ]
+    if not added:
         return
     index = locality.VolumeIndex(inputs.nodes, {}, {inputs.after.name: workloads})
-    for change in (each for each in changes if each.node and each.node == each.before):
-        for volume in sorted(added.get(change.workload, ())):
-            name = index.volume_location(change.slot, volume)
-            if name and name != change.node:
-                yield (
-                    f"{replica_of(change.slot)} stays on {change.node}, away from the data that it"
-                    f" left in volume {inputs.after.name}/{volume}@{name}"
-                )
+    for change, volume in added:
+        name = index.volume_location(change.slot, volume)
+        if name is None or name == change.node:
+            continue
+        reports = inputs.nodes[name].data or ()
+        has_history = any(replicated.describes(each, change.slot, [volume]) for each in reports)
+        workload = workloads[change.workload]
+        if not (has_history and replicated_data.replicating_workload(inputs.after, workload)):
+            yield (
+                f"{replica_of(change.slot)} stays on {change.node}, away from the data that it"
+                f" left in volume {inputs.after.name}/{volume}@{name}"
+            )
 
 
 def _nested(inputs: ImpactInput) -> Iterator[str]:

@@ -1,6 +1,7 @@
 """A plan warns wherever a replica would run without its data."""
 
 import pytest
+from msgspec.structs import replace
 
 from edge import manifest, placement
 from edge.ctl.deploy.loading.request import build_request
@@ -8,6 +9,7 @@ from edge.ctl.deploy.previews import data_warnings, plan
 from edge.ctl.deploy.previews.impact import ImpactInput
 from edge.ctl.rollout import drain_status
 from edge.model import Volume, VolumeStatus
+from edge.model.replication import DataStatus, Replicate
 from edge.placement import NodeView
 from tests.support import builders
 from tests.support.stateful import backup, database
@@ -79,6 +81,20 @@ def test_remounted_volume_gets_its_replica_back_or_a_warning(own, node):
     inputs = ImpactInput(before=old, after=new, nodes=nodes)
     text = " ".join(data_warnings.add_data_warnings(planned, inputs, ()).warnings)
     assert ("notes/data@n1" in text) == (node == "n2")
+
+
+@pytest.mark.parametrize("has_history", [False, True])
+def test_replicated_volume_that_a_rollback_unmounted_needs_its_history(has_history):
+    workloads = (database(replicate=Replicate()),)
+    failed, new = (builders.deployment("notes", each, workloads=workloads) for each in (2, 3))
+    data = (DataStatus(slots=(DB,), role="primary"),) if has_history else ()
+    nodes = {"n1": replace(fleet(NAMED)[0], data=data), "n2": fleet()[1]}
+    placed = placement.assign([new], [nodes["n2"]], {})
+    planned = plan.make_deploy_plan(failed, new, placed, {DB: "n2"})
+    running = {DB: database(volumes=())}
+    inputs = ImpactInput(before=failed, after=new, nodes=nodes, older_workloads=running)
+    text = " ".join(data_warnings.add_data_warnings(planned, inputs, ()).warnings)
+    assert ("notes/data@n1" in text) != has_history
 
 
 def test_a_job_that_follows_its_service_needs_no_failover():
