@@ -186,7 +186,10 @@ def _previous_places(last: Iterable[Assignment], taken: TakenOverReplicas) -> Pr
         for place in assignment.replicas:
             places.setdefault(Slot(place.slot), {})[NodeName(assignment.node)] = place
     for slot, (node, place) in taken.items():
-        places.setdefault(slot, {})[node] = place
+        nodes = places.setdefault(slot, {})
+        # A device also raises the terms of its own replicas, as when they form a group. That must
+        # not cancel an update which is waiting there.
+        nodes[node] = replace(place, version=max(place.version, nodes.get(node, place).version))
     return places
 
 
