@@ -79,6 +79,7 @@ def _deployment_gaps(facts: Facts, newest: Deployment) -> list[Gap]:
     causes = frozenset[Cause]().union(*(e.causes for e in gaps if not _is_spare(e)))
     if not all(is_within_hours(each, facts.now) for each in newest.workloads):
         causes |= {Cause.OUTSIDE_HOURS}  # its bake time has yet to begin
+    causes |= set(_repeated_job_causes(facts, newest))
     if _lacks_canary(facts, newest):
         causes |= {Cause.NO_CANARY}
     if not facts.schedulable_devices():
@@ -98,6 +99,15 @@ def _deployment_gaps(facts: Facts, newest: Deployment) -> list[Gap]:
     # The halt itself explains an infeasible replica that has never started.
     started = {each.slot for each in facts.runs(newest.name)}
     return [halted, *(each if each.subject in started else each.with_halt() for each in down)]
+
+
+def _repeated_job_causes(facts: Facts, revision: Deployment) -> Iterator[Cause]:
+    """Yield why a needed job has no device. It runs for each revision, even if it is unchanged."""
+    needed = {name for each in revision.workloads for name in (*each.needs, *each.site_needs)}
+    started = {e.slot for e in facts.runs(revision.name) if e.started_in == revision.version}
+    for slot, job in facts.slots(revision):
+        if job.run and not job.run.at and job.name in needed and slot not in started:
+            yield from _placement_causes(facts, revision, slot, job)
 
 
 def _lacks_canary(facts: Facts, revision: Deployment) -> bool:
