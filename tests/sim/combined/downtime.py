@@ -195,7 +195,8 @@ class DowntimeMonitor:
         if not self._are_healthy(alive):
             yield Limit.NOT_DEAD
         has_quorum = workload.failover != "strict" or 2 * len(alive) > len(site)
-        if not has_quorum or 2 * len(alive) < len(site - facts.revoked):
+        members = site.difference(*(facts.known_revocations[each] for each in alive))
+        if not has_quorum or 2 * len(alive) < len(members):
             yield Limit.NO_MAJORITY
         if replica.run.node not in alive:
             yield from self._takeover_limits(replica, request, alive)

@@ -59,6 +59,8 @@ class Facts:
         self.lost: set[str] = set()
         """The devices that have failed for good."""
         self.revoked: set[str] = set()
+        self.known_revocations: dict[str, set[str]] = defaultdict(set)
+        """For each device, `revoked` when the hub could last reach it."""
         self.clock_offsets = {0.0}
         """The errors that the devices' clocks have had."""
         self.converged: set[tuple[str, int]] = set()
@@ -293,6 +295,8 @@ class Facts:
             is_linked = has_hub and is_online and network.is_connected(name, BROKER)
             if not (is_linked and device.is_working) and name not in self.revoked:
                 self.mark_disturbed(name, self.now)
+            if is_linked:
+                self.known_revocations[name] = self.revoked
             self.clock_offsets.add(device.clock_offset)
             if not device.is_on:
                 self.off_at[name] = self.now
