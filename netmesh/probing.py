@@ -168,7 +168,10 @@ class Prober(Struct, kw_only=True):
         del probes[number]
         self._misses = 0
         self.health = max(0.0, self.health - 0.1)
-        if probe.route.via == "direct":
+        # The backlog of a stall measures the stall, which has a timeout of its own. As round trips,
+        # these replies would slow the next failure check down to half a minute.
+        is_backlog = probe.due_at < sender.stalls.silence_ended_at
+        if probe.route.via == "direct" and not is_backlog:
             seconds = now - probe.sent_at
             if probes is self.overdue:  # it was already counted as lost
                 sender.estimate.record_rtt(seconds)

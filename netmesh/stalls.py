@@ -11,6 +11,7 @@ Each end of a link also flags its stalls to the other, which may have missed the
 from msgspec import Struct
 
 from netmesh.failure_detector import DEAD_SCORE_THRESHOLD, DEAD_TIMEOUT_MAX, PeerFailureCheck
+from netmesh.view import NEVER_TIMESTAMP
 
 STALL_TIMEOUT = 5.0
 """Seconds of probing on a link that has stalled. Two devices still fail over within 10 s."""
@@ -41,6 +42,7 @@ class StallHistory(Struct):
     site_timeout: float = 0.0
     """The operator's failure timeout, which replaces `STALL_TIMEOUT`; 0 if there is none."""
     silence: Silence | None = None
+    silence_ended_at: float = NEVER_TIMESTAMP
     stalled_at: float | None = None
     outages: tuple[float, ...] = ()
     """When the last silences ended that were too long for a stall."""
@@ -61,6 +63,7 @@ class StallHistory(Struct):
             else:
                 self.outages = (*self.outages, now)[-FLAPPING_OUTAGES:]
         self.silence = None
+        self.silence_ended_at = now
 
     def forget_old_stall(self, now: float) -> None:
         if self.stalled_at is not None and now - self.stalled_at >= STALL_MEMORY:
