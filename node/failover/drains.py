@@ -79,7 +79,10 @@ class DrainedReplicas:
         self.gossip.publish({_key(slot, e.revision): e.term.to_bytes(8) for slot, e in entries})
 
     def superseded(self, view: MeshView) -> Iterator[str]:
-        """Yield the local replicas that left the site in a drain of this or a later owner."""
+        """Yield the local replicas that the hub moved in a drain of this or a later owner.
+
+        Claims settle a move within the site, unless the replica has no failover.
+        """
         agent = self.agent
         places = agent.assigned.values()
         self._first_terms = {e.slot: self._first_terms.get(e.slot, e.term) for e in places}
@@ -88,13 +91,20 @@ class DrainedReplicas:
         if missed_drain != self.record.missed_drain:
             self.record = replace(self.record, missed_drain=missed_drain)
             self._first_terms = dict.fromkeys(self._first_terms, 0)
-        for slot in self._first_terms.keys() - status.planned.keys():
+        for slot in self._first_terms:
+            planned = status.planned.get(slot)
+            if planned and (planned.node == status.name or self._can_fail_over(slot)):
+                continue
             if status.scheduling == "drained" and slot in {*self._owned, *self.record.released}:
                 self._first_terms[slot] = 0  # the move has begun, and outlasts an uncordon
             term = self._first_terms[slot]
             key = _key(slot, agent.assigned_revision(slot))
             if not term or any(int.from_bytes(view.gossip_body(e, key)) > term for e in view.peers):
                 yield slot
+
+    def _can_fail_over(self, slot: str) -> bool:
+        replica = self.agent.replica(slot)
+        return replica is None or replica.workload.failover != "none"
 
     def _save(self, released: dict[str, Release]) -> None:
         first_terms = {
