@@ -13,7 +13,7 @@ from node.replication.inputs import UnitInput
 from node.replication.models import Marks, Snapshot, Unit
 from node.replication.orders import OrderResult
 from node.replication.records import UnitRecord
-from node.replication.standbys import NO_VOLUMES, StandbySchedule
+from node.replication.standbys import StandbySchedule
 from node.replication.updates import is_update_waiting
 
 FOLDER_PREFIX = "local"
@@ -90,7 +90,7 @@ class LocalCopyRules(Struct):
         if not result.problem:
             self._copy = result.snapshot
             self._problems = ()
-        elif result.problem != NO_VOLUMES:
+        elif result.code != "no-volumes":
             self._problems += (result.problem,)
 
     def _backup_at(self, inputs: UnitInput, marks: Marks) -> float:

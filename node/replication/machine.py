@@ -188,7 +188,7 @@ class UnitMachine(Struct, kw_only=True):
         assert order is not None  # noqa: S101 - the driver reports each order once
         if isinstance(order, SendOrder):
             if result.problem and not (order.local or order.peer in inputs.reachable):
-                result = replace(result, problem=UNREACHABLE, is_remote=True)
+                result = replace(result, problem=UNREACHABLE, code="unreachable", is_remote=True)
         elif not isinstance(order, ReceiveOrder | CompareOrder):
             self.problem = result.problem
             self._retry_at = inputs.now + RETRY_DELAY

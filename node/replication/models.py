@@ -11,9 +11,6 @@ from edge.names import Counter, Name, Short, SlotName, Text, deployment_of
 from edge.replication_fields import MAX_UNIT_REPLICAS, MAX_UNIT_VOLUMES
 from node.replication.lineage import EpochId, Lineage, Position
 
-NO_SPACE = "not enough disk space"
-"""Starts the error of a full standby. Other devices match this text, so it must not change."""
-
 SyncMode = Literal["snapshot", "precopy", "final"]
 """``snapshot`` pauses the writers, ``precopy`` commits nothing, ``final`` follows a stop."""
 

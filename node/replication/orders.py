@@ -9,6 +9,7 @@ from msgspec import Meta, Struct
 
 from node.replication.lineage import Position, Takeover
 from node.replication.models import Snapshot, SyncMode, Unit
+from node.replication.problem_codes import ProblemCode
 from node.replication.records import Cause, Regrouping, Replacement
 
 
@@ -146,6 +147,7 @@ class OrderResult(Struct, frozen=True, kw_only=True):
     """The result of an order."""
 
     problem: str = ""
+    code: ProblemCode = ""
     is_remote: bool = False
     """Whether the problem is the neighbour's or the network's."""
     unsynced_for: float = 0.0

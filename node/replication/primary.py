@@ -33,8 +33,8 @@ from node.replication.orders import (
     SendOrder,
     SyncOffer,
 )
+from node.replication.problem_codes import NO_POINT
 from node.replication.records import UNKNOWN_DIVERGENCE, MoveFailure, UnitRecord
-from node.replication.restore_points import NO_POINT
 from node.replication.sides import SideTracker
 from node.replication.standbys import StandbySchedule
 from node.replication.sync_health import TRIAL_SYNC_INTERVAL
@@ -416,7 +416,8 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         if first and due[first] <= inputs.now and can_sync:
             if not _lacks_points(inputs, record, first):
                 return self._send(inputs, record, first, "snapshot"), None
-            self.schedule.record(first, OrderResult(problem=NO_POINT), inputs.now, settings.every)
+            result = OrderResult(problem=NO_POINT, code="no-point")
+            self.schedule.record(first, result, inputs.now, settings.every)
         wake_at = min((plan.sync_at, *due.values()))
         return None, wake_at if wake_at < float("inf") else None
 

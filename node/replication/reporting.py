@@ -13,7 +13,6 @@ from node.replication.notices import Notice, NoticeDetails, device_hash
 from node.replication.primary import PrimaryRules
 from node.replication.records import UnitRecord
 from node.replication.standby import StandbyRules
-from node.replication.standbys import NO_VOLUMES
 
 MAX_PROBLEM_CHARS = 2000
 
@@ -208,7 +207,7 @@ def _with_copies(
     is_behind = state.schedule.is_behind(standbys, settings, inputs.now)
     if has_local_copy := local_copy.replaces_standbys(inputs, record):
         local = state.schedule.local
-        is_behind = local.failures > 1 and local.problem != NO_VOLUMES
+        is_behind = local.failures > 1 and local.code != "no-volumes"
         problem = local_copy.describe_problem(local.problem) if is_behind else ""
     return replace(
         status,

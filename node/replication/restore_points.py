@@ -20,7 +20,6 @@ MAX_SERIES = 3
 """How many series of updates, and how many series of boots, keep their first point."""
 MAX_UNPROVEN_BOOTS = 6
 """How many points the last series of boots keeps: any of its power cuts may have done the harm."""
-NO_POINT = "cannot keep a restore point, so syncs wait until the workload is healthy"
 
 
 class RestorePoint(Struct, frozen=True, kw_only=True):

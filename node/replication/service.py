@@ -18,7 +18,7 @@ from edge.placement.volumes import named_volumes
 from node.containers.stored_volumes import StoredVolume
 from node.failover.loop import FailoverLoop
 from node.lazy_service import OptionalService
-from node.replication import local_copy, orders, podman_volumes, standbys, tails
+from node.replication import local_copy, orders, podman_volumes, problem_codes, standbys, tails
 from node.replication.backups import BackupRunner
 from node.replication.coordinator import DataCoordinator
 from node.replication.copy_times import CopyTimes
@@ -27,10 +27,11 @@ from node.replication.engine.jobs import Job, JobRequest, JobResult, Writer
 from node.replication.handshake import Session
 from node.replication.link import LinkTracker
 from node.replication.link_probe import LinkProbe
-from node.replication.models import NO_SPACE, Snapshot, Unit
+from node.replication.models import Snapshot, Unit
 from node.replication.orders import DiskCheck, Order, OrderResult, ReceiveOrder, SendOrder
 from node.replication.podman_volumes import LocalVolume, PodmanVolumes
 from node.replication.point_monitor import PointMonitor
+from node.replication.problem_codes import CodedError
 from node.replication.process import ReplicationProcess
 from node.replication.role_changes import RoleChanger, staging_folder
 from node.replication.tail_pruner import TailPruner
@@ -48,6 +49,10 @@ MAX_HANDSHAKES = 16
 IDLE_TIMEOUT = 30.0
 """Idle seconds after which the replication process exits, on a device without any data role."""
 REPORTS_PER_INTERVAL = 10
+
+
+class FailedJobError(CodedError, RuntimeFailure):
+    """A job of the replication process failed."""
 
 
 class ReplicationService(OptionalService):
@@ -214,12 +219,14 @@ class ReplicationService(OptionalService):
         try:
             result = await self._perform(unit, order)
         except (OSError, EdgeError) as error:
-            result = OrderResult(problem=str(error) or "timed out")
+            result = OrderResult(
+                problem=str(error) or "timed out", code=problem_codes.classify(error)
+            )
         finally:
             for each in self._sockets.pop(unit.id, ()):
                 each.close()
             self.coordinator.finish(unit, result)
-        if _lacks_local_space(result):
+        if result.code in problem_codes.NO_SPACE_CODES and not result.is_remote:
             await self._pruner.make_room_after_failure()
 
     async def _perform(self, unit: Unit, order: Order) -> OrderResult:
@@ -304,7 +311,7 @@ class ReplicationService(OptionalService):
         if created != order.created:
             return OrderResult(created=created)
         if not local and order.offer.mode == "snapshot":
-            return OrderResult(problem=standbys.NO_VOLUMES)
+            return standbys.NO_VOLUMES
         snapshot = replace(
             order.offer.snapshot, volumes=tuple(each.spec for each in local.values())
         )
@@ -395,6 +402,7 @@ class ReplicationService(OptionalService):
         known.update(result.omitted)
         return OrderResult(
             problem=result.problem,
+            code=result.code,
             is_remote=result.is_remote,
             has_pause_failed=result.has_pause_failed,
             snapshot=snapshot,
@@ -430,6 +438,7 @@ class ReplicationService(OptionalService):
             self.spawn(self._prepare_takeover(unit))
         return OrderResult(
             problem=result.problem,
+            code=result.code,
             is_remote=result.is_remote,
             snapshot=result.snapshot,
             taken_at=result.taken_at,
@@ -469,7 +478,7 @@ class ReplicationService(OptionalService):
         store = store or await self.volumes.store_folder()
         request = JobRequest(store=str(store), name=name, job=job)
         if (result := await self._process.run(request)).problem:
-            raise RuntimeFailure(result.problem)
+            raise FailedJobError(result.problem, result.code)
         return result
 
     async def _run_job(self, unit: Unit, job: Job, connection: socket.socket) -> JobResult:
@@ -496,12 +505,6 @@ class ReplicationService(OptionalService):
 
     def _container_ids(self) -> frozenset[str]:
         return frozenset(each.id for each in self._agent.observed.containers)
-
-
-def _lacks_local_space(result: OrderResult) -> bool:
-    """Return whether an order failed for lack of space, by the engine's or Podman's error text."""
-    signs = (NO_SPACE, "no space left on device", "disk is full", "disk was too full")
-    return not result.is_remote and any(each in result.problem.lower() for each in signs)
 
 
 def _new_backup_folder() -> str:

@@ -10,9 +10,8 @@ from msgspec import Struct, field
 from edge.model.replication import CopyStatus, Replicate
 from edge.util.text_utils import join_truncated
 from node.replication.inputs import UnitInput
-from node.replication.models import NO_SPACE
 from node.replication.orders import OrderResult
-from node.replication.restore_points import NO_POINT
+from node.replication.problem_codes import NO_POINT_CODES, ProblemCode
 
 NEW_STANDBY_TIMEOUT, STANDBY_TIMEOUT = 6.0, 180.0
 """Seconds of failures until a standby is replaced, without and with a complete copy.
@@ -28,7 +27,7 @@ MAX_PAUSE_RETRY_DELAY = 300.0
 MISSING_COPY_TIMEOUT = 10.0
 """Seconds for which a standby's gossip may omit its copy, as gossip lags or its daemon starts."""
 UNREACHABLE = "cannot be reached"
-NO_VOLUMES = "its volumes have not been created yet"
+NO_VOLUMES = OrderResult(problem="its volumes have not been created yet", code="no-volumes")
 """Not reported while the replica is starting, because its own state says more."""
 
 
@@ -41,6 +40,7 @@ class StandbyState(Struct):
     failures: int = 0
     failed_pauses: int = 0
     problem: str = ""
+    code: ProblemCode = ""
     failing_since: float | None = None
     """When the failures began; set only for problems that another standby would not have."""
     is_refused: bool = False
@@ -49,7 +49,7 @@ class StandbyState(Struct):
 
     @property
     def has_lasting_problem(self) -> bool:
-        return self.is_refused or self.problem.startswith((NO_SPACE, "No space left on device"))
+        return self.is_refused or self.code == "no-space"
 
     @property
     def forget_at(self) -> float:
@@ -95,7 +95,7 @@ class StandbySchedule(Struct):
     def is_catching_up(self, inputs: UnitInput, standbys: Collection[str]) -> bool:
         """Return whether an expedited sync is outstanding, and may succeed."""
         states = self._point_keepers(inputs, inputs.reachable.intersection(standbys))
-        able = (e for e in states if not e.is_refused and e.problem != NO_VOLUMES)
+        able = (e for e in states if not e.is_refused and e.code != "no-volumes")
         return any(each.taken_at is None or each.taken_at < self._fresh_after for each in able)
 
     def _point_keepers(self, inputs: UnitInput, standbys: Collection[str]) -> list[StandbyState]:
@@ -126,6 +126,7 @@ class StandbySchedule(Struct):
                 state.check_copy(now, is_announced=device in with_copy)
             elif inputs.has_met_peers:
                 state.problem = UNREACHABLE
+                state.code = "unreachable"
                 state.failing_since = state.failing_since or now
         self.states = {
             device: state
@@ -206,8 +207,8 @@ class StandbySchedule(Struct):
             f"cannot copy its data to {inputs.name(device)}: {state.problem}"
             for device in standbys
             if (state := self.states.get(device)) and state.problem
-            if state.problem != NO_VOLUMES or not inputs.local.is_assigned
-            if state.failures > 1 or state.problem == UNREACHABLE or NO_POINT in state.problem
+            if state.code != "no-volumes" or not inputs.local.is_assigned
+            if state.failures > 1 or state.code == "unreachable" or state.code in NO_POINT_CODES
         ]
         # The standbys of a new original are chosen only after its first report.
         usable = inputs.reachable.intersection(inputs.receivers).difference(self.states)
@@ -223,6 +224,7 @@ def _after_sync(state: StandbyState, result: OrderResult, now: float, every: flo
         return StandbyState(taken_at=result.taken_at)
     state.failures += 1
     state.problem = result.problem
+    state.code = result.code
     state.is_refused = result.is_refused
     state.failing_since = (state.failing_since or now) if result.is_remote else None
     state.failed_pauses += result.has_pause_failed

@@ -15,8 +15,8 @@ from node.replication import process
 from node.replication.engine import jobs, snapshots
 from node.replication.engine.jobs import JobRequest
 from node.replication.engine.points.catalogue import BASE_CHANGED, DISK_FULL
+from node.replication.problem_codes import NO_POINT
 from node.replication.process import ReplicationProcess
-from node.replication.restore_points import NO_POINT
 from tests.support.disks_and_cgroups import Cgroup, freezer_roots, tmpfs
 from tests.support.labs import wait
 from tests.support.replication import (

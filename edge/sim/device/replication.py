@@ -19,8 +19,9 @@ from node.containers.stored_volumes import StoredVolume
 from node.lazy_service import OptionalService
 from node.replication import local_copy, orders, restore_points, role_changes, standbys
 from node.replication.coordinator import DataCoordinator
-from node.replication.models import NO_SPACE, Snapshot, Unit, VolumeSpec
+from node.replication.models import Snapshot, Unit, VolumeSpec
 from node.replication.orders import Order, OrderResult, SendOrder
+from node.replication.problem_codes import NO_SPACE
 
 STEP_SECONDS = (0.01, 0.6)
 """Range of seconds for each step of an order."""
@@ -177,7 +178,7 @@ class SimDriver(OptionalService):
             return
         local = {k: v for k, v in local.items() if k in order.offer.snapshot.unit.all_volumes}
         if not local and order.offer.mode == "snapshot":
-            self.finish(unit, OrderResult(problem=standbys.NO_VOLUMES))
+            self.finish(unit, standbys.NO_VOLUMES)
             return
         volumes = tuple(VolumeSpec(name=each) for each in local)
         snapshot = replace(order.offer.snapshot, volumes=volumes)
@@ -211,7 +212,7 @@ class SimDriver(OptionalService):
 
     def _sync_locally(self, order: SendOrder, options: orders.LocalSync) -> OrderResult:
         if self.context.disk.is_full:
-            return OrderResult(problem=NO_SPACE)
+            return OrderResult(problem=NO_SPACE, code="no-space")
         storage = self.context.storage
         snapshot = order.offer.snapshot
         unit = snapshot.unit

@@ -32,7 +32,8 @@ from node.replication.engine.operations import (
     Operation,
     Put,
 )
-from node.replication.models import NO_SPACE, Snapshot
+from node.replication.models import Snapshot
+from node.replication.problem_codes import NO_SPACE, CodedError
 
 SNAPSHOT_FILE = "snapshot.json"
 JOURNAL_FILE = "journal"
@@ -46,8 +47,11 @@ RESERVED_BYTES = 256 * MIB
 RESERVED_INODES = 1000
 
 
-class NoSpaceError(StoreError):
+class NoSpaceError(CodedError, StoreError):
     """Writing more would use the disk's reserve."""
+
+    def __init__(self, problem: str) -> None:
+        super().__init__(problem, "no-space")
 
 
 class Growth(NamedTuple):

@@ -9,6 +9,7 @@ from msgspec import Struct
 from edge.replication_fields import PointReason
 from node.replication.lineage import Position
 from node.replication.models import Snapshot, SyncMode, Unit, VolumeSpec
+from node.replication.problem_codes import ProblemCode
 
 STORE_FOLDER = ".tutti-replication"
 """Holds the copies. It is among Podman's volumes, so that a rename turns a copy into a volume."""
@@ -217,6 +218,7 @@ class JobResult(Struct, frozen=True, kw_only=True, tag=True):
 
     problem: str = ""
     """Why the job failed, or ""."""
+    code: ProblemCode = ""
     is_remote: bool = False
     """Whether the problem is the neighbour's or the network's."""
     has_pause_failed: bool = False

@@ -8,6 +8,7 @@ Usage: ``python -m node.replication.engine.main RUN_FOLDER [--resume]``
 """
 
 from edge.install import extras
+from node.replication import problem_codes
 
 if __name__ == "__main__":  # these optional modules would take over 1 MiB
     extras.import_without("shutil", "bz2", "lzma")
@@ -102,6 +103,7 @@ class JobRunner:
             except (OSError, EdgeError, sqlite3.Error, OverflowError) as error:
                 result = JobResult(
                     problem=transfer.describe_error(error),
+                    code=problem_codes.classify(error),
                     is_remote=isinstance(error, REMOTE_ERRORS),
                     has_pause_failed=isinstance(error, PauseError),
                 )

@@ -21,6 +21,7 @@ from msgspec.structs import replace
 from edge.errors import EdgeError, Unreachable, WireError
 from edge.sealed_socket import SealedChannel
 from edge.util import decoding
+from node.replication import problem_codes
 from node.replication.engine import freezer, markers, operations, snapshots
 from node.replication.engine.copy_store import CopyStore
 from node.replication.engine.index import CopyIndex
@@ -31,6 +32,7 @@ from node.replication.engine.points.store import PointStore
 from node.replication.engine.points.taking import PointTaker
 from node.replication.engine.snapshots import SnapshotTaker, seconds_since_boot
 from node.replication.lineage import Position
+from node.replication.problem_codes import CodedError
 
 OPEN, RESET, LISTING, READY, CHANGES, END, DONE, ERROR = (bytes([each]) for each in b"oslrcedx")
 """The kinds of frames."""
@@ -46,6 +48,10 @@ MAX_CLOCK_DRIFT = 0.0002
 MAX_LISTING_ITEMS = 20_000_000
 VERIFY_INTERVAL = 86_400.0
 """Seconds after which a copy is read again, to find damage on the standby's disk."""
+
+
+class PeerError(CodedError, Unreachable):
+    """The other end of the sync has reported an error."""
 
 
 class End(Struct, frozen=True, array_like=True):
@@ -239,7 +245,8 @@ def _receive(
 def _expect(channel: SealedChannel, kinds: bytes) -> tuple[bytes, bytes]:
     kind, body = channel.receive(FRAME_TIMEOUT, BATCH_MAX_BYTES)
     if kind == ERROR:
-        raise Unreachable(body[:400].decode(errors="replace"))
+        problem = body[:400].decode(errors="replace")
+        raise PeerError(problem, problem_codes.parse_peer_error(problem))
     if kind not in kinds:
         raise WireError("the neighbour sent an unexpected message")
     return kind, body

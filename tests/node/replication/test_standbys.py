@@ -5,21 +5,19 @@ import pytest
 from node.replication.inputs import UnitInput
 from node.replication.models import Unit
 from node.replication.orders import OrderResult
-from node.replication.standbys import UNREACHABLE, StandbySchedule
-
-FULL = "not enough disk space: 4 MiB are free, and a copy leaves 256 MiB free"
+from node.replication.standbys import StandbySchedule
 
 
 @pytest.mark.parametrize(
     ("result", "receivers", "chosen"),
     [
-        (OrderResult(problem=FULL, is_remote=True), ("n2", "n3"), "n2"),
-        (OrderResult(problem="No space left on device", is_remote=True), ("n2", "n3"), "n2"),
-        (OrderResult(problem=FULL, is_remote=True), ("n3",), "n3"),
-        (OrderResult(problem=FULL), ("n2", "n3"), "n3"),
-        (OrderResult(problem=UNREACHABLE, is_remote=True), ("n2", "n3"), "n3"),
+        (OrderResult(problem="x", code="no-space", is_remote=True), ("n2", "n3"), "n2"),
+        (OrderResult(problem="x", code="no-space-for-point", is_remote=True), ("n2", "n3"), "n3"),
+        (OrderResult(problem="x", code="no-space", is_remote=True), ("n3",), "n3"),
+        (OrderResult(problem="x", code="no-space"), ("n2", "n3"), "n3"),
+        (OrderResult(problem="x", code="unreachable", is_remote=True), ("n2", "n3"), "n3"),
     ],
-    ids=["full", "failed write", "no other device", "full primary", "rebooting"],
+    ids=["full", "guards a point", "no other device", "full primary", "rebooting"],
 )
 def test_full_standby_is_replaced_within_seconds(result, receivers, chosen):
     schedule = StandbySchedule(0.0)

@@ -11,7 +11,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.util.units import DAY
-from node.replication import restore_points
+from node.replication import problem_codes, restore_points
 from node.replication.engine.jobs import PointInfo
 from node.replication.engine.points.delta_file import Delta
 from node.replication.models import Snapshot, VolumeSpec
@@ -20,7 +20,7 @@ from node.replication.restore_points import RestorePoint
 REPORT_DURATION = DAY
 """Seconds for which a point that was dropped early is still listed."""
 MAX_REPORTED = 128
-DISK_FULL = "the disk was too full to keep it"
+DISK_FULL = problem_codes.NO_SPACE_FOR_POINT
 TOO_LARGE = "the restore points would have been larger than the volume"
 BASE_CHANGED = "the copy that it was based on was changed or removed"
 DAMAGED = "its stored data was damaged"

@@ -24,7 +24,16 @@ from node.replication.engine.points.delta_file import DamagedDeltaError, Delta
 from node.replication.engine.points.folder import STORAGE_ERRORS
 from node.replication.engine.points.store import PointStore, drop_unusable
 from node.replication.models import Snapshot, VolumeSpec
-from node.replication.restore_points import NO_POINT, RestorePoint
+from node.replication.problem_codes import NO_POINT, CodedError
+from node.replication.restore_points import RestorePoint
+
+
+class NoPointError(CodedError, StoreError):
+    """A sync would lose the restore point that guards against unverified data."""
+
+    def __init__(self, reason: str, *, is_disk_full: bool) -> None:
+        problem = f"{NO_POINT}: {reason}"
+        super().__init__(problem, "no-space-for-point" if is_disk_full else "no-point")
 
 
 class PointTaker:
@@ -58,7 +67,7 @@ class PointTaker:
             self._points.retry_without_spares(lambda: self._copy.receive(encoded, batch))
         except NoSpaceError as error:
             if self._guard(self._folder.draft().drop_outdated(self._name, self._copy.snapshot)):
-                raise StoreError(f"{NO_POINT}: {error}") from error
+                raise NoPointError(str(error), is_disk_full=True) from error
             self._points.make_room(self._copy.pending_growth.plus(batch))
             self._copy.receive(encoded, batch)
 
@@ -94,10 +103,12 @@ class PointTaker:
                 continue
             except STORAGE_ERRORS as error:
                 self._folder.remove_unused()
-                if copy_store.is_out_of_space(error) and self._points.give_up_spares():
+                is_disk_full = copy_store.is_out_of_space(error)
+                if is_disk_full and self._points.give_up_spares():
                     continue
-                raise StoreError(f"{NO_POINT}: {point_folder.describe_loss(error)}") from error
-            raise StoreError(f"{NO_POINT}: {catalogue.TOO_LARGE}")
+                reason = point_folder.describe_loss(error)
+                raise NoPointError(reason, is_disk_full=is_disk_full) from error
+            raise NoPointError(catalogue.TOO_LARGE, is_disk_full=False)
         return False
 
     def _preserve_what_fits(self, snapshot: Snapshot) -> None:

@@ -168,7 +168,9 @@ def test_small_files_count_with_a_whole_block_each(pair, monkeypatch):
     for number in range(100):
         (pair.volume / str(number)).write_text("x")
     report_disk(monkeypatch, copy_store.RESERVED_BYTES // 4096 + 50)
-    assert "disk space" in pair.start_sync().problems[0]
+    sync = pair.start_sync()
+    assert sync.sent.code == sync.received.code == "no-space"
+    assert sync.sent.problem.startswith("not enough disk space")  # a 0.4.0 primary matches it
 
 
 def report_disk(monkeypatch: pytest.MonkeyPatch, free_blocks: int) -> None:

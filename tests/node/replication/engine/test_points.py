@@ -16,7 +16,6 @@ from edge.util.units import DAY, HOUR, MIB
 from node.replication.engine import copy_store, jobs, snapshots
 from node.replication.engine.copy_store import CopyStore
 from node.replication.engine.points import catalogue, folder, store, trees
-from node.replication.restore_points import NO_POINT
 from tests.support.file_changes import CHANGES, apply_changes
 from tests.support.labs import wait
 from tests.support.replication import COPY_NAME, EXPORT_NAME, VOLUME, change_times, snapshot, tree
@@ -190,7 +189,9 @@ def test_unverified_data_waits_if_its_point_cannot_be_kept(history, point, monke
             patch.setattr(folder, "MIN_BUDGET", 0)
         else:
             limit_disk(patch, history, room)
-        assert all(NO_POINT in each for each in pair.start_sync().problems)
+        sync = pair.start_sync()
+        code = "no-point" if room is None else "no-space-for-point"
+        assert sync.sent.code == sync.received.code == code
     assert (tree(pair.receiver.copy), history.stored_bytes()) == before
     assert (history.verified(), history.dropped()) == ([point], {})
     boot = history.sync()
