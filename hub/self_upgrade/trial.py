@@ -30,6 +30,7 @@ START = HUB_STORE.trial.with_name("start")
 BACKUP_FILE = "before-upgrade.backup"
 HUB_UNIT = "edge-hub.service"
 COMMITTED = "upgrade committed"
+"""The command of another release reads this from the journal, so it must never change."""
 DEADLINE = 300.0
 """Seconds for the migration and the devices' return."""
 HEALTHY_FOR = 20.0

@@ -99,6 +99,8 @@ class Start(Struct, frozen=True, kw_only=True):
     version: int
     reason: str
     is_job: bool = False
+    is_for_reload: bool = False
+    """Whether the process is restarted because its files changed while it was starting."""
 
     def describe(self) -> str:
         """Describe the action in one line, for the event log."""

@@ -280,7 +280,9 @@ def _update_while_starting(
         wake_at = min(restart_at, _wake_at(inputs, current) or restart_at)
         return ReplicaStep(state="starting", reason=record.problem, wake_at=wake_at)
     version = inputs.replica.version
-    start = Start(slot=current.slot, container=current.id, version=version, reason=reason)
+    start = Start(
+        slot=current.slot, container=current.id, version=version, reason=reason, is_for_reload=True
+    )
     actions = (*tidy, *_stops([current], reason), *_update_actions(inputs), start)
     return ReplicaStep(state="starting", reason=reason, actions=actions)
 

@@ -4,7 +4,6 @@ from msgspec.structs import replace
 
 from node.containers.actions import Start
 from node.reconcile import backoff
-from node.reconcile.next_step import RELOAD_RESTART_REASON
 from node.reconcile.planner import ActionChain, RestartHistory
 
 
@@ -16,7 +15,7 @@ def record_actions_succeeded(
     start = next((each for each in chain.actions if isinstance(each, Start)), None)
     if record is None or record.subject != chain.subject or start is None:
         return history
-    if start.reason == RELOAD_RESTART_REASON:  # must not count against the new files
+    if start.is_for_reload:  # must not count against the new files
         record = replace(record, process_key="")
     return {**history, chain.key: backoff.record_start(record, now)}
 

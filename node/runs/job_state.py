@@ -88,7 +88,7 @@ def _status(record: JobRecord, job: JobConfig, next_at: float) -> JobStatus:
         ended_at = float(failed) if job.run.at else 0.0
         return JobStatus(next_at=next_at, outcome="failed", ended_at=ended_at, failures=1)
     finished = [each for each in reversed(record.runs) if not each.is_running_or_due]
-    finished = [each for each in finished if each.reason != state_machine.REPLACED_REASON]
+    finished = [each for each in finished if each.replacement != "stopped"]
     if not finished:
         return JobStatus(next_at=next_at, turn=turn)
     last = finished[0]

@@ -18,6 +18,12 @@ MAX_MESSAGE_NUMBER_DIGITS = 12
 """The most digits in the sequence number of a message that triggers a job."""
 MAX_JOB_RECORD_BYTES = 256 * 1024
 """The size limit of a job's history file; a typical one has about 4 KiB."""
+REPLACED_SUFFIX = " replaces it"
+REPLACED_REASON = f"a newer revision{REPLACED_SUFFIX}"
+"""These two texts store `JobRun.replacement`, and must never change.
+
+Release 0.4.0 rejects a record with a new field, and writes the same texts after a downgrade.
+"""
 
 
 class JobRun(
@@ -53,6 +59,13 @@ class JobRun(
     def is_running_or_due(self) -> bool:
         """Return whether this run of the job is in progress or due to start."""
         return self.state in UNFINISHED_RUN_STATES
+
+    @property
+    def replacement(self) -> Literal["", "stopped", "abandoned"]:
+        """Return whether another revision stopped an attempt of this run, or abandoned a retry."""
+        if self.reason == REPLACED_REASON:
+            return "stopped"
+        return "abandoned" if self.reason.endswith(REPLACED_SUFFIX) else ""
 
 
 class JobRecord(

@@ -34,7 +34,14 @@ from edge.runs import schedule
 from node.containers.config.run_mounts import MAX_JOB_OUTPUT_BYTES
 from node.containers.replica import Container, JobAttempt, OtherRuns
 from node.runs import voter_notes
-from node.runs.record import MAX_MESSAGE_NUMBER_DIGITS, JobRecord, JobRun, RunState
+from node.runs.record import (
+    MAX_MESSAGE_NUMBER_DIGITS,
+    REPLACED_REASON,
+    REPLACED_SUFFIX,
+    JobRecord,
+    JobRun,
+    RunState,
+)
 from node.runs.workflow import StepState
 
 INITIAL_BACKOFF = 10.0
@@ -52,9 +59,6 @@ PAUSE_BETWEEN_MESSAGE_RUNS = 0.5
 EXITED_STATES = frozenset({"exited", "stopped"})
 INTERRUPTED_REASON = "interrupted"
 FAILED_ELSEWHERE_REASON = "the last run failed on the job's previous device"
-REPLACED_SUFFIX = " replaces it"
-"""Ends the stored reason of every run that another revision cut short."""
-REPLACED_REASON = f"a newer revision{REPLACED_SUFFIX}"
 UNASSIGNED_REASON = "the job was stopped, moved or lost its lease"
 OUTPUT_TOO_LARGE_REASON = (
     f"the job's output exceeds {MAX_JOB_OUTPUT_BYTES // MIB} MiB: write it to a volume instead"
@@ -346,7 +350,7 @@ class _StateMachine(Struct, kw_only=True):
         if count and count.is_done:
             self._close(replace(run, state="done", attempts=count.attempts, reason=""))
         elif count and count.attempts > run.attempts:
-            self._fail(replace(run, attempts=count.attempts), INTERRUPTED_REASON)
+            self._fail(replace(run, attempts=count.attempts), INTERRUPTED_REASON, "interrupted")
 
     def adopt(self) -> None:
         """Adopt a run that has a container but is missing from the record.
@@ -380,7 +384,7 @@ class _StateMachine(Struct, kw_only=True):
             return
         container = self.now.container
         if container is None or container.attempt != _last_attempt(run):
-            self._fail(run, INTERRUPTED_REASON)
+            self._fail(run, INTERRUPTED_REASON, "interrupted")
         elif container.is_running:
             is_late = self.now.since_boot >= run.since + self.job.run.timeout
             if self.now.is_output_too_large:
@@ -498,7 +502,7 @@ class _StateMachine(Struct, kw_only=True):
         booted_at = self.now.wall - self.now.since_boot
         has_rebooted = self.now.since_boot < run.since or 0 < container.exited_at < booted_at
         if self.job.may_be_daemon and has_rebooted:  # a shutdown can cause any exit code, even 0
-            self._fail(run, INTERRUPTED_REASON)
+            self._fail(run, INTERRUPTED_REASON, "interrupted")
         elif container.has_exited and container.state in EXITED_STATES:
             code = min(max(container.exit_code, 0), 255)
             lasted = max(0, container.exited_at - container.started_at)
@@ -514,22 +518,21 @@ class _StateMachine(Struct, kw_only=True):
         elif container.has_never_run and not container.started_at:
             self._fail(run, self.now.problem or "the job could not be started")
         else:
-            self._fail(run, INTERRUPTED_REASON)
+            self._fail(run, INTERRUPTED_REASON, "interrupted")
 
-    def _fail(self, run: JobRun, why: str) -> None:
-        """Record a failed attempt, and schedule a retry if any are left."""
-        if run.reason == REPLACED_REASON:
+    def _fail(self, run: JobRun, why: str, state: RunState = "failed") -> None:
+        """Record a failed attempt, and schedule a retry if any are left, or end in ``state``."""
+        if run.replacement == "stopped":
             self._emit_result(run, "interrupted", f"was interrupted: {run.reason}")
             self._close(replace(run, state="interrupted"))
             return
-        if why == INTERRUPTED_REASON and self.job.may_be_daemon:
+        if state == "interrupted" and self.job.may_be_daemon:
             self._emit_result(run, "again", "was interrupted, and starts again")
             self._restart(replace(run, reason=why))
             return
         has_more = run.attempts <= self.job.run.retries
         again = f"; retrying in {retry_delay(run.attempts):.0f} s" if has_more else ""
         tries = f"attempt {run.attempts} of {self.job.run.retries + 1}"
-        state: RunState = "interrupted" if why == INTERRUPTED_REASON else "failed"
         outcome = "again" if has_more else state
         self._emit_result(run, outcome, f"failed, {tries}: {why}{again}")
         if has_more:
@@ -612,7 +615,7 @@ def counts_for_revision(run: JobRun, job: JobConfig) -> bool:
 
 def _is_resumable(run: JobRun, job: JobConfig) -> bool:
     """Return whether another revision cut a run short while it had retries left."""
-    was_replaced = run.state != "done" and run.reason.endswith(REPLACED_SUFFIX)
+    was_replaced = run.state != "done" and bool(run.replacement)
     return was_replaced and run.attempts <= job.run.retries
 
 

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from edge.model import NO_TIMEOUT, Run
 from node.containers.replica import Container, JobAttempt
 from node.runs import state_machine
-from node.runs.record import JobRecord
+from node.runs.record import JobRecord, JobRun
 from node.runs.state_machine import JobConfig, JobObservation
 from tests.support import compose_files
 from tests.support.replicas import a_container, a_replica
@@ -469,3 +469,15 @@ def test_exit_code_counts_despite_a_clock_setback():
     device.container = replace(device.container, exited_at=int(WALL) - 2)
     device.step()
     assert device.record.runs[-1].state == "done"
+
+
+@pytest.mark.parametrize(
+    ("reason", "replacement"),
+    [
+        ("a newer revision replaces it", "stopped"),
+        ("ended with exit code 1; revision 2 replaces it", "abandoned"),
+        ("ended with exit code 1", ""),
+    ],
+)
+def test_understands_the_reasons_that_released_daemons_store(reason, replacement):
+    assert JobRun(name="shop/migrate@r1", version=1, reason=reason).replacement == replacement
