@@ -342,3 +342,11 @@ def test_rejects_a_privileged_port_for_a_function() -> None:
 
 def test_the_field_table_has_every_field_of_the_model() -> None:
     assert WORKLOAD_FIELDS.keys() == {*Workload.__struct_fields__, "qemu", "build", "via_hub"}
+
+
+def test_every_declared_key_has_a_reader() -> None:
+    """Without ``parse`` or ``read``, a key would be accepted and then ignored."""
+    read_for_the_draft = {"build", "disk", "files", "image", "mounts", "qemu", "seeds", "via_hub"}
+    declared = {key: field for key, field in WORKLOAD_FIELDS.items() if field.schema}
+    unread = {key for key, field in declared.items() if not (field.parse or field.read)}
+    assert unread == read_for_the_draft
