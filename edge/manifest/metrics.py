@@ -15,6 +15,7 @@ from edge.manifest.declarations import (
 from edge.manifest.fields import TomlTable
 from edge.model import Workload
 from edge.model.metrics import DEFAULT_STALE_AFTER, AlertRule, Collect
+from edge.util.notices import warning_line
 from edge.util.text_utils import join_truncated
 from edge.util.units import DAY, MINUTE, format_exact_duration
 
@@ -204,16 +205,17 @@ def rule_warnings(workloads: Iterable[Workload]) -> Iterator[str]:
     for workload in workloads:
         collected = {name for entry in workload.collect for name in entry.values}
         for name, rule in workload.alerts.items():
-            start = f"warning: workload.{workload.name}.alerts.{name}"
+            start = f"workload.{workload.name}.alerts.{name}"
             if rule.duration > workload.stale_after:
-                yield (
+                yield warning_line(
                     f"{start}: a value expires before `for` has passed, so a sensor that reports"
                     " only changes never alerts;"
                     f' set stale_after = "{format_exact_duration(rule.duration)}" or more'
                 )
             posted = rule.metric.removeprefix("app_")
             if posted != rule.metric and rule.metric not in collected:
-                yield f'{start}: if the workload posts {posted}, write metric = "{posted}"'
+                advice = f'if the workload posts {posted}, write metric = "{posted}"'
+                yield warning_line(f"{start}: {advice}")
 
 
 def read_stale_after(workload: TomlTable) -> float:

@@ -19,6 +19,7 @@ from edge.manifest.fields import (
 )
 from edge.model import FILE_MAX, FILES_MAX, VALUE_OVERRIDES_MAX, Backup, ValueTable, Workload
 from edge.substitution import NODE_LABEL, SITE_LABEL
+from edge.util.notices import warning_line
 from edge.util.text_utils import closest_match, join_truncated
 
 PLACEHOLDERS_MAX = 64  # `edge.model.Workload.values`
@@ -135,7 +136,7 @@ def unused_value_warnings(keys: Iterable[str], drafts: Iterable[Draft]) -> Itera
         advice = f"write @{{{unused[0]}}} in `env` or `files`"
         if near:
             advice = f"a workload uses @{{{near}}}, so check the spelling of both"
-        yield f"warning: no workload uses these values: {join_truncated(unused)}; {advice}"
+        yield warning_line(f"no workload uses these values: {join_truncated(unused)}; {advice}")
 
 
 def find_literal_placeholders(value: object, place: Place) -> Iterator[tuple[str, ManifestError]]:
@@ -167,7 +168,9 @@ def with_placeholder_warnings(parsed: Manifest) -> Manifest:
     known = {SITE_LABEL, NODE_LABEL, *parsed.values}
     for workload in (each.template for each in parsed.workloads):
         known.update(workload.values, workload.require, workload.prefer)
-    warnings = (f"warning: {text}" for key, text in parsed.literal_placeholders if key in known)
+    warnings = (
+        warning_line(str(text)) for key, text in parsed.literal_placeholders if key in known
+    )
     return replace(
         parsed,
         notices=(*parsed.notices, *dict.fromkeys(warnings)),

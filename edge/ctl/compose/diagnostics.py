@@ -2,19 +2,22 @@
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
+from msgspec import Struct
+
 from edge.ctl.compose.models import (
     IgnoredKey,
     Notice,
     ReadingDifference,
     Translation,
     VolumeMapping,
+    WarningNotice,
 )
 from edge.errors import ManifestError
 from edge.manifest.drafts import LocalFolder
 from edge.manifest.fields import combined_error
 from edge.util import text_utils
+from edge.util.notices import warning_line
 
-WARNING = "warning: "
 SPREAD_OVER_SITE_NOTICE = (
     "the services may run on different devices of a site, and volumes are not shared between them"
 )
@@ -29,6 +32,16 @@ IGNORED_COMPOSE_VARIABLES = {
     "COMPOSE_PROJECT_NAME": "write `name: …` at the top of the Compose file",
 }
 """``COMPOSE_*`` environment variables that are ignored if a file is named → what to use instead."""
+
+
+class _PlacedNotice(Struct, frozen=True, order=True):
+    """A notice of one workload. Notices sort by their place in the files."""
+
+    file: str
+    line: int
+    workload: str
+    is_warning: bool
+    text: str
 
 
 def volume_name_errors(volumes: Iterable[VolumeMapping]) -> Iterator[ManifestError]:
@@ -49,11 +62,13 @@ def combine_errors(errors: Sequence[ManifestError]) -> ManifestError:
 
 def format_notices(outcomes: Iterable[tuple[str, Translation]]) -> tuple[str, ...]:
     """Return the distinct notices in file order, followed by the ignored keys."""
-    notices: set[tuple[str, int, str, str]] = set()
+    notices: set[_PlacedNotice] = set()
     ignored: dict[tuple[str, str], list[str]] = {}
     for name, item in outcomes:
         if isinstance(item, Notice):
-            notices.add((item.at.node.file, item.at.node.line, name, item.text))
+            node = item.at.node
+            is_warning = isinstance(item, WarningNotice)
+            notices.add(_PlacedNotice(node.file, node.line, name, is_warning, item.text))
         elif isinstance(item, IgnoredKey):
             ignored.setdefault((item.key, item.why), []).append(name)
     lines = list(_merge_notices(sorted(notices)))
@@ -73,17 +88,17 @@ def format_reading_differences(outcomes: Iterable[tuple[str, Translation]]) -> t
     return tuple(f"{text} ({text_utils.join_truncated(each)})" for text, each in names.items())
 
 
-def _merge_notices(notices: Iterable[tuple[str, int, str, str]]) -> Iterator[str]:
+def _merge_notices(notices: Iterable[_PlacedNotice]) -> Iterator[str]:
     """Yield ``file:line: workloads: text``. A warning appears once, at its first line in a file."""
-    groups: dict[tuple[object, ...], list[tuple[str, int, str, str]]] = {}
+    groups: dict[object, list[_PlacedNotice]] = {}
     for notice in notices:
-        file, _, _, text = notice
-        groups.setdefault((file, text) if text.startswith(WARNING) else notice, []).append(notice)
+        key = (notice.file, notice.text) if notice.is_warning else notice
+        groups.setdefault(key, []).append(notice)
     for group in groups.values():
-        file, line, _, text = group[0]
-        names = ", ".join(dict.fromkeys(name for _, _, name, _ in group))
-        prefix = WARNING if text.startswith(WARNING) else ""
-        yield f"{prefix}{file}:{line}: {names}: {text.removeprefix(WARNING)}"
+        first = group[0]
+        names = ", ".join(dict.fromkeys(each.workload for each in group))
+        text = f"{first.file}:{first.line}: {names}: {first.text}"
+        yield warning_line(text) if first.is_warning else text
 
 
 def unsent_folder_warnings(local: Mapping[str, LocalFolder]) -> Iterator[str]:
@@ -91,10 +106,10 @@ def unsent_folder_warnings(local: Mapping[str, LocalFolder]) -> Iterator[str]:
     for volume, folder in local.items():
         if folder.problem and folder.is_required:
             effect = f"`deploy` fails unless volume {volume} exists"
-            yield f"warning: {folder.path} cannot be sent, so {effect}: {folder.problem}"
+            yield warning_line(f"{folder.path} cannot be sent, so {effect}: {folder.problem}")
         elif folder.problem:
-            yield (
-                f"warning: {folder.path} is not sent, so volume {volume} starts empty: "
+            yield warning_line(
+                f"{folder.path} is not sent, so volume {volume} starts empty: "
                 f"{folder.problem}; `edgectl plan` prints the command that fills it"
             )
 

@@ -24,6 +24,7 @@ from edge.manifest.parser import MAX_MANIFEST_BYTES
 from edge.model import FILE_MAX
 from edge.model.folders import FolderEntry
 from edge.trust import host_access
+from edge.util.notices import warning_line
 
 GENERIC_FILE_STEMS = ("compose", "docker-compose", "stdin")
 """If a Compose file's name starts with one of these, its folder names the deployment."""
@@ -69,7 +70,7 @@ def _load_with_fallback(
             with suppress(ManifestError):
                 fallback = msgspec.structs.replace(options, **changes)
                 result, parsed = _load(_convert(text, file, files, fallback), file, files)
-                notices = (f"warning: skipping {skipped} because of this error: {error}",)
+                notices = (warning_line(f"skipping {skipped} because of this error: {error}"),)
                 return msgspec.structs.replace(result, notices=notices + result.notices), parsed
         raise
 

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator, Mapping
 
 from edge.ctl.compose import references
 from edge.ctl.compose.document.nodes import ScalarNode, YamlCursor
-from edge.ctl.compose.models import Notice
+from edge.ctl.compose.models import Notice, WarningNotice
 from edge.util.text_utils import closest_match
 
 NESTED_KEYS = {
@@ -34,7 +34,7 @@ def find_mistakes(top: YamlCursor, service: YamlCursor) -> Iterator[Notice]:
             for key, at in parent.lenient_entries().items():
                 if key not in valid and not key.startswith("x-"):
                     advice = _suggest(key, valid) or "remove it"
-                    yield Notice(f"warning: the unknown key {key} is ignored; {advice}", at)
+                    yield WarningNotice(f"the unknown key {key} is ignored; {advice}", at)
     yield from _unknown_dependencies(service, references.read_section(top, "services"))
     yield from _undeclared_volumes(service, references.read_section(top, "volumes"))
 
@@ -46,7 +46,7 @@ def _unknown_dependencies(service: YamlCursor, services: Collection[str]) -> Ite
             is_optional = any(_text(each) == "false" for each in _select(at, ["required"]))
             if name not in services and not is_optional:
                 advice = _suggest(name, services) or "remove it from depends_on"
-                yield Notice(f"warning: there is no service {name} to wait for; {advice}", at)
+                yield WarningNotice(f"there is no service {name} to wait for; {advice}", at)
 
 
 def _undeclared_volumes(service: YamlCursor, volumes: Collection[str]) -> Iterator[Notice]:
@@ -59,7 +59,7 @@ def _undeclared_volumes(service: YamlCursor, volumes: Collection[str]) -> Iterat
         if has_target and source and source[0] not in "/.~" and source not in volumes:
             problem = f"the volume {source} is not declared, and starts empty"
             advice = f"list it under the top-level `volumes`, or write ./{source} for a folder"
-            yield Notice(f"warning: {problem}; {_suggest(source, volumes) or advice}", at)
+            yield WarningNotice(f"{problem}; {_suggest(source, volumes) or advice}", at)
 
 
 def _select(at: YamlCursor, path: list[str]) -> Iterator[YamlCursor]:

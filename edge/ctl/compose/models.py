@@ -84,6 +84,10 @@ class Notice(msgspec.Struct, frozen=True):
     at: YamlCursor
 
 
+class WarningNotice(Notice, frozen=True):
+    """A notice about a likely mistake or a risk, which every deploy prints."""
+
+
 class SecretHint(Notice, frozen=True):
     """A notice on how to set an external secret, which the fleet may already have."""
 

@@ -20,6 +20,7 @@ from edge.ctl.compose.models import (
     Notice,
     ReadingDifference,
     Translation,
+    WarningNotice,
     manifest_fields,
 )
 from edge.ctl.compose.placeholders import has_placeholder
@@ -74,7 +75,7 @@ def _with_volumes(own: Sequence[Translation], sent: set[str]) -> Iterator[Transl
             yield msgspec.structs.replace(each, is_archived=True)
         elif (target := each.path[1]) in taken:
             problem = f"{target} is mounted twice, so {each.value} is mounted file by file"
-            yield Notice(f"warning: {problem}; remove one of the mounts", each.at)
+            yield WarningNotice(f"{problem}; remove one of the mounts", each.at)
             for path in (entry.path for entry in each.folder.entries if not entry.is_folder):
                 yield ManifestField(("files", f"{target}/{path}"), f"{each.value}/{path}", each.at)
         else:
@@ -143,17 +144,17 @@ def template_notices(own: Sequence[Translation], project: ComposeProject) -> Ite
         keys = project.placeholder_keys
         if any(has_placeholder(each.text, keys) for each in templates) and not project.is_legacy():
             advice = "mount a template with `x-edge: { files: { TARGET: FILE } }` instead"
-            yield Notice(f"warning: values are not inserted into {field.value}; {advice}", field.at)
+            yield WarningNotice(f"values are not inserted into {field.value}; {advice}", field.at)
             continue
-        problem = f"warning: @{{…}} in {field.value} is not replaced with a device's label"
+        problem = f"@{{…}} in {field.value} is not replaced with a device's label"
         if isinstance(field, FolderMount) and project.is_legacy():
             advice = "the folder is too large or has binary files, so mount the template by itself"
-            yield Notice(f"{problem}: {advice}", field.at)
+            yield WarningNotice(f"{problem}: {advice}", field.at)
         elif not isinstance(field, FolderMount) or local_paths.is_small_text(field.folder):
             yield ReadingDifference("@{label} is replaced in mounted files")
             if not (project.reading or project.is_legacy()):
                 advice = f"for that, {readings.format_setting(readings.LEGACY)}"
-                yield Notice(f"{problem}; {advice}", field.at)
+                yield WarningNotice(f"{problem}; {advice}", field.at)
 
 
 def _mounted_entries(

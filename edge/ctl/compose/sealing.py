@@ -23,6 +23,7 @@ from edge.ctl.compose.models import (
     Notice,
     SecretSource,
     Translation,
+    WarningNotice,
     build_workload_table,
     manifest_fields,
 )
@@ -97,8 +98,8 @@ def move_credentials_to_secrets(
             result[entry.workload] = _seal_or_warn(own, entry, name, project)
         elif not entry.is_file and credentials.may_be_credential(entry.target, entry.text):
             advice = "if the value is secret, list it under `secret` in the top-level `x-edge`"
-            notice = f"warning: {entry.target} stays {PLAINTEXT_RISK}; {advice}"
-            own.append(Notice(notice, entry.field.at))
+            notice = f"{entry.target} stays {PLAINTEXT_RISK}; {advice}"
+            own.append(WarningNotice(notice, entry.field.at))
     for own in result.values():
         own += [*_command_warnings(own, known, project)]
     return result
@@ -293,8 +294,8 @@ def _seal_or_warn(
         return [*sealed, Notice(f"{notice}: {NO_UNDO_RISK}", at)] if entry.is_file else sealed
     if entry.archive:
         return _without_folder(outcomes, entry.archive, f"{entry.file} looks secret: {obstacle}")
-    warning = f"warning: {entry.target} looks secret but stays {PLAINTEXT_RISK}: {obstacle}"
-    return [*outcomes, Notice(warning, at)]
+    warning = f"{entry.target} looks secret but stays {PLAINTEXT_RISK}: {obstacle}"
+    return [*outcomes, WarningNotice(warning, at)]
 
 
 def _without_folder(
@@ -307,7 +308,7 @@ def _without_folder(
         for e in outcomes
         if not isinstance(e, Notice | ManifestField | SecretSource) or e.at is not folder.at
     )
-    notice = Notice(f"warning: {folder.value} is not mounted from here: {problem}", folder.at)
+    notice = WarningNotice(f"{folder.value} is not mounted from here: {problem}", folder.at)
     return [*own, *folder.fallback, notice]
 
 
@@ -380,8 +381,8 @@ def _command_warnings(
         if names or _contains_secret(line, parts[0].at, known, project):
             shown = join_truncated(names) or "a credential"
             advice = "pass it in `environment` and write $$NAME in a shell command"
-            problem = f"warning: the service's {field} shows {shown} to the whole fleet"
-            yield Notice(f"{problem}; {advice}", parts[0].at)
+            problem = f"the service's {field} shows {shown} to the whole fleet"
+            yield WarningNotice(f"{problem}; {advice}", parts[0].at)
 
 
 def _command_line(value: object) -> str:

@@ -33,6 +33,7 @@ from edge.manifest.drafts import LocalFolder, Manifest
 from edge.manifest.parser import MAX_MANIFEST_BYTES
 from edge.model import FILE_MAX
 from edge.model.folders import Folder, FolderEntry
+from edge.util.notices import warning_line
 from edge.util.text_utils import join_truncated
 from edge.util.units import KIB
 
@@ -102,7 +103,7 @@ def choose_seeds(
             why = "only files, folders and links within the project are sent"
             place = f"{at.node.file}:{at.node.line}"
             notices.append(
-                f"warning: {place}: {path} is sent without {join_truncated(skipped)}: {why}"
+                warning_line(f"{place}: {path} is sent without {join_truncated(skipped)}: {why}")
             )
     empty = {each.volume for each in candidates if each.is_empty}
     content = without_seeds(result).content

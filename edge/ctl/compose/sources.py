@@ -11,6 +11,7 @@ from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.home import protected_variables
 from edge.errors import ManifestError
 from edge.util import text_utils
+from edge.util.notices import warning_line
 
 DEFAULT_ENV_FILE = ".env"
 EMPTY_FILE = "/dev/null"
@@ -45,7 +46,7 @@ class SourceFiles:
 
     def warn(self, problem: ManifestError) -> None:
         """Record a problem as a warning."""
-        self.notices[f"warning: {problem}"] = None
+        self.notices[warning_line(problem)] = None
 
     def read_text(self, name: str, patterns: Sequence[str] = ENV_FILE_NAMES) -> str:
         """Return a file's text; raise `OSError`, or `ValueError` if it is not text."""
@@ -99,7 +100,7 @@ class SourceFiles:
         """Return the variables of env files, and warn of Tutti's own credentials among them."""
         usable = protected_variables.without_protected(parser.variables)
         for name in sorted(parser.variables.keys() - usable.keys()):
-            self.notices[f"warning: {protected_variables.explain_refusal(name)}"] = None
+            self.notices[warning_line(protected_variables.explain_refusal(name))] = None
         return usable
 
 

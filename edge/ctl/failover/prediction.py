@@ -60,11 +60,23 @@ class Prediction(msgspec.Struct, frozen=True):
     """The site that the prediction is for; "" if it holds at all sites."""
     risk: str = ""
     """Any problem, in a few words that are the same at all sites that have it."""
+    is_split_warning: bool = False
+    """Whether the warning is the one about a network split at a two-device site."""
 
     @property
     def lines(self) -> list[str]:
         """Return the text and any warning."""
         return [self.text, f"warning: {self.warning}"] if self.warning else [self.text]
+
+
+class _Moves(msgspec.Struct, frozen=True):
+    """Where a workload's replicas at one site fail over to."""
+
+    text: str
+    can_move: bool = False
+    """Whether any replica has a standby."""
+    is_stuck: bool = False
+    """Whether any replica that needs a failover would get none."""
 
 
 def describe_failover(inputs: FailoverInput) -> tuple[Prediction, ...]:
@@ -102,7 +114,7 @@ def merge_warnings(predictions: Sequence[Prediction]) -> list[str]:
     warnings = []
     sites: dict[str, list[str]] = {}
     for each in predictions:
-        if each.warning == _split_warning(each.workload):
+        if each.is_split_warning:
             sites.setdefault(each.workload, []).append(each.site)
         elif each.warning:
             warnings.append(each.warning)
@@ -161,11 +173,11 @@ def _describe_workload(
     else:
         for simulator, slots in placed:
             at = f"at {simulator.site.name}, " if len(placed) > 1 else ""
-            can_move, moves = _describe_moves(simulator, slots)
-            if settings and can_move:
+            moves = _describe_moves(simulator, slots)
+            if settings and moves.can_move:
                 moves = _describe_copy(simulator.site, slots[0], settings.max_lag)
-            on_site = _on_site(simulator.site, moves, workload, can_move=can_move)
-            risk = _risk(simulator.site, workload, is_stuck=NO_FAILOVER_MESSAGE in moves)
+            on_site = _on_site(simulator.site, moves.text, workload, can_move=moves.can_move)
+            risk = _risk(simulator.site, workload, is_stuck=moves.is_stuck)
             yield replace(on_site, text=at + on_site.text, site=simulator.site.name, risk=risk)
 
 
@@ -196,7 +208,7 @@ def _on_site(site: SiteSnapshot, moves: str, workload: Workload, *, can_move: bo
         return Prediction(moves)
     size = len(site.nodes)
     if size == TWO_DEVICE_SITE_SIZE:
-        return Prediction(moves, _split_warning(workload.name))
+        return Prediction(moves, _split_warning(workload.name), is_split_warning=True)
     needs = f"needs {min_devices_for_failover(size)} of {size} devices connected"
     return Prediction(f"{moves}; {needs}, and may run twice during a network split")
 
@@ -245,36 +257,37 @@ def _describe_lost_voters(site: SiteSnapshot, moves: str) -> Prediction:
     return Prediction(moves, warning)
 
 
-def _describe_copy(site: SiteSnapshot, slot: Slot, max_lag: float) -> str:
+def _describe_copy(site: SiteSnapshot, slot: Slot, max_lag: float) -> _Moves:
     """Describe the failover of a replicated workload, whose device chooses its standbys itself."""
     holder = site.running[slot].node
     reported = (data for node in site.nodes if node.name == holder for data in node.data or ())
     original = next((e for e in reported if e.role == "primary" and slot in e.slots), None)
     if original and all(each.age is None or each.age > max_lag for each in original.copies):
         advice = f"see `edgectl ps {deployment_of(slot)}`"
-        return f"{NO_FAILOVER_MESSAGE} until another device has a recent copy ({advice})"
-    return f"fails over to a device with a copy if {holder} goes down"
+        text = f"{NO_FAILOVER_MESSAGE} until another device has a recent copy ({advice})"
+        return _Moves(text, can_move=True, is_stuck=True)
+    return _Moves(f"fails over to a device with a copy if {holder} goes down", can_move=True)
 
 
-def _describe_moves(simulator: FailureSimulator, slots: list[Slot]) -> tuple[bool, str]:
-    """Return whether any of the replicas can fail over, and a text on where to or why not."""
+def _describe_moves(simulator: FailureSimulator, slots: list[Slot]) -> _Moves:
+    """Describe where the replicas fail over to, or why they cannot."""
     site = simulator.site
     if len(site.nodes) == 1:
-        return False, f"{NO_FAILOVER_MESSAGE}: its site has only one device"
+        return _Moves(f"{NO_FAILOVER_MESSAGE}: its site has only one device", is_stuck=True)
     holders = sorted({site.running[slot].node for slot in slots})
     simulated = simulator.sample(holders)
     by_slot = {each.slot: each for name in simulated for each in simulator.takeovers(name)}
     takeovers = [by_slot[slot] for slot in slots if slot in by_slot]
     if not takeovers:  # still per-device replicas, or apart from their group
-        return False, f"{NO_FAILOVER_MESSAGE} until its update has finished"
+        return _Moves(f"{NO_FAILOVER_MESSAGE} until its update has finished", is_stuck=True)
     moved = [each for each in takeovers if each.standby]
     stuck = [each for each in takeovers if not each.standby]
     if not moved:
         workload = site.running[slots[0]].workload
         is_interchangeable = workload.publish == "site" and not workload.volumes
         if is_interchangeable and all(each.name in holders for each in site.nodes):
-            return False, "runs on every device of its site; if one goes down, the others serve"
-        return False, f"{NO_FAILOVER_MESSAGE}: {_why(stuck[0].reasons)}"
+            return _Moves("runs on every device of its site; if one goes down, the others serve")
+        return _Moves(f"{NO_FAILOVER_MESSAGE}: {_why(stuck[0].reasons)}", is_stuck=True)
     targets = join_truncated(f"{replica_of(each.slot)} → {each.standby}" for each in moved)
     moves = f"fails over if a device goes down ({targets})"
     if len(slots) == 1:
@@ -282,9 +295,10 @@ def _describe_moves(simulator: FailureSimulator, slots: list[Slot]) -> tuple[boo
     if len(holders) > len(simulated):
         moves = f"{moves}, checked for {len(simulated)} of {len(holders)} devices"
     if not stuck:
-        return True, moves
+        return _Moves(moves, can_move=True)
     replicas = join_truncated(replica_of(each.slot) for each in stuck)
-    return True, f"{moves}; {replicas} {NO_FAILOVER_MESSAGE}: {_why(stuck[0].reasons)}"
+    text = f"{moves}; {replicas} {NO_FAILOVER_MESSAGE}: {_why(stuck[0].reasons)}"
+    return _Moves(text, can_move=True, is_stuck=True)
 
 
 def _sites(inputs: FailoverInput) -> tuple[SiteSnapshot, ...]:

@@ -13,6 +13,7 @@ from edge.ctl.home import contexts
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.manifest import Manifest
+from edge.util.notices import WarningLine
 from edge.util.text_utils import join_truncated, pluralise
 
 
@@ -22,7 +23,7 @@ def prepare_with_notices(
     """Plan a file's deploy, and print its warnings and new notes. Old notes are only counted."""
     notes = []
     for notice in parsed.notices:
-        if fleet.is_verbose or notice.startswith("warning:"):
+        if fleet.is_verbose or isinstance(notice, WarningLine):
             terminal.print_message(notice)
         else:
             notes.append(notice)

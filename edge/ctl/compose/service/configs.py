@@ -16,6 +16,7 @@ from edge.ctl.compose.models import (
     SecretHint,
     SecretSource,
     Translation,
+    WarningNotice,
 )
 from edge.ctl.compose.service import syntax
 from edge.ctl.compose.service.environment import resolve_path
@@ -78,7 +79,7 @@ def _secrets(service: ComposeService) -> Iterator[Translation]:
             secret = syntax.to_manifest_name(f"copy-{index}-{name}")
             if not (file or source.get("environment")):
                 problem = f"{path} is not mounted: an external secret can have only one target"
-                yield Notice(f"warning: {problem}; declare a second secret", at)
+                yield WarningNotice(f"{problem}; declare a second secret", at)
                 continue
         yield ManifestField(("secrets", secret), path, at)
         yield from _permissions(path, at, has_default=not (file and _is_private(project, file)))
@@ -108,7 +109,7 @@ def _device_file(file: YamlCursor, target: str, at: YamlCursor) -> Iterator[Tran
     """Mount a file of the device read-only, as Compose does with a file of Docker's host."""
     yield ManifestField.list_item("volumes", f"{file.text()}:{target}:ro", at)
     advice = "to send it from this machine, put it next to the Compose file"
-    yield Notice(f"warning: {file.text()} must exist on the device; {advice}", at)
+    yield WarningNotice(f"{file.text()} must exist on the device; {advice}", at)
 
 
 def _variable(project: ComposeProject, name: YamlCursor) -> str:
@@ -141,7 +142,7 @@ def _permissions(path: str, at: YamlCursor, *, has_default: bool) -> Iterator[Tr
         number = _number(value, is_mode=key == "mode")
         if number is None:
             example = "0440" if key == "mode" else "1000"
-            yield Notice(f"warning: {key} is ignored: write a number such as {example}", value)
+            yield WarningNotice(f"{key} is ignored: write a number such as {example}", value)
         elif key != "mode":
             table[key] = number
         else:

@@ -7,9 +7,9 @@ from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import (
     ComposeService,
     ManifestField,
-    Notice,
     ReadingDifference,
     Translation,
+    WarningNotice,
 )
 from edge.ctl.compose.service import environment, keys
 from edge.placement import cdi
@@ -37,7 +37,7 @@ def translate_gpus(service: ComposeService) -> Iterator[Translation]:
     if service.project.is_legacy():
         problem = f"the GPU request is ignored, as in Tutti {readings.LEGACY}"
         advice = f"to apply it, {readings.format_setting(readings.CURRENT)}"
-        yield Notice(f"warning: {problem}; {advice}", gpus or reserved or runtime or service.at)
+        yield WarningNotice(f"{problem}; {advice}", gpus or reserved or runtime or service.at)
         return
     for request in requests:
         yield from _translate_request(request)
@@ -57,14 +57,14 @@ def _translate_request(request: YamlCursor) -> Iterator[Translation]:
     ids = request.get_or_empty("device_ids").as_list()
     if driver not in CDI_PREFIX_BY_DRIVER:
         problem = "this device request is ignored: its driver is not nvidia, amd or cdi"
-        yield Notice(f"warning: {problem}; list a CDI name or a file under `devices`", request)
+        yield WarningNotice(f"{problem}; list a CDI name or a file under `devices`", request)
         return
     if ids and count:
         raise count.error("`count` and `device_ids` exclude each other: remove one")
     if driver == "cdi" and not ids:
         raise request.error("the driver cdi needs names: write `device_ids: [nvidia.com/gpu=all]`")
     if options := request.get("options"):
-        yield Notice("warning: driver options are ignored: edit the CDI spec instead", options)
+        yield WarningNotice("driver options are ignored: edit the CDI spec instead", options)
     if ids:
         yield from (_device(driver, each.text(), each) for each in ids)
     else:
@@ -91,7 +91,7 @@ def _visible_devices(service: ComposeService, runtime: YamlCursor) -> Iterator[T
     variables, _ = environment.read_variables(service)
     text, at = variables.get(VISIBLE_DEVICES, ("all", runtime))  # CUDA images set it to `all`
     if text.strip() in {"", "none", "void"}:
-        yield Notice(f"warning: {VISIBLE_DEVICES} gives the service no GPU and no driver", at)
+        yield WarningNotice(f"{VISIBLE_DEVICES} gives the service no GPU and no driver", at)
     else:
         yield from (_device("nvidia", each.strip(), at) for each in text.split(",") if each)
 

@@ -4,7 +4,14 @@ import posixpath
 import re
 from collections.abc import Iterator
 
-from edge.ctl.compose.models import ComposeService, IgnoredKey, ManifestField, Notice, Translation
+from edge.ctl.compose.models import (
+    ComposeService,
+    IgnoredKey,
+    ManifestField,
+    Notice,
+    Translation,
+    WarningNotice,
+)
 from edge.ctl.compose.service import mounts
 from edge.ctl.compose.service.mounts import ComposeMount
 from edge.manifest.mounts import KERNEL_FOLDERS, SHM_PATH
@@ -54,7 +61,7 @@ def _device(mount: ComposeMount, source: str) -> Iterator[Translation]:
     if mount.is_read_only:
         advice = f'to prevent writes, write devices: ["{source}:{mount.target}:r"]'
         problem = f"a read-only mount of {source} can still be written to"
-        yield Notice(f"warning: {problem}; {advice}", mount.at)
+        yield WarningNotice(f"{problem}; {advice}", mount.at)
 
 
 def bind_mount(mount: ComposeMount, path: str, *, is_created: bool) -> Iterator[Translation]:

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 
 from edge.ctl.compose.document.nodes import ScalarNode, YamlCursor
-from edge.ctl.compose.models import ComposeService, IgnoredKey, Notice, Translation
+from edge.ctl.compose.models import ComposeService, IgnoredKey, Translation, WarningNotice
 from edge.manifest.scalars import quote_value
 from edge.util.text_utils import closest_match
 
@@ -103,7 +103,7 @@ def check_and_list_ignored_keys(service: ComposeService) -> Iterator[Translation
         if key in IGNORED_KEY_REASONS:
             yield IgnoredKey(key, at, IGNORED_KEY_REASONS[key])
         elif key in DIFFERENCES and _changes_behaviour(key, at):
-            yield Notice(f"warning: {key} is ignored: {DIFFERENCES[key]}", at)
+            yield WarningNotice(f"{key} is ignored: {DIFFERENCES[key]}", at)
         elif key not in IGNORED_KEYS:
             raise unsupported_key_error(key, at, UNSUPPORTED_KEYS, TRANSLATED_KEYS | IGNORED_KEYS)
     yield from _ignored_deploy_keys(service)

@@ -9,7 +9,14 @@ from collections.abc import Iterator
 
 from edge.ctl.compose import privileges
 from edge.ctl.compose.document.nodes import YamlCursor
-from edge.ctl.compose.models import ComposeService, IgnoredKey, ManifestField, Notice, Translation
+from edge.ctl.compose.models import (
+    ComposeService,
+    IgnoredKey,
+    ManifestField,
+    Notice,
+    Translation,
+    WarningNotice,
+)
 from edge.ctl.compose.service import syntax
 from edge.ctl.compose.service.environment import read_key_value_pairs
 from edge.model import ROOT_CAPABILITIES
@@ -43,8 +50,8 @@ def _sysctls(service: ComposeService) -> Iterator[Translation]:
     mode = service.get("x-edge", "network") or service.fields.get("network_mode")
     if mode is not None and ":" in mode.text():  # the network's owner sets the kernel parameters
         if at is not None:
-            yield Notice(
-                "warning: sysctls are ignored: set them on the service in `network_mode`", at
+            yield WarningNotice(
+                "sysctls are ignored: set them on the service in `network_mode`", at
             )
         return
     if mode is not None and mode.text() == "host":

@@ -14,6 +14,7 @@ from edge.ctl.compose.models import (
     Notice,
     ReadingDifference,
     Translation,
+    WarningNotice,
 )
 from edge.ctl.compose.service import folders, mounts
 from edge.ctl.compose.service.mounts import ComposeMount
@@ -94,8 +95,8 @@ def _read_only_folder(
         yield FolderMount(("mounts", mount.target), source, mount.at, folder, volume)
     if skipped:
         why = "only files, folders and links within the project are sent"
-        yield Notice(
-            f"warning: {mount.source} is sent without {join_truncated(skipped)}: {why}", mount.at
+        yield WarningNotice(
+            f"{mount.source} is sent without {join_truncated(skipped)}: {why}", mount.at
         )
 
 

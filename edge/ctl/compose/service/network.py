@@ -4,7 +4,13 @@ import re
 from collections.abc import Iterator
 
 from edge.ctl.compose.document.nodes import YamlCursor
-from edge.ctl.compose.models import ComposeService, IgnoredKey, ManifestField, Notice, Translation
+from edge.ctl.compose.models import (
+    ComposeService,
+    IgnoredKey,
+    ManifestField,
+    Translation,
+    WarningNotice,
+)
 from edge.ctl.compose.service import networks, ports
 from edge.manifest.converters import PORTS_MAX
 from edge.manifest.sections import ALIASES_MAX, EXPOSED_PORTS_KEYWORD, IP_LIKE_NAME_PATTERN
@@ -37,7 +43,7 @@ def translate_ports_and_network(service: ComposeService) -> Iterator[Translation
     if mode is not None and network not in BRIDGE_MODES:
         problem = f"network_mode {network} is not bridge, host or none, and is ignored"
         advice = f"to join a network of this file, write `networks: [{network}]`"
-        yield Notice(f"warning: {problem}; {advice}", mode)
+        yield WarningNotice(f"{problem}; {advice}", mode)
     # These ports matter to callers in other deployments, and on devices that run 0.2.0.
     for text, entry in [*_served(service).items()][:PORTS_MAX]:
         yield ManifestField.list_item("serves", int(text) if text.isdecimal() else text, entry)
@@ -76,9 +82,7 @@ def _shared_network(service: ComposeService, mode: YamlCursor) -> Iterator[Trans
     yield ManifestField(("network",), "none", mode)
     yield ManifestField(("network_from",), service.project.workloads[name], mode)
     for key in sorted({"ports", "extra_hosts", "hostname", "networks"} & service.fields.keys()):
-        yield Notice(
-            f"warning: {key} is ignored; move it to the service {name}", service.fields[key]
-        )
+        yield WarningNotice(f"{key} is ignored; move it to the service {name}", service.fields[key])
 
 
 def _translate_aliases(service: ComposeService) -> Iterator[Translation]:
@@ -89,7 +93,7 @@ def _translate_aliases(service: ComposeService) -> Iterator[Translation]:
     if lost := [name for name in aliases if name not in kept]:
         problem = f"other services cannot reach it as {join_truncated(lost)}"
         advice = f"write at most {ALIASES_MAX} aliases that are valid host names"
-        yield Notice(f"warning: {problem}; {advice}", aliases[lost[0]])
+        yield WarningNotice(f"{problem}; {advice}", aliases[lost[0]])
 
 
 def _hosts(service: ComposeService) -> Iterator[Translation]:
@@ -102,13 +106,13 @@ def _hosts(service: ComposeService) -> Iterator[Translation]:
         entries = [(f"{name}:{each[0].text()}", each[0]) for name, each in lists.items()]
         for name, (_, *others) in lists.items():
             if others:
-                yield Notice(f"warning: {name} gets only its first address; list one", others[0])
+                yield WarningNotice(f"{name} gets only its first address; list one", others[0])
     else:
         entries = [(entry.text(), entry) for entry in at.items()]
     for text, entry in entries:
         name, _, address = text.strip(":").replace("=", ":", 1).partition(":")
         if not address:  # an unset variable
-            yield Notice(f"warning: {name} has no address and is ignored; write NAME:IP", entry)
+            yield WarningNotice(f"{name} has no address and is ignored; write NAME:IP", entry)
         elif address != HOST_GATEWAY:
             yield ManifestField(("hosts", name), address.strip("[]"), entry)
         elif name not in DEVICE_HOST_NAMES:

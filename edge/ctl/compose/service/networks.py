@@ -6,7 +6,13 @@ Release 0.2.0 ignored ``networks`` and ``labels``, so a mistake in them is a war
 from collections.abc import Iterator
 
 from edge.ctl.compose.document.nodes import ScalarNode, YamlCursor
-from edge.ctl.compose.models import ComposeService, ManifestField, Notice, Translation
+from edge.ctl.compose.models import (
+    ComposeService,
+    ManifestField,
+    Notice,
+    Translation,
+    WarningNotice,
+)
 from edge.manifest.scalars import MAX_SHORT_TEXT_CHARS
 
 DEFAULT_NETWORK = "default"
@@ -32,9 +38,7 @@ def translate_networks(service: ComposeService) -> Iterator[Translation]:
         yield ManifestField(("internal",), value=True, at=service.at)
         if published := service.fields.get("ports"):
             text = "Docker publishes no ports of a service that is only on internal networks"
-            yield Notice(
-                f"warning: {text}, but Tutti does; remove `ports` to close them", published
-            )
+            yield WarningNotice(f"{text}, but Tutti does; remove `ports` to close them", published)
     for key, at in joined.items():
         yield from _network_notices(service, key, at)
 
@@ -61,10 +65,10 @@ def _network_notices(service: ComposeService, key: str, entry: YamlCursor) -> It
     external = settings.get("external")
     if definition is None and key != DEFAULT_NETWORK:
         text = f"network {key} is not declared: add `{key}:` under the top-level `networks`"
-        yield Notice(f"warning: {text}", entry)
+        yield WarningNotice(f"{text}", entry)
     elif (driver := _text(definition, "driver")) in LAN_DRIVERS:
         text = f"the service gets no LAN address of its own from the {driver} network {key}"
-        yield Notice(f"warning: {text}; {PUBLISH_ADVICE}", settings["driver"])
+        yield WarningNotice(f"{text}; {PUBLISH_ADVICE}", settings["driver"])
         return
     elif external and (external.is_map or _text(external).lower() in TRUE_WORDS):
         name = _text(external, "name") or _text(definition, "name") or key
@@ -75,17 +79,17 @@ def _network_notices(service: ComposeService, key: str, entry: YamlCursor) -> It
         if address := _text(entry, field):
             text = f"does not get the fixed address {address}: use the name {service.name} in other"
             advice = f"services; for clients on the LAN, {PUBLISH_ADVICE}"
-            yield Notice(f"warning: {text} {advice}", _entries(entry)[field])
+            yield WarningNotice(f"{text} {advice}", _entries(entry)[field])
 
 
 def _external_notices(service: ComposeService, name: str, at: YamlCursor) -> Iterator[Notice]:
     if name == "host":
-        yield Notice(
-            "warning: the service is not on the device's network; write `network_mode: host`", at
+        yield WarningNotice(
+            "the service is not on the device's network; write `network_mode: host`", at
         )
     elif _entries(service.fields.get("x-edge")).keys().isdisjoint({"calls", "accepts"}):
         text = f"the external network {name} does not connect it to other deployments"
-        yield Notice(f"warning: {text}. {cross_deployment_advice(service)}", at)
+        yield WarningNotice(f"{text}. {cross_deployment_advice(service)}", at)
 
 
 def cross_deployment_advice(service: ComposeService) -> str:
@@ -110,7 +114,7 @@ def traefik_notices(service: ComposeService) -> Iterator[Notice]:
         port = next(filter(str.isdecimal, numbers), "PORT")
         text = "Traefik cannot read its labels, because devices have no Docker socket"
         route = f"add `servers: [{{url: http://{service.workload}:{port}}}]` to its file provider"
-        yield Notice(f'warning: {text}; {route}, or write `ports: ["8080:{port}"]` here', at)
+        yield WarningNotice(f'{text}; {route}, or write `ports: ["8080:{port}"]` here', at)
         return
 
 

@@ -10,7 +10,12 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from edge.ctl.compose.models import APPEND_TO_LIST_MARKER, ManifestField, Notice, Translation
+from edge.ctl.compose.models import (
+    APPEND_TO_LIST_MARKER,
+    ManifestField,
+    Translation,
+    WarningNotice,
+)
 from edge.manifest import converters, mounts, readers, scalars, sections
 from edge.manifest.line_numbers import KeyPath
 from edge.model import SIGNALS
@@ -57,12 +62,12 @@ def _normalise(field: ManifestField) -> Iterator[Translation]:
     elif not isinstance(value, str):
         yield field
     elif problem := _name_problem(field):
-        yield Notice(f"warning: this {key} setting is ignored: {problem}", field.at)
+        yield WarningNotice(f"this {key} setting is ignored: {problem}", field.at)
     elif key == "user":
         user, _, group = value.partition(":")  # the runtime reads an empty user as root
         yield replace(field, value=f"{user or 0}:{group}".removesuffix(":"))
         if not user:
-            yield Notice("warning: the user is empty, so it runs as root; set `user`", field.at)
+            yield WarningNotice("the user is empty, so it runs as root; set `user`", field.at)
     elif key == "tmpfs" and value.partition(":")[0] == mounts.SHM_PATH:
         yield _shared_memory(field)
     else:
@@ -85,14 +90,14 @@ def _limited(field: ManifestField) -> Iterator[Translation]:
     yield field if number <= limit else replace(field, value=int(limit))
     if number > limit:
         unit = " s" if isinstance(value, str) else ""
-        yield Notice(f"warning: {value} is reduced to {limit:.0f}{unit}, the maximum", field.at)
+        yield WarningNotice(f"{value} is reduced to {limit:.0f}{unit}, the maximum", field.at)
 
 
 def _shared_memory(tmpfs: ManifestField) -> Translation:
     """Return the size of a tmpfs at /dev/shm, which every container has already."""
     if size := str(tmpfs.value).partition("size=")[2].partition(",")[0]:
         return ManifestField(("shm_size",), size, tmpfs.at)
-    return Notice(f"warning: {mounts.SHM_PATH} holds only 64 MB; set `shm_size`", tmpfs.at)
+    return WarningNotice(f"{mounts.SHM_PATH} holds only 64 MB; set `shm_size`", tmpfs.at)
 
 
 def _name_problem(field: ManifestField) -> str:

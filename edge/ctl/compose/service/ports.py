@@ -18,6 +18,7 @@ from edge.ctl.compose.models import (
     ManifestField,
     Notice,
     Translation,
+    WarningNotice,
     manifest_fields,
 )
 from edge.manifest.converters import PORTS_MAX
@@ -85,7 +86,7 @@ def _published(service: ComposeService) -> Iterator[Translation]:
         mapping = _parse(at)
         if mapping.protocol == "sctp":
             advice = "write `network_mode: host` to use SCTP"
-            yield Notice(f"warning: {mapping.container_side} is not published; {advice}", at)
+            yield WarningNotice(f"{mapping.container_side} is not published; {advice}", at)
         else:
             mappings.setdefault(mapping, at)
     distinct = [m for m in mappings if not any(o != m and o.covers(m) for o in mappings)]
@@ -100,7 +101,7 @@ def _published(service: ComposeService) -> Iterator[Translation]:
             problem = f"only {kept.container_side} of {mapping.container_side} is published"
             why = f"a service publishes at most {PORTS_MAX} ports"
             advice = "limit the program to that range, or write `network_mode: host`"
-            yield Notice(f"warning: {problem}, because {why}; {advice}", at)
+            yield WarningNotice(f"{problem}, because {why}; {advice}", at)
 
 
 def _parse(at: YamlCursor) -> PortMapping:
@@ -173,7 +174,7 @@ def _with_host_ports(
                 f"port {mapping.container_side} is not published: replicas cannot share a port"
             )
             advice = "write a host port and x-edge: { publish: site } to reach them from outside"
-            yield Notice(f"warning: {problem}; {advice}", item.at)
+            yield WarningNotice(f"{problem}; {advice}", item.at)
         else:
             host = _free_host_port(f"{name}:{mapping.container}", mapping.count, taken, item.at)
             taken.update(range(host, host + mapping.count))

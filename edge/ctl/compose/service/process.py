@@ -9,6 +9,7 @@ from edge.ctl.compose.models import (
     ManifestField,
     Notice,
     Translation,
+    WarningNotice,
     manifest_fields,
 )
 from edge.ctl.compose.service import builds, network, syntax
@@ -26,7 +27,7 @@ DEFAULT_JOB_RETRIES = 10
 JOB_TIMEOUT = "24h"
 """The time limit for a Compose service that runs as a one-off job. Compose itself has none."""
 ON_FAILURE_WARNING = (
-    "warning: `restart: on-failure` makes this a job, so a deploy waits until it exits;"
+    "`restart: on-failure` makes this a job, so a deploy waits until it exits;"
     " for a server write `restart: always`, or confirm the job with `x-edge: { run: {} }`"
 )
 STRING_KEYS = ("user", "working_dir", "hostname", "stop_signal")
@@ -130,7 +131,7 @@ def _restart_policy(service: ComposeService) -> Iterator[Translation]:
         timeout = NO_TIMEOUT_TEXT if is_unlimited else JOB_TIMEOUT
         yield ManifestField(("run", "timeout"), timeout, place)
         if may_be_daemon and service.get("x-edge", "run") is None:
-            yield Notice(ON_FAILURE_WARNING, place)
+            yield WarningNotice(ON_FAILURE_WARNING, place)
     elif at is not None and policy in JOB_RESTART_POLICIES and policy != "on-failure":
         notice = "the service is restarted anyway, because it looks like a server"
         yield Notice(f"{notice}; to run it once, remove its ports and health check", at)

@@ -14,6 +14,7 @@ from edge.ctl.compose.models import (
     Notice,
     Translation,
     VolumeMapping,
+    WarningNotice,
 )
 from edge.ctl.compose.service import host_paths, local_paths, mounts, syntax, volume_drivers
 from edge.ctl.compose.service.mounts import ComposeMount
@@ -51,7 +52,7 @@ def _volumes_from(service: ComposeService, at: YamlCursor) -> Iterator[Translati
             is_read_only = mount.is_read_only or at.text().endswith(":ro")
             yield from _mount(service, replace(mount, is_read_only=is_read_only))
     problem = f"a VOLUME from the image of {name} is not shared"
-    yield Notice(f"warning: {problem}; list it under the `volumes` of {name}", at)
+    yield WarningNotice(f"{problem}; list it under the `volumes` of {name}", at)
 
 
 def writable_bind_mount_folders(services: Mapping[str, YamlCursor]) -> frozenset[str]:

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from msgspec.structs import replace
 
 from edge.ctl.compose.document.nodes import ScalarNode, YamlCursor
-from edge.ctl.compose.models import ManifestField, Notice, Translation, VolumeMapping
+from edge.ctl.compose.models import ManifestField, Translation, VolumeMapping, WarningNotice
 from edge.ctl.compose.service import host_paths, mounts, syntax
 from edge.ctl.compose.service.mounts import ComposeMount
 from edge.manifest.scalars import quote_value
@@ -73,7 +73,7 @@ def _network_share(mount: ComposeMount, share: str, *, is_read_only: bool) -> It
     yield from _host_path(shared, path, is_created=False)
     problem = f"Tutti does not mount the share of {mount.source}, and ignores its options"
     advice = f"mount it on the device at {path}, with autofs or in /etc/fstab"
-    yield Notice(f"warning: {problem}; {advice}. The service waits for that folder", mount.at)
+    yield WarningNotice(f"{problem}; {advice}. The service waits for that folder", mount.at)
 
 
 def _bound_folder(mount: ComposeMount, path: str) -> Iterator[Translation]:
@@ -86,7 +86,7 @@ def _bound_folder(mount: ComposeMount, path: str) -> Iterator[Translation]:
     yield mounts.volume_field(mount, name)
     yield VolumeMapping(name, folder, mount.at)
     problem = f"{path} becomes the volume {name}, which starts empty"
-    yield Notice(f"warning: {problem}; to send its files, write {path}:{mount.target}", mount.at)
+    yield WarningNotice(f"{problem}; to send its files, write {path}:{mount.target}", mount.at)
 
 
 def _host_path(mount: ComposeMount, path: str, *, is_created: bool) -> Iterator[Translation]:
@@ -99,4 +99,4 @@ def _tmpfs(mount: ComposeMount, size: str, declared: YamlCursor) -> Iterator[Tra
     limit = f"size={syntax.to_manifest_size(at)}," if size and not size.endswith("%") else ""
     yield ManifestField.list_item("tmpfs", f"{mount.target}:{limit}exec", mount.at)
     problem = f"each service gets its own tmpfs for {mount.source}"
-    yield Notice(f"warning: {problem}; to share files, remove its `driver_opts`", mount.at)
+    yield WarningNotice(f"{problem}; to share files, remove its `driver_opts`", mount.at)
