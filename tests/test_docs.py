@@ -7,7 +7,8 @@ from edge.ctl.registry import resolver
 from tests.support import manual
 
 ROOT = Path(__file__).parent.parent
-PAGES = sorted(path for path in (*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), ROOT / "justfile"))
+PAGE_PATTERNS = ("*.md", "docs/**/*.md", "tests/*/README.md", "justfile")
+PAGES = sorted(path for pattern in PAGE_PATTERNS for path in ROOT.glob(pattern))
 # In a line of its own, after a prompt, or between backticks.
 ONLY_IN_VENV = re.compile(
     r"^(?:\$ )?(?:just|python -m) .*|`(?:just|python -m) [^`]*`", re.MULTILINE

@@ -19,7 +19,12 @@ from hub.alerts.notifications import receivers
 
 ROOT = Path(__file__).parent.parent
 MANUAL = set(ROOT.glob("docs/**/*.md")) - set(ROOT.glob("docs/adr/*.md"))
-PAGES = (ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted(MANUAL))
+PAGES = (
+    ROOT / "README.md",
+    ROOT / "CONTRIBUTING.md",
+    ROOT / "tests/soak/README.md",
+    *sorted(MANUAL),
+)
 BLOCK = re.compile(r"^```(\w*)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 INLINE = re.compile(r"`((?:edgectl|edge-hub|edge-node) [^`]+)`")
 OURS = ("edgectl", "edge-hub", "edge-node")

@@ -50,9 +50,6 @@ PROGRAM = re.compile(
 )
 """Matches commands that may not be installed on the test machine."""
 
-# The page's tables: | `Directive=value` | exposure without it | …
-ROW = re.compile(r"^\| `(?P<line>[A-Za-z]+=[^`]*)` \| (?P<without>\d+\.\d) \|", re.MULTILINE)
-
 
 def exposures(texts: Mapping[str, str], folder: Path) -> dict[str, float]:
     """Return the systemd-analyze exposure score of each unit text."""
@@ -74,8 +71,11 @@ def exposures(texts: Mapping[str, str], folder: Path) -> dict[str, float]:
 def rows(name: str) -> list[tuple[str, float]]:
     """Return the unit's directives in docs/internals/systemd.md, with the score without each."""
     page = (ROOT / "docs/internals/systemd.md").read_text()
-    section = page.split(f"## {name}", 1)[1].split("\n## ", 1)[0]
-    return [(row["line"], float(row["without"])) for row in ROW.finditer(section)]
+    section = page.split("## Sandbox directives", 1)[1].split("\n## ", 1)[0]
+    lines = (line for line in section.splitlines() if line.startswith("|"))
+    header, _, *table = ([cell.strip(" `") for cell in line.split("|")[1:]] for line in lines)
+    column = header.index(name.removesuffix(".service"))
+    return [(row[0], float(row[column])) for row in table if row[column]]
 
 
 def without(line: str, text: str) -> str:
