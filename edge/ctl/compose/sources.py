@@ -46,7 +46,7 @@ class SourceFiles:
 
     def warn(self, problem: ManifestError) -> None:
         """Record a problem as a warning."""
-        self.notices[warning_line(problem)] = None
+        self.notices[warning_line(str(problem))] = None
 
     def read_text(self, name: str, patterns: Sequence[str] = ENV_FILE_NAMES) -> str:
         """Return a file's text; raise `OSError`, or `ValueError` if it is not text."""
