@@ -8,7 +8,6 @@ Usage: ``python -m node.replication.engine.main RUN_FOLDER [--resume]``
 """
 
 from edge.install import extras
-from node.replication import problem_codes
 
 if __name__ == "__main__":  # these optional modules would take over 1 MiB
     extras.import_without("shutil", "bz2", "lzma")
@@ -35,6 +34,7 @@ from msgspec import Struct, field
 
 from edge.errors import EdgeError, TemporaryError, Unreachable, WireError
 from edge.util import files
+from node.replication import problem_codes
 from node.replication.engine import (
     copy_store,
     file_removal,
