@@ -19,7 +19,9 @@ from msgspec import Struct, field, structs
 
 from edge.documents import Assignment, SiteStop
 from edge.model import ReplicaPlace
+from edge.names import deployment_of, workload_of
 from edge.placement import slot_kinds
+from edge.runs import dependencies
 from edge.trust import Refused
 from node.containers.replica import Hold, OtherRuns
 from node.desired import assigned, desired_replicas, update_order
@@ -237,6 +239,8 @@ def _add_replicas(
         # A stopped replica waits for its dependencies when it starts, not at an old revision.
         if not any(each.stops(slot) for each in inputs.stops):
             before = _startable_fallback(place, inputs) or before
+            if _awaits_failed_dependency(place, inputs):
+                before = _fallback_for_data(place, inputs) or before
             hold = update_order.dependency_hold(
                 before, chosen, revisions, inputs.observed, inputs.site.readiness
             )
@@ -292,9 +296,44 @@ def _startable_fallback(place: ReplicaPlace, inputs: DesiredStateInput) -> Repli
 
     if is_startable(place):
         return None
+    target = _fallback_for_data(place, inputs)
+    return target if target and is_startable(target) else None
+
+
+def _fallback_for_data(place: ReplicaPlace, inputs: DesiredStateInput) -> ReplicaPlace | None:
+    """Return a replica at its rollback target, unless a later revision has written its data."""
+    rules = inputs.rollback_policy.limits
     target = revision_choice.rollback_target(place, rules, inputs.rollback_policy.bake.state)
     oldest = revision_choice.data_revision(place.slot, rules)
-    return target if target and target.version >= oldest and is_startable(target) else None
+    return target if target and target.version >= oldest else None
+
+
+def _awaits_failed_dependency(place: ReplicaPlace, inputs: DesiredStateInput) -> bool:
+    """Return whether a replica cannot begin its revision, because a dependency has failed in it.
+
+    A replica that was stopped or has moved takes a revision before its dependencies are ready. A
+    rollout that pauses on a failure would leave it down. Failures on other devices are not known
+    here, so their dependencies get a limited time.
+    """
+    rules = inputs.rollback_policy.limits
+    watch = inputs.rollback_policy.bake.state.watched.get(place.slot)
+    signed = rules.deployment_for_replica(place)
+    if signed is None or watch is None or watch.version != place.version or watch.has_begun:
+        return False
+    observed = inputs.observed
+    is_alive = any(each.slot == place.slot and each.is_alive for each in observed.containers)
+    if is_alive or not observed.is_complete:
+        return False
+    gates = rules.device.rollout_gates
+    needs = dependencies.all_dependencies(signed.workloads_by_name, place.workload)
+    failed = (slot for slot, version in gates.failed_slots if version == place.version)
+    if any(deployment_of(slot) == signed.name and workload_of(slot) in needs for slot in failed):
+        return True
+    site = inputs.site.readiness
+    if site is None or place.slot not in inputs.rollback_policy.bake.state.before:
+        return False
+    waiting = (each for each in signed.workloads if each.name in {place.workload, *needs})
+    return any(site.has_overdue_dependency(signed, each) for each in waiting)
 
 
 def _is_yet_to_start(place: ReplicaPlace, inputs: DesiredStateInput) -> bool:

@@ -63,6 +63,14 @@ class SiteReadiness(Struct, frozen=True):
         """Return the first dependency that has never been ready for this revision, or ""."""
         return self._first_unmet(deployment, workload, lambda _, e: e.reached >= deployment.version)
 
+    def has_overdue_dependency(self, deployment: Deployment, workload: Workload) -> bool:
+        """Return whether a dependency has not reached this revision after a boot or a start."""
+
+        def is_on_time(_needed: Workload, state: NeedState) -> bool:
+            return state.reached >= deployment.version or state.is_booting or state.is_resuming
+
+        return bool(self._first_unmet(deployment, workload, is_on_time))
+
     def awaited_by_start(self, deployment: Deployment, workload: Workload, *, has_run: bool) -> str:
         """Return the first workload that a container's start waits for, or ""."""
         if dependencies.is_run_once_job(workload.name, deployment.workloads_by_name):
