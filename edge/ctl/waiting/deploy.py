@@ -314,8 +314,9 @@ class Rotation(RevisionStep, kw_only=True):
         name = self.deployment.name
         users = [e for e in rows.status.replicas if e.workload in self.workloads and e.node]
         if users and not any(each.rotation for each in users):
-            problem = "cannot wait: the secret is set, but this hub is too old to report a rotation"
-            return Progress("failed", f"{problem}; upgrade edge-hub", exit_code=ExitCode.FAILURE)
+            problem = "cannot wait: the secret is set, but the hub reports no rotation"
+            cause = f"{name} was stopped or changed meanwhile, or you must upgrade edge-hub"
+            return Progress("failed", f"{problem}; {cause}", exit_code=ExitCode.FAILURE)
         replicas = rotation_status.rotation_progress(name, rows.status.replicas)
         site = replicas.isolated_site
         awaited_sites = {each.site for each in users if each.slot in self.slots}
