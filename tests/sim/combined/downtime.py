@@ -223,6 +223,8 @@ class DowntimeMonitor:
         run = replica.run
         if request.workload.failover == "none" or "@" in request.slot:
             yield Limit.NO_FAILOVER
+        if facts.now < facts.grace_ends_at.get(run.node, 0.0):
+            yield Limit.RESTART_GRACE
         suitable = convergence.suitable_devices(facts, request.revision, request.slot)
         standbys = alive & suitable
         if not standbys:

@@ -56,6 +56,8 @@ class Facts:
         """When commands have changed a device."""
         self.off_at: dict[str, float] = {}
         """When each device was last without power."""
+        self.grace_ends_at: dict[str, float] = {}
+        """Until when the neighbours wait for each daemon that has announced a restart."""
         self.lost: set[str] = set()
         """The devices that have failed for good."""
         self.revoked: set[str] = set()

@@ -46,6 +46,7 @@ class Limit(StrEnum):
     NO_STANDBY = "no neighbour qualifies (concepts/failover.md#takeover-order)"
     NO_MAJORITY = "too few devices are connected (concepts/failover.md#voters-and-quorum)"
     NOT_DEAD = "a device half works (concepts/failover.md#failure-detection-and-heartbeats)"
+    RESTART_GRACE = "a daemon has announced a restart (concepts/failover.md#strict-mode)"
     BOOT_WAIT = "the site has booted with a device missing (concepts/failover.md#available-mode)"
     NO_COPY = "no standby has a recent copy (guides/replication.md#when-a-device-is-lost)"
     MOVING = "a move needs both devices and the hub (concepts/failover.md#strict-mode)"

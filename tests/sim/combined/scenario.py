@@ -174,6 +174,8 @@ class CombinedRun:
             if step.awaits_recovery:
                 self.simulation.injector.end_fault(fault)
 
+        if step.kind == "slow-restart":
+            facts.grace_ends_at[step.node] = facts.now + min(2 * step.value + 4, 60)
         self._active_faults += 1
         self.simulation.injector.schedule_fault(fault)
         extend(until)
