@@ -38,6 +38,7 @@ if TYPE_CHECKING:
 
 WINDOW_HOLD = Hold("window", "blocks update", "waiting for the maintenance window")
 PERMIT_HOLD = Hold("permit", "blocks update", "waiting for the site's disruption budget")
+FAILED_NEED_HOLD = Hold("needs", "blocks update", "a dependency has failed in the new revision")
 HANDOVER_HOLD = Hold("handover", "blocks update", "waiting until its data has moved")
 
 
@@ -239,9 +240,13 @@ def _add_replicas(
         # A stopped replica waits for its dependencies when it starts, not at an old revision.
         if not any(each.stops(slot) for each in inputs.stops):
             before = _startable_fallback(place, inputs) or before
-            if _awaits_failed_dependency(place, inputs):
-                before = _fallback_for_data(place, inputs) or before
-            hold = update_order.dependency_hold(
+            is_blocked = _awaits_failed_dependency(place, inputs)
+            if is_blocked and (fallback := _fallback_for_data(place, inputs)):
+                before = fallback
+                # Run-once jobs get no other hold, and their dependants would wait for them.
+                if (place.deployment, place.version) in policy.bake.failed_revisions:
+                    hold = FAILED_NEED_HOLD
+            hold = hold or update_order.dependency_hold(
                 before, chosen, revisions, inputs.observed, inputs.site.readiness
             )
         hold = hold or _secret_hold(before, place, inputs)

@@ -58,3 +58,10 @@ def test_enumeration_resumes_from_its_results(tmp_path) -> None:
 @pytest.mark.parametrize("name", sorted(each.stem for each in script.STORED_SCRIPTS.iterdir()))
 def test_stored_script_passes(name: str) -> None:
     assert not scenario.play(script.load_stored(name)).problems
+
+
+@pytest.mark.long
+def test_site_serves_again_if_the_dependency_of_a_job_fails_after_a_start() -> None:
+    with scenario.started(script.load_stored("dependency-of-job-fails-after-start")) as run:
+        run.simulation.run_for(30)
+        assert [each.started_in for each in run.facts.running()] == [1, 1, 1]
