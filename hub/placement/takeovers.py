@@ -11,7 +11,7 @@ Each takeover raises the replica's term, a counter. The device with the highest 
   (`node.failover.conflicts`).
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -31,13 +31,13 @@ NOT_RUNNING_REPLICA_STATES = frozenset({"waiting", "stopping"})
 
 
 def find_new_failovers(
-    ledger: Ledger, owners: ReplicaOwners, reports: Iterable[Report], targets: DeploymentsToSchedule
+    ledger: Ledger, owners: ReplicaOwners, reports: Sequence[Report], targets: DeploymentsToSchedule
 ) -> TakenOverReplicas:
     """Return the replicas that devices took over without the hub having recorded it."""
     best: dict[Slot, tuple[tuple[int, str], NodeName, ReplicaPlace]] = {}
     claimants: dict[str, Report] = {}
     for report in reports:
-        for replica in reported_failovers(ledger, owners, report, targets):
+        for replica in reported_failovers(ledger, owners, report, targets, reports):
             slot = Slot(replica.slot)
             rank = (replica.term, report.device)
             if slot not in best or rank > best[slot][0]:
@@ -81,11 +81,16 @@ def _is_next_term(owner: ReplicaOwner | None, node: NodeName, term: int) -> bool
 
 
 def reported_failovers(
-    ledger: Ledger, owners: ReplicaOwners, report: Report, targets: DeploymentsToSchedule
+    ledger: Ledger,
+    owners: ReplicaOwners,
+    report: Report,
+    targets: DeploymentsToSchedule,
+    others: Sequence[Report] = (),
 ) -> Iterator[ReplicaStatus]:
     """Yield the replicas in a device's status report that it has validly taken over.
 
-    A takeover is new if the replica's takeover counter (term) is higher than the hub's record.
+    A takeover is new if the replica's takeover counter (term) is higher than the hub's record. An
+    update that ends its failover counts only once one of the ``others`` reports it.
     """
     for replica in report.replicas:
         owner = owners.get(Slot(replica.slot))
@@ -95,9 +100,17 @@ def reported_failovers(
             continue
         plan = ledger.plans.get(ledger.site_of(report.device))
         planned = [each.version for each in plan.slots if each.slot == replica.slot] if plan else []
-        specs = (targets.spec_for_replica(replica.slot, version) for version in (0, *planned))
+        versions = [0, *planned]
+        if max(planned, default=0) > replica.version and not _is_updated(replica, others):
+            versions.append(replica.version)
+        specs = (targets.spec_for_replica(replica.slot, version) for version in versions)
         if any(spec and _may_hold(ledger, owner, report, replica.slot, spec[1]) for spec in specs):
             yield replica
+
+
+def _is_updated(replica: ReplicaStatus, reports: Iterable[Report]) -> bool:
+    copies = (each for report in reports for each in report.replicas if each.slot == replica.slot)
+    return any(each.version > replica.version for each in copies)
 
 
 def _is_settled(replica: ReplicaStatus) -> bool:
