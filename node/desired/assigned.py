@@ -209,6 +209,10 @@ def _is_obsolete_takeover(place: ReplicaPlace, rules: PlacementRules) -> bool:
     if not is_planned and _rollback_removes(place, newest, rules):
         return True
     is_in_rollout = is_outgoing(place.version, newest) and is_planned
+    updated = limits.workload_of_replica(place, newest)
+    is_elsewhere = not is_planned or place.slot in rules.device.ownership.handed_over
+    if updated and updated.failover == "none" and is_elsewhere:
+        return True
     return not rules.allows(replace(place, version=newest.version)) and not is_in_rollout
 
 

@@ -44,6 +44,7 @@ from node.failover.models import (
 )
 from node.failover.moving_data import MovingData
 from node.failover.owners import OwnershipTable, ReplicaOwner, SavedFailoverState
+from node.failover.pinning import PinnedReplicas
 from node.failover.power_cuts import PowerCutGuard
 from node.failover.reporting import podman_faults, site_view, unsteady_link
 from node.failover.reporting.events import PeerEventTracker
@@ -152,6 +153,7 @@ class FailoverLoop:
     _guarded: GuardedContainers = field(init=False)
     _power_cuts: PowerCutGuard = field(init=False)
     _readiness: "ReadinessExchange | None" = None
+    _pinned: PinnedReplicas = field(init=False)
     _moving: MovingData = field(init=False)
     _forwarder: HeartbeatForwarder = field(init=False)
     _detours: IndirectPeerReportTimer = field(init=False)
@@ -197,6 +199,7 @@ class FailoverLoop:
         permits = UpdatePermits(me=me, name=self.agent.device.name, started_at=now)
         self.permits = UpdatePermitExchange(agent=self.agent, mesh=self.mesh, permits=permits)
         self._power_cuts = PowerCutGuard(self.agent, self.mesh, self.store, self.failover)
+        self._pinned = PinnedReplicas(self.agent, self.failover)
         self._moving = MovingData(me=me, gossip=GossipPublisher(self.mesh))
         self._forwarder = HeartbeatForwarder(me=voter.me, interval=self.forward_interval)
         self._detours = IndirectPeerReportTimer(interval=self.forward_interval)
@@ -302,6 +305,7 @@ class FailoverLoop:
         self.failover.ownership.keep_dormant_terms(inputs.movable, self._is_term_needed)
         self._successors.step(inputs.movable, self.on_desired_change)
         outcome = colocation.run_grouped_failover(self.failover, inputs, now)
+        self._pinned.step(inputs, now)
         self._prune_votes(inputs, now)
         if not self._save_state():
             # Discard the decision. By the time the disk has space, another device will have acted,
@@ -347,6 +351,7 @@ class FailoverLoop:
             permits_at,
             data_at,
             self._power_cuts.wake_at,
+            self._pinned.wake_at,
             now + IDLE_POLL_INTERVAL,
         )
         return min(each for each in times if each is not None)
@@ -478,9 +483,10 @@ class FailoverLoop:
                 self.drained.superseded(self.mesh.view), replaced, self._dormant_duplicates()
             ),
         )
+        waits = {str(slot): why for slot, why in outcome.waits.items()}
         return FailoverDecision(
             ownership=settled,
-            waits=self.revisions.waits | {str(slot): why for slot, why in outcome.waits.items()},
+            waits=self._pinned.waits | self.revisions.waits | waits,
             leased=frozenset(outcome.leases),
             lapsed=outcome.lapsed | replaced,
             standby={str(slot): ownership.current_term(slot) + 1 for slot in standby},
@@ -559,7 +565,7 @@ class FailoverLoop:
             missing_revisions=missing_rollback_targets(
                 agent.ledger.deployments.values(), agent.revisions
             ),
-            refused=agent.refused_takeovers(movable),
+            refused=agent.refused_takeovers(movable) | self.revisions.refused_takeovers(movable),
             has_plan=config.has_plan,
             assigned={slot: term for slot, term in offered.items() if slot in movable},
             local={slot: self._local_replica(slot) for slot in (*movable, *removed)},
@@ -614,6 +620,7 @@ class FailoverLoop:
             for device in view.alive_devices
             if (claim := read_claim(view, device, slot))
             if self.site_config.has_lease_ended(slot, device, claim.version)
+            or claim.version == self.revisions.pinned.get(slot)
             if slot not in self.agent.hub_assigned_replica_ids()
             if not self._local_replica(slot).is_running
         ]
@@ -636,7 +643,7 @@ class FailoverLoop:
         }
 
     def _dormant_duplicates(self) -> Iterator[Slot]:
-        """Yield the local replicas that a neighbour took over before failover was switched off.
+        """Yield the local replicas that belong to a neighbour now that failover is off.
 
         No conflict rule applies to them any more, so the hub may remove them.
         """
@@ -644,6 +651,11 @@ class FailoverLoop:
         for slot, own in self._dormant_claims().items():
             claims = (read_claim(view, device, slot) for device in view.alive_devices)
             if any(each and each.term > own.term for each in claims):
+                yield slot
+        for slot in self.outcome.leases:
+            device, _ = self.site_config.planned.get(slot, ("", 0))
+            claim = read_claim(view, device, slot)
+            if claim and self.site_config.has_lease_ended(slot, device, claim.version):
                 yield slot
 
     def _local_replica(self, slot: Slot) -> LocalReplicaState:
@@ -691,7 +703,8 @@ class FailoverLoop:
 
     def _announce(self, view: MeshView, outcome: FailoverOutcome) -> None:
         """Gossip which replicas this device claims, when that changes or a peer comes back."""
-        claims = {**self._dormant_claims(), **outcome.claims}
+        stopping = self._pinned.stopping_claims(outcome.leases)
+        claims = {**stopping, **self._dormant_claims(), **outcome.claims}
         for slot, body in self._announcer.claims_to_gossip(view, claims).items():
             if body == OWNERSHIP_CLAIM_TOMBSTONE:
                 self.mesh.withdraw(slot)

@@ -11,9 +11,11 @@ from edge.documents import PlanSlot
 from edge.errors import StoreError
 from edge.model import ReplicaPlace
 from edge.names import Slot, deployment_of
+from edge.placement import colocation
 from edge.util.rate_limit import TokenBucket
 from netmesh.view import MeshView
 from node.desired.agent import Agent
+from node.desired.site_config import MovableReplica
 from node.device.state_files import StateFile, StateFolder
 from node.failover import revision_records
 from node.failover.claims import read_claim
@@ -42,6 +44,8 @@ class RevisionExchange(Struct):
     """The value of `ReplicaOwnership.recorded`."""
     waits: dict[str, str] = {}
     """Replica ID → why a local replica must not start at the revision that it has."""
+    pinned: dict[str, int] = {}
+    """Replica ID → the revision without failover that its owner has, and this device lacks."""
     _saved: dict[str, RevisionRecord] = {}
     _writes: TokenBucket = field(default_factory=lambda: TokenBucket(WRITE_RATE_LIMIT))
     _source: object = None
@@ -54,8 +58,9 @@ class RevisionExchange(Struct):
         agent = self.agent
         owners = self.failover.ownership.owner_device_ids()
         is_starting = now < self.failover.started_at + MISSED_UPDATE_WAIT
+        dormant = set(self.failover.ownership.dormant)
         local = (agent.assigned, agent.observed.images)
-        source = (agent.ledger.revision, local, owners, view.gossip, is_starting)
+        source = (agent.ledger.revision, local, owners, dormant, view.gossip, is_starting)
         if source != self._source or self.waits:
             self._source = source
             self._update(view, is_starting=is_starting)
@@ -63,6 +68,15 @@ class RevisionExchange(Struct):
             with suppress(StoreError):  # a full disk must not stop failover; a later step retries
                 self.disk.save(RECORDS_FILE, self.records or None)
                 self._saved = self.records
+
+    def refused_takeovers(self, movable: Mapping[Slot, MovableReplica]) -> dict[str, str]:
+        """Return the ``strict`` replicas whose owners run them without a lease, with the reason."""
+        return {
+            member: f"revision {self.pinned[slot]} has switched its failover off"
+            for slot, replica in movable.items()
+            if slot in self.pinned and replica.is_strict
+            for member, _ in colocation.colocated_replicas(replica.placement_request, slot)
+        }
 
     def without_rolled_back(self, writers: Mapping[str, int]) -> dict[str, int]:
         """Return the revision that last wrote each replica's data, unless it was rolled back."""
@@ -78,11 +92,16 @@ class RevisionExchange(Struct):
         own = {}
         relayed = {}
         missed = {}
+        self.pinned = {}
         for slot, entry in planned.items():
             key = replica_hash(slot)
             announced = [each[key] for each in heard.values() if key in each]
             stored = [self.records[slot]] if slot in self.records else []
             newest = revision_records.newest_record([*stored, *announced], entry)
+            pinned = max((each.pinned for each in (*stored, *announced)), default=0)
+            known = agent.ledger.deployments.get(deployment_of(slot))
+            if is_relied_on and known and known.version < pinned:
+                self.pinned[slot] = pinned
             if place := agent.assigned.get(slot):
                 if newest and is_relied_on and is_starting and self._has_missed(place, newest):
                     missed[slot] = newest.revision
@@ -101,6 +120,10 @@ class RevisionExchange(Struct):
             slot: f"waiting for revision {revision}, which it ran on another device"
             for slot, revision in missed.items()
         }
+        # A neighbour without the hub still has the plan that lists these.
+        for slot in sorted(self.failover.ownership.dormant):
+            if slot in agent.assigned and slot not in planned:
+                own[slot] = self._own_record(agent.assigned[slot])
         self.gossip.publish(revision_records.encode_gossip(own | relayed))
 
     def _is_kept(self, slot: str, planned: Mapping[str, PlanSlot]) -> bool:
@@ -122,7 +145,8 @@ class RevisionExchange(Struct):
         # The old container serves during the pull, and a standby may not get the image either.
         is_pulling = is_update and not self.agent.has_image_for_replica(place.slot)
         revision = record.revision if is_pulling else place.version
-        return RevisionRecord(place.term, revision, failed=record.failed)
+        pinned = place.version if place.slot in self.failover.ownership.dormant else 0
+        return RevisionRecord(place.term, revision, failed=record.failed, pinned=pinned)
 
     def _owners_record(
         self, view: MeshView, heard: Mapping[str, RecordsByHash], entry: PlanSlot

@@ -49,6 +49,8 @@ class RevisionRecord(Struct, frozen=True, order=True, array_like=True):
     """The revision in the site's plan when the owner last announced this record."""
     failed: Counter = 0
     """The deployment's last revision that an owner had to roll back."""
+    pinned: Counter = 0
+    """The owner's revision if an update has switched failover off (`node.failover.pinning`)."""
 
     def matches(self, entry: PlanSlot) -> bool:
         """Return whether the site's plan shows no update that this record may have missed."""

@@ -448,14 +448,7 @@ class FailoverStateMachine:
         return dict.fromkeys(stopped, STARTUP_WAIT_REASON)
 
     def _has_synced(self, inputs: FailoverInput, now: float) -> bool:
-        if now >= self.started_at + STARTUP_WAIT:
-            return True
-        if inputs.nodes.keys() - inputs.view.peers.keys() - {self.me}:
-            return False  # the mesh thread has not received the roster yet
-        return all(
-            each.state in {"alive", "leaving"} and now - each.since >= GOSSIP_PROPAGATION_DELAY
-            for each in inputs.view.peers.values()
-        )
+        return now >= self.started_at + STARTUP_WAIT or has_heard_all_peers(inputs, self.me, now)
 
     def _is_orphan(self, inputs: FailoverInput, slot: Slot, now: float) -> bool:
         owner = self.ownership.owners.get(slot)
@@ -618,6 +611,16 @@ class FailoverStateMachine:
         holder = inputs.peer_name(self.ownership.owner_device_id(slot))
         text = f"{holder} is down and no device can take over: {self._unschedulable[slot]}"
         return [FailoverEvent(kind="homeless", subject=slot, text=text)]
+
+
+def has_heard_all_peers(inputs: FailoverInput, me: str, now: float) -> bool:
+    """Return whether every neighbour is online, and its gossip has had time to arrive."""
+    if inputs.nodes.keys() - inputs.view.peers.keys() - {me}:
+        return False  # the mesh thread has not received the roster yet
+    return all(
+        each.state in {"alive", "leaving"} and now - each.since >= GOSSIP_PROPAGATION_DELAY
+        for each in inputs.view.peers.values()
+    )
 
 
 def _unschedulable_reason(ranking: TakeoverRanking) -> str:

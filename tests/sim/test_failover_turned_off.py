@@ -1,10 +1,14 @@
 """An update turns a replica's failover off, and a later one may turn it on again."""
 
+from itertools import combinations
+
 import pytest
 
 from edge.ctl.output.exits import ExitCode
 from edge.sim import network
-from tests.sim.test_commands import SERVICE, deploy, world
+from edge.sim.device import runtime
+from edge.sim.results import invariants
+from tests.sim.test_commands import ROLLOUT, SERVICE, deploy, world
 
 __all__ = ["world"]
 pytestmark = pytest.mark.long
@@ -68,3 +72,76 @@ def test_takeover_that_waits_for_the_lease_ends_with_the_failover(world) -> None
     set_failover("none")
     assert {(each.slot, each.node) for each in world.run_for(40).container_runs} == owners
     assert not standby.daemon.agent.assigned
+
+
+class StrictSite:
+    """Runs a ``strict`` workload whose standbys have lost their uplinks."""
+
+    def __init__(self, world, workloads: dict, settings: dict) -> None:
+        self.world = world
+        self.workloads = workloads
+        self.settings = settings
+        assert self.deploy("strict") == ExitCode.OK
+        (owner,) = {e.node for e in world.run_for(15).container_runs if e.slot == "shop/db.1"}
+        self.owner = world.nodes[owner]
+        self.standbys = sorted(world.nodes.keys() - {owner})
+        self.lan = network.links_between_groups(self.standbys, [owner])
+        self.uplinks = network.links_between_groups(self.standbys, [network.BROKER])
+        world.network.cut_links(self.uplinks)
+
+    def deploy(self, mode: str) -> int:
+        workloads = {name: SERVICE | e | {"failover": mode} for name, e in self.workloads.items()}
+        return deploy(self.world, workloads, **self.settings)
+
+    def has_run_twice(self) -> bool:
+        pairs = combinations(self.world.container_runs, 2)
+        now = self.world.kernel.now
+        return any(a.slot == b.slot and invariants.find_overlap(a, b, now) for a, b in pairs)
+
+    def runs_once(self) -> bool:
+        running = [each.slot for each in self.world.container_runs if each.ended_at is None]
+        return sorted(running) == [f"shop/{name}.1" for name in self.workloads]
+
+
+SHAPES = {
+    "plain": ({"db": {}}, {}),
+    "served": ({"db": {"serves": ["80"]}}, {}),
+    "rollout": ({"db": {"serves": ["80"]}}, {"rollout": ROLLOUT}),
+    "group": ({"db": {}, "web": {}}, {"together": True}),
+    "data": ({"db": {"volumes": ["data:/data"], "replicate": {"every": "10s"}}}, {}),
+}
+
+
+@pytest.fixture(params=SHAPES)
+def site(world, request, monkeypatch) -> StrictSite:
+    monkeypatch.setattr(runtime, "SLOW_STOP_CHANCE", 1.0)
+    return StrictSite(world, *SHAPES[request.param])
+
+
+def test_standbys_without_the_update_take_nothing_over_in_a_later_split(world, site) -> None:
+    assert site.deploy("none") == ExitCode.OK
+    world.network.cut_links(site.lan)
+    world.run_for(30)
+    assert site.runs_once()
+    assert not site.has_run_twice()
+
+
+def test_returning_owner_waits_for_a_takeover_that_the_hub_has_missed(world, site) -> None:
+    site.owner.cut_power()
+    world.kernel.after(45, site.owner.boot)
+    world.kernel.after(60, lambda: world.network.restore_links(site.uplinks))
+    world.run_for(15)
+    site.deploy("none")
+    world.run_for(60)
+    assert site.runs_once()
+    assert not site.has_run_twice()
+
+
+def test_update_needs_no_quorum_and_a_second_copy_ends_with_the_split(world, site) -> None:
+    world.network.cut_links(site.lan)
+    world.run_for(30)
+    assert site.deploy("none") == ExitCode.OK
+    world.network.restore_links(site.lan)
+    world.network.restore_links(site.uplinks)
+    world.run_for(40)
+    assert site.runs_once()

@@ -25,7 +25,16 @@ def _mode_warnings(inputs: ImpactInput, changes: Sequence[ReplicaChange]) -> Ite
         if old != new == "strict":
             yield f"{name} is not exclusive until each device that may run it confirms this update"
         elif (old, new) == ("strict", "none"):
-            yield f"{name} gives up its lease, so a failover during this update can run it twice"
+            cause = "most voters are cut off from both its device and the hub"
+            if _devices_at_mixed_sites(inputs) & {e.before for e in changes if e.workload == name}:
+                cause = "it fails over during this update"
+            yield f"{name} gives up its lease, so it can run twice if {cause}"
+
+
+def _devices_at_mixed_sites(inputs: ImpactInput) -> set[str]:
+    members = (each for each in inputs.nodes.values() if each.schema)
+    mixed_sites = {e.site for e in members if not are_transitions_supported([e.features])}
+    return {name for name, node in inputs.nodes.items() if node.site in mixed_sites}
 
 
 def _combined_edit_warnings(inputs: ImpactInput, changes: Sequence[ReplicaChange]) -> Iterator[str]:
@@ -46,9 +55,7 @@ def _combined_edit_warnings(inputs: ImpactInput, changes: Sequence[ReplicaChange
 
 def _rename_warnings(inputs: ImpactInput, changes: Sequence[ReplicaChange]) -> Iterator[str]:
     """Yield a warning for sites with older releases, whose voters do not order the two names."""
-    members = (each for each in inputs.nodes.values() if each.schema)
-    mixed_sites = {e.site for e in members if not are_transitions_supported([e.features])}
-    exposed = {name for name, node in inputs.nodes.items() if node.site in mixed_sites}
+    exposed = _devices_at_mixed_sites(inputs)
     for new, names in strict_predecessors(inputs.before, inputs.after).items():
         for old in sorted(names):
             hosts = {each.before for each in changes if each.workload == old and each.before}

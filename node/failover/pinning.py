@@ -1,0 +1,92 @@
+"""Keeps a replica from running twice while an update changes it from ``strict`` to ``none``.
+
+Invariant: the ``none`` container runs beside a ``strict`` one only if the other device has
+taken over without hearing of the update, and is out of reach when the ``none`` container starts.
+
+1. The owner's revision record names the revision that has pinned the replica to it. A device with
+   that record takes nothing over until it has the revision (`node.failover.revision_exchange`).
+2. The ``none`` container does not start while a reachable neighbour claims to run a ``strict`` one.
+   It waits a few seconds for silent neighbours, and never for a quorum.
+3. That neighbour stops its container when it gets the revision (`node.desired.assigned`), and keeps
+   its claim until the container has stopped or the lease has ended.
+
+No rule can cover the rest. To the owner and the hub, a majority that is cut off from both looks
+like one that has failed, and an update to ``none`` is the way to run without a quorum. To that
+majority, the owner looks dead, so it must take over.
+"""
+
+from collections.abc import Container, Iterator
+
+from msgspec import Struct
+
+from edge import site_features
+from edge.names import Slot
+from edge.placement.replica_revisions import replica_spec
+from netmesh.view import NEVER_TIMESTAMP, MeshView
+from node.desired.agent import Agent
+from node.failover.claims import OwnershipClaim, read_claim
+from node.failover.models import FailoverInput
+from node.failover.state_machine import (
+    GOSSIP_PROPAGATION_DELAY,
+    STARTUP_WAIT,
+    STARTUP_WAIT_REASON,
+    FailoverStateMachine,
+    has_heard_all_peers,
+)
+
+
+class PinnedReplicas(Struct):
+    """Delays the start of the local replicas whose failover an update has switched off."""
+
+    agent: Agent
+    failover: FailoverStateMachine
+    waits: dict[str, str] = {}
+    """Replica ID → why it must not start."""
+    wake_at: float | None = None
+    _pinned_at: dict[Slot, float] = {}
+
+    def step(self, inputs: FailoverInput, now: float) -> None:
+        """Update `waits` and `wake_at`."""
+        ledger = self.agent.ledger
+        dormant = self.failover.ownership.dormant
+        leased = self.failover.leasing.held_leases(now)  # so no neighbour has taken over
+        self._pinned_at = {
+            slot: NEVER_TIMESTAMP if slot in leased else self._pinned_at.get(slot, now)
+            for slot in dormant
+        }
+        self.waits = {}
+        self.wake_at = None
+        if not (dormant and inputs.voters and site_features.has_transitions(ledger.plan)):
+            return
+        for place in ledger.assigned_replicas:
+            slot = Slot(place.slot)
+            if slot not in dormant or slot in inputs.movable:
+                continue
+            is_recent = now < self._pinned_at[slot] + STARTUP_WAIT
+            if holder := min(self._strict_holders(inputs.view, slot, place.version), default=""):
+                self.waits[slot] = f"waiting for its container on {holder} to stop"
+            elif is_recent and not has_heard_all_peers(inputs, self.failover.me, now):
+                self.waits[slot] = STARTUP_WAIT_REASON
+                self.wake_at = now + GOSSIP_PROPAGATION_DELAY / 2
+
+    def stopping_claims(self, leased: Container[Slot]) -> dict[Slot, OwnershipClaim]:
+        """Return claims to the ``strict`` containers that are stopping for a pinned replica."""
+        if not site_features.has_transitions(self.agent.ledger.plan):
+            return {}
+        me = self.failover.me
+        return {
+            slot: OwnershipClaim(slot=slot, device=me, term=term, version=container.version)
+            for slot, term in self.failover.ownership.dormant.items()
+            if slot in leased and slot not in self.agent.assigned
+            for container in self.agent.observed.containers
+            if container.slot == slot and container.is_alive
+        }
+
+    def _strict_holders(self, view: MeshView, slot: Slot, version: int) -> Iterator[str]:
+        """Yield the neighbours that run an older revision, unless it is known to have no lease."""
+        for peer in view.peers.values():
+            claim = read_claim(view, peer.device, slot) if peer.is_reachable else None
+            if claim and claim.is_running_or_starting and claim.version < version:
+                spec = replica_spec(slot, claim.version, self.agent.revisions)
+                if spec is None or spec[1].failover == "strict":
+                    yield peer.name
