@@ -196,6 +196,27 @@ def contains_credential(text: str, paths: Iterable[str] = ()) -> bool:
     return any(_has_keyword(name) and _is_credential_setting(name, e) for name, e in settings)
 
 
+def find_possible_key(text: str, paths: Iterable[str]) -> str:
+    """Return a name whose literal may be a credential, in a web script that is not secret; or "".
+
+    Nothing shows whether ``STORAGE_KEY = "basket"`` opens a storage account or names a map's entry.
+    """
+    names = [path.lower() for path in paths]
+    if "\0" in text or not any(map(_WEB_SCRIPT.search, names)):
+        return ""
+    if not any(map(_SOURCE_FILE.search, names)):
+        text = _mapped_sources(text)
+    parts = _SOURCE_BREAK.split(_COMMENT.sub("", text))
+    for name, value in _source_literals("\n".join(filter(_has_keyword, parts))):
+        if len(value) < MIN_SECRET_CHARS or not _has_keyword(name):
+            continue
+        is_token_class = name == "token" and _TOKEN_CLASS.match(value)
+        is_code = is_token_class or _CODE_OR_LABEL.match(value) or value.upper() == name
+        if not is_code and _is_credential_setting(name, value):
+            return name
+    return ""
+
+
 def _mapped_sources(text: str) -> str:
     """Return the source code that a source map contains, or the text if it is no such map."""
     with suppress(ValueError, LookupError, TypeError, RecursionError):

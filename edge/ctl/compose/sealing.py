@@ -36,6 +36,7 @@ from edge.model.folders import FolderEntry
 from edge.secrets.secret_files import WORLD_READABLE_PREFIX
 from edge.substitution import LABEL_PLACEHOLDER_PATTERN
 from edge.util.text_utils import join_truncated
+from edge.util.units import KIB
 
 COMMAND_FIELDS = frozenset({"command", "entrypoint", "health"})
 SECRETS_MAX = 64  # `edge.model.Workload.secrets`
@@ -82,6 +83,7 @@ def move_credentials_to_secrets(
     names = {str(path[1]) for path in paths if path[:-1] == ("secrets",)}
     _check_listed_entries(outcomes, project)
     verdicts: dict[tuple[str, str], bool] = {}  # several services may mount one large folder
+    plain_files: dict[str, list[PlaintextEntry]] = {}
     for entry in entries:
         own = result[entry.workload]
         if entry.archive and not any(each is entry.archive for each in own):
@@ -96,13 +98,35 @@ def move_credentials_to_secrets(
             name = _secret_name(entry, names)
             names.add(name)
             result[entry.workload] = _seal_or_warn(own, entry, name, project)
-        elif not entry.is_file and credentials.may_be_credential(entry.target, entry.text):
+        elif entry.is_file:
+            plain_files.setdefault(entry.workload, []).append(entry)
+        elif credentials.may_be_credential(entry.target, entry.text):
             advice = "if the value is secret, list it under `secret` in the top-level `x-edge`"
             notice = f"{entry.target} stays {PLAINTEXT_RISK}; {advice}"
             own.append(WarningNotice(notice, entry.field.at))
     for own in result.values():
         own += [*_command_warnings(own, known, project)]
+    for workload, files in plain_files.items():
+        result[workload] += _possible_key_warnings(files)
     return result
+
+
+def _possible_key_warnings(files: Sequence[PlaintextEntry]) -> Iterator[WarningNotice]:
+    names = [credentials.find_possible_key(e.text, (e.target, e.file)) for e in files]
+    doubtful = [(entry, name) for entry, name in zip(files, names, strict=True) if name]
+    if doubtful:
+        keys = {str(entry.field.value): name for entry, name in doubtful}
+        yield WarningNotice(describe_possible_keys(keys), doubtful[0][0].field.at)
+
+
+def describe_possible_keys(keys: Mapping[str, str]) -> str:
+    """Return the warning about scripts that cannot be classified; ``keys`` is file → name."""
+    places = join_truncated([f"{name} in {file}" for file, name in keys.items()])
+    return (
+        f"possible keys stay {PLAINTEXT_RISK}: {places}; list each file or its folder under"
+        " `secret` or `public` in the top-level `x-edge`, and move a real key out of a file over"
+        f" {FILE_MAX // KIB}KiB"
+    )
 
 
 def _is_listed_as_secret(entry: PlaintextEntry, project: ComposeProject) -> bool | None:

@@ -22,7 +22,7 @@ from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import ProjectFiles, SecretSource
 from edge.ctl.compose.mounted_files import RESERVED_BYTES_PER_WORKLOAD
 from edge.ctl.compose.project import ConversionResult
-from edge.ctl.compose.sealing import SECRETS_MAX
+from edge.ctl.compose.sealing import SECRETS_MAX, describe_possible_keys
 from edge.ctl.compose.secret_rules import SecretRules
 from edge.ctl.compose.service import syntax
 from edge.ctl.output import toml
@@ -58,6 +58,8 @@ class _Candidate(Struct, frozen=True, kw_only=True):
     """An empty seed still makes the volume writable for the container's user."""
     secrets: Mapping[str, str]
     """Secret name → path in the folder."""
+    possible_keys: Mapping[str, str]
+    """Unencrypted script → a name in it whose value may be a credential."""
 
 
 class _UnencryptableError(OSError):
@@ -115,6 +117,10 @@ def choose_seeds(
         own = local[each.volume]
         if (problem := problems.get(each.volume)) is None:
             secrets += _secret_sources(each, own.path, origins[each.volume])
+            if each.possible_keys:
+                node = origins[each.volume].node
+                warning = describe_possible_keys(each.possible_keys)
+                notices.append(warning_line(f"{node.file}:{node.line}: {warning}"))
             continue
         is_required = own.is_required or problem != TOO_MANY_SECRETS
         if each.secrets:
@@ -162,12 +168,15 @@ def _candidate(
 ) -> _Candidate:
     """Choose the files to encrypt; raise `OSError` if one cannot be encrypted."""
     secrets = {}
+    possible_keys = {}
     entries = []
     for entry in folder.entries:
         path = posixpath.join(rules.folder, source, entry.path)
         listed = rules.is_secret_path(path)
         if listed is False or not entry.content or not (listed or _holds_credential(entry, known)):
             entries.append(entry)
+            if listed is None and (key := credentials.find_possible_key(entry.text, [entry.path])):
+                possible_keys[posixpath.join(source, entry.path)] = key
             continue
         if len(entry.content) > FILE_MAX or not entry.path.isprintable():
             limit = f"at most {FILE_MAX // KIB}KiB, with a printable name"
@@ -182,7 +191,12 @@ def _candidate(
     size = folders.encoded_size(Folder(entries=tuple(entries)))
     size = min(size, archived + folders.ARCHIVE_ENCODED_BYTES) + len(volume)
     return _Candidate(
-        volume=volume, source=source, size=size, is_empty=not entries, secrets=secrets
+        volume=volume,
+        source=source,
+        size=size,
+        is_empty=not entries,
+        secrets=secrets,
+        possible_keys=possible_keys,
     )
 
 

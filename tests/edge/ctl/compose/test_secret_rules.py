@@ -87,3 +87,16 @@ def test_listed_variables_overrule_the_guess_and_never_fall_back_to_plain_text(l
 def test_a_secret_entry_that_cannot_be_honoured_is_an_error(load, entry):
     with pytest.raises(ManifestError):
         load({"large": "a" * 70_000, "a": "1"}, secret=[entry], public=["site/a"])
+
+
+@MODES
+@pytest.mark.parametrize(("name", "padding"), [("STORAGE_KEY", 0), ("weatherKey", 300_000)])
+def test_a_possible_key_gets_a_warning_until_its_file_is_listed(load, mode, name, padding):
+    files = {"app.js": f'{name} = "swordfish"' + " " * padding, "lib.js": 'token = "keyword"'}
+    parsed = load(files, mode)
+    (warning,) = (each for each in parsed.notices if name in each)
+    assert "site/app.js" in warning
+    assert "swordfish" not in warning
+    assert "lib.js" not in warning
+    assert not parsed.given
+    assert warning not in load(files, mode, public=["site/app.js"]).notices
