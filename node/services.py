@@ -245,7 +245,7 @@ class ServiceRegistry:
         assert self._updater.record is not None  # noqa: S101 - or it would not be needed
         return UpgradeService(context, self._updater.record, self._started_at)
 
-    def _tunnel_addresses(self) -> dict[str, tuple[str, str]]:
+    def _tunnel_addresses(self) -> dict[str, tuple[str, ...]]:
         return self._daemon.network.tunnel_addresses()
 
     async def _test_system(self, names: Collection[str] | None) -> dict[str, str]:

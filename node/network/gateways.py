@@ -70,6 +70,19 @@ def gateway_routes(ledger: Ledger) -> GatewayRoutes:
     )
 
 
+def tunnel_addresses(ledger: Ledger) -> dict[str, tuple[str, ...]]:
+    """Return a gateway's overlay address and those of its peers, for an upgrade's health gate.
+
+    All other sites share one entry, so that an outage of some of them does not fail a trial.
+    """
+    number = peers.device_subnet_numbers(ledger.plan).get(ledger.me)
+    gateways = ledger.plan.doors if ledger.plan else ()
+    remote = [each.number for each in gateways if each.by == ledger.me]
+    if not (number and remote):
+        return {}
+    return {"the gateway of another site": tuple(map(peers.device_address, (number, *remote)))}
+
+
 def _relay_host(ledger: Ledger) -> str:
     """Return the host of the UDP relay, which runs on the hub's machine."""
     hubs = ledger.trust.hubs if ledger.trust else ()

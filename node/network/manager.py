@@ -161,7 +161,7 @@ class NetworkManager:
             return []
         return await asyncio.to_thread(self._overlay.tunnel_status)
 
-    def tunnel_addresses(self) -> dict[str, tuple[str, str]]:
+    def tunnel_addresses(self) -> dict[str, tuple[str, ...]]:
         return self._overlay.tunnel_addresses() if self._overlay else {}
 
     def container_info(self, container: str) -> ContainerNetwork:

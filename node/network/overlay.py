@@ -190,11 +190,11 @@ class OverlayNetwork:
         source = peers.device_address(numbers[ledger.me])
         return source, peers.tunnel_probe_targets(numbers, self._mesh.view)
 
-    def tunnel_addresses(self) -> dict[str, tuple[str, str]]:
-        """Return the addresses at both ends of each online neighbour's tunnel, if it is needed."""
+    def tunnel_addresses(self) -> dict[str, tuple[str, ...]]:
+        """Return the tunnels in use: this end's address, and those of which one must answer."""
         source, _ = self.probe_addresses()
         numbers = peers.device_subnet_numbers(self._agent.ledger.plan)
-        return {
+        return gateways.tunnel_addresses(self._agent.ledger) | {
             each.name: (source, peers.device_address(numbers[each.device]))
             for each in self._mesh.view.peers.values()
             if source and each.state == "alive" and each.device in numbers

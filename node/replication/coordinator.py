@@ -299,10 +299,10 @@ class DataCoordinator(Struct, kw_only=True):
         )
         return tuple(filter(None, statuses))
 
-    def check_syncs(self, *, may_have_old_primary: bool) -> dict[str, bool]:
+    def check_syncs(self, *, may_have_old_primary: bool, can_wait: bool) -> dict[str, bool]:
         """Return whether each unit that should sync does so, by the name of its first volume."""
         return {
-            inputs.volume_name: self._syncs.is_working(inputs, self.loop.clock())
+            inputs.volume_name: self._syncs.is_working(inputs, self.loop.clock(), can_wait=can_wait)
             for inputs in self.inputs.values()
             if sync_health.expects_sync(inputs, may_have_old_primary=may_have_old_primary)
         }

@@ -11,28 +11,48 @@ from node.replication.orders import Order, OrderResult, ReceiveOrder, SendOrder
 TRIAL_SYNC_INTERVAL = 20.0
 """The most seconds between syncs to a standby in a downtime, as its upgrade trial may await one."""
 LONG_SYNC = 60.0
-"""Seconds after which a running sync counts as working: a large volume may outlast the trial."""
+"""Seconds after which a running sync may count as working: a large volume can outlast a trial."""
 
 
 class SyncHealth(Struct):
     """When each unit's running sync began, and when its last one succeeded."""
 
     _began_at: dict[str, float] = field(default_factory=dict)
+    """A sync includes the passes that precede its snapshot."""
+    _running: set[str] = field(default_factory=set)
     _succeeded_at: dict[str, float] = field(default_factory=dict)
+    _failed_late: set[str] = field(default_factory=set)
+    """The units with a long sync that has failed since their last success."""
 
     def begin(self, unit_id: str, order: Order, now: float) -> None:
         if isinstance(order, ReceiveOrder) or (isinstance(order, SendOrder) and not order.local):
-            self._began_at[unit_id] = now
+            self._began_at.setdefault(unit_id, now)
+            self._running.add(unit_id)
 
     def finish(self, unit_id: str, result: OrderResult, now: float) -> None:
-        was_sync = self._began_at.pop(unit_id, None) is not None
-        if was_sync and result.taken_at is not None and not result.problem:
+        if unit_id not in self._running:
+            return
+        self._running.remove(unit_id)
+        is_long = now - self._began_at[unit_id] >= LONG_SYNC
+        if result.problem:
+            if is_long:
+                self._failed_late.add(unit_id)
+        elif result.taken_at is not None:
             self._succeeded_at[unit_id] = now
+            self._failed_late.discard(unit_id)
+        elif is_long:
+            return  # the next pass continues it
+        del self._began_at[unit_id]
 
-    def is_working(self, inputs: UnitInput, now: float) -> bool:
+    def is_working(self, inputs: UnitInput, now: float, *, can_wait: bool) -> bool:
+        """Return whether a unit syncs. While a trial ``can_wait``, one sync must have finished."""
+        unit_id = inputs.unit.id
         limit = inputs.settings.lag_limit if inputs.settings else 0.0
-        is_recent = now - self._succeeded_at.get(inputs.unit.id, -math.inf) <= limit
-        return is_recent or now - self._began_at.get(inputs.unit.id, now) >= LONG_SYNC
+        if now - self._succeeded_at.get(unit_id, -math.inf) <= limit:
+            return True
+        if unit_id in self._failed_late or (can_wait and unit_id not in self._succeeded_at):
+            return False
+        return now - self._began_at.get(unit_id, now) >= LONG_SYNC
 
 
 def expects_sync(inputs: UnitInput, *, may_have_old_primary: bool) -> bool:

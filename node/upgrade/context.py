@@ -29,7 +29,7 @@ class UpgradeContext(Struct, frozen=True, kw_only=True):
     statuses: Callable[[], tuple[ReplicaStatus, ...]]
     neighbours: Callable[[], int]
     """Returns how many neighbours are alive."""
-    tunnels: Callable[[], dict[str, tuple[str, str]]]
+    tunnels: Callable[[], dict[str, tuple[str, ...]]]
     """Returns `OverlayNetwork.tunnel_addresses`."""
     replication: Callable[[], "ReplicationService | None"]
     is_hub_proxy: Callable[[], bool]

@@ -36,7 +36,7 @@ class Health(Struct, frozen=True, kw_only=True):
     faults: dict[str, str] | None = None
     """Kind → summary of each capability that it lacks. None if Tutti 0.3.0 wrote the file."""
     tunnels: dict[str, bool] = {}
-    """Online neighbour → whether it answers through its tunnel. Empty before Tutti 0.5.0."""
+    """Online neighbour, or any other site → whether its tunnel works. Empty before Tutti 0.5.0."""
     syncs: dict[str, bool] = {}
     """Replicated volume → whether it syncs with an online neighbour. Empty likewise."""
 

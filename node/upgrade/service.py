@@ -39,6 +39,8 @@ SETTLE_TIME = 30.0
 """Seconds after the daemon's start in which its health would be too low a baseline."""
 TUNNEL_SILENCE_MAX = 20.0
 """Seconds for which a tunnel may not answer, so that a lossy LAN fails no trial."""
+DEADLINE_MARGIN = 120.0
+"""Seconds of a trial that the wait for a long sync leaves unused, as the daemon starts late."""
 STAGED_STATES = frozenset({UpgradeState.READY, UpgradeState.WAITING})
 
 
@@ -285,8 +287,9 @@ class UpgradeService(OptionalService):
                 self._answered_at[neighbour] = self._context.clock()
 
         async with asyncio.TaskGroup() as tasks:
-            for neighbour, addresses in self._context.tunnels().items():
-                tasks.create_task(probe(neighbour, *addresses))
+            for neighbour, (source, *targets) in self._context.tunnels().items():
+                for target in targets:
+                    tasks.create_task(probe(neighbour, source, target))
 
     def _has_answered(self, neighbour: str) -> bool:
         answered_at = self._answered_at.get(neighbour)
@@ -317,6 +320,13 @@ class UpgradeService(OptionalService):
         await self._context.downloader().check(release or record.running)
         self._can_download = True
 
+    def _can_wait_for_sync(self) -> bool:
+        """Return whether a trial has the time to see how a running sync ends."""
+        record = self._record
+        elapsed = self._context.clock() - (0.0 if self._reboots else self._started_at)
+        spare = record.deadline - record.healthy_for - DEADLINE_MARGIN
+        return record.phase == "trial" and elapsed < spare
+
     def _health(self, *, may_have_old_primary: bool = False) -> Health:
         context = self._context
         agent = self._context.agent
@@ -333,7 +343,9 @@ class UpgradeService(OptionalService):
         lost = self._lost_capabilities() if self._record.baseline.faults is None else {}
         syncs = {}
         if replication := context.replication():
-            syncs = replication.coordinator.check_syncs(may_have_old_primary=may_have_old_primary)
+            syncs = replication.coordinator.check_syncs(
+                may_have_old_primary=may_have_old_primary, can_wait=self._can_wait_for_sync()
+            )
         return Health(
             pid=os.getpid(),
             written_at=context.clock(),

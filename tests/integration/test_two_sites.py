@@ -1,5 +1,7 @@
 """Calls between two sites behind NAT routers, through the hub's UDP relay."""
 
+import re
+import sys
 from collections.abc import Iterator
 
 import pytest
@@ -67,6 +69,16 @@ def test_a_service_is_called_from_another_site(lab: Lab) -> None:
     """It works from the site gateway and from its neighbours."""
     for node in (*B, *A):
         wait(lambda n=node: response(lab, n, "daily", "http://db/") == DB, f"{node}: db")
+
+
+def test_gateways_answer_the_probe_of_the_upgrade_gate(lab: Lab) -> None:
+    addresses = [
+        re.findall(r"wgt\S+ +inet ([\d.]+)", lab.run(e, "ip -o addr")) for e in (A[0], B[0])
+    ]
+    (source,), (target,) = addresses
+    probe = f"asyncio.run(wireguard.probe({source!r}, {target!r}))"
+    code = f"import asyncio; from node.network import wireguard; print({probe})"
+    wait(lambda: "True" in lab.run(A[0], f'{sys.executable} -c "{code}"'), "an answer")
 
 
 def test_events_report_the_site_link(lab: Lab) -> None:

@@ -61,3 +61,39 @@ def test_a_downgrade_does_not_start_if_it_cannot_read_a_replicas_revision(copies
         simulation.run(100)
         assert simulation.hub.state.upgrade_plan.progress.devices[0].state == state
         assert (node.updater.installer.running == older) == (state == "committed")
+
+
+@pytest.mark.parametrize(
+    ("seconds", "fails", "phase"),
+    [(100, True, "failed"), (100, False, "committed"), (1000, False, "committed")],
+)
+def test_a_trial_waits_for_the_result_of_a_long_sync(monkeypatch, seconds, fails, phase):
+    new = release("package")
+    workloads = database(every=500.0).workloads
+    scenario = Scenario(seed=1, sites={"a": 2}, deployments={"db": workloads}, duration=0)
+    waves = (Wave(nodes=("n1",)), Wave(share=10_000))
+    rollout = builders.rollout(waves=waves, healthy_for=10.0, progress_deadline=260.0)
+    upgrade = builders.upgrade(fleet=fleet.FLEET_NAME, rollout=rollout, releases=(new,))
+    start = SimDriver.start
+
+    def start_slowly(driver, unit, order):
+        def end():
+            if node.updater.installer.running != new:
+                return
+            if fails:
+                driver.finish(unit, OrderResult(problem="invalid message", is_remote=True))
+            else:
+                start(driver, unit, order)
+
+        if node.updater.installer.running == new and isinstance(order, SendOrder):
+            simulation.kernel.after(seconds, end)
+        else:
+            start(driver, unit, order)
+
+    monkeypatch.setattr(SimDriver, "start", start_slowly)
+    with simulation_with_files(scenario) as simulation:
+        node = simulation.nodes["n1"]
+        node.install_updater("package")
+        assert not simulation.run(40).hub.submit(fleet.sign_as_operator(upgrade))
+        simulation.run(340)
+        assert node.exchange.read_record().phase == phase

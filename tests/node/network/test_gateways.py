@@ -20,6 +20,10 @@ DEPLOYMENTS = [
 
 def routes_via(local_gateway, relay=""):
     """Return this device's routes when ``local_gateway`` is its site's gateway."""
+    return gateways.gateway_routes(ledger_via(local_gateway, relay))
+
+
+def ledger_via(local_gateway, relay=""):
     gateway = Door(
         site="b",
         by=local_gateway.id,
@@ -31,10 +35,17 @@ def routes_via(local_gateway, relay=""):
         welcome=("till/log",),
     )
     plan = replace(a.plan(ME, NEIGHBOUR), doors=(gateway,))
+    members = (replace(each, number=1 if each.device == ME.id else 2) for each in plan.members)
+    plan = replace(plan, members=tuple(members))
     known = (*a.enrolled(ME, NEIGHBOUR, FAR), *map(a.signed, DEPLOYMENTS))
     ledger = a.ledger_of(known, me=ME.id)
     ledger.others[type(plan)] = {plan.site: plan}
-    return gateways.gateway_routes(ledger)
+    return ledger
+
+
+def test_only_the_gateway_probes_the_other_site_in_an_upgrade():
+    assert [*gateways.tunnel_addresses(ledger_via(ME)).values()] == [("240.0.1.1", "240.1.2.1")]
+    assert not gateways.tunnel_addresses(ledger_via(NEIGHBOUR))
 
 
 def test_gateway_tunnels_to_the_remote_gateway_through_the_relay():

@@ -106,6 +106,21 @@ def test_one_dead_tunnel_fails_the_gate_if_it_worked_before(device: ScriptedUpgr
     assert verdict(device) is None
 
 
+def test_a_gateway_must_still_reach_one_other_site(device: ScriptedUpgrade, monkeypatch):
+    answering = {"b", "c"}
+    monkeypatch.setattr(SimServices, "_tunnel_addresses", lambda _: {"sites": ("a", "b", "c")})
+    monkeypatch.setattr(wireguard, "probe", AsyncMock(side_effect=lambda _, to: to in answering))
+    start_trial(device)
+    answering.remove("b")
+    device.restart()
+    assert verdict(device) is None
+    answering.clear()
+    device.wait(10)
+    record = health_gate.after_rollback(device.exchange.read_record(), verdict(device))
+    assert record.phase == "control"
+    assert health_gate.after_control(record, is_old_release_healthy=False).phase == "idle"
+
+
 def test_a_full_disk_without_a_reserve_holds_back_the_reboot(device: ScriptedUpgrade):
     device.change_record(system="shop")
     device.agent.problems.report("disk-reserve-empty", "no reserve", "")
