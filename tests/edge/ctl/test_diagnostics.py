@@ -8,6 +8,7 @@ from edge.api.alerts import AlertRow
 from edge.api.hub import Event, HubStorage
 from edge.api.nodes import FactsRow, NodeRow, ReplicaRow, Replicas
 from edge.ctl import diagnostics
+from edge.documents import schemas
 from edge.health import FleetRows
 from edge.model import MIB
 from edge.services import site_dns
@@ -369,3 +370,16 @@ def test_is_quiet_about_an_outage_alert_that_outlasts_its_cause():
     alert = Alert(id="a", kind="workload-down", text="down", began_at=1, joined_at=1)
     assert issues(alerts=(alert.row,))
     assert not issues(alerts=(replace(alert, is_resolving=True).row,))
+
+
+@pytest.mark.parametrize("is_old", [True, False])
+def test_names_the_old_device_that_limits_the_failover_of_a_second_replica(is_old):
+    workload = a.workload("web", every="site", replicas=2, failover="strict")
+    joined = node(name="n2", schema=schemas.SITE_SCHEMA - is_old, approved=True)
+    results = issues(
+        nodes=(node(), joined),
+        replicas=(replica(replica="web~home.2", slot="web/web~home.2"),),
+        ledger=ledger(a.deployment("web", workloads=(workload,))),
+    )
+    warnings = [each.text for each in results if "edgectl upgrade" in each.advice]
+    assert any("web~home.2" in each and "n2" in each for each in warnings) == is_old
