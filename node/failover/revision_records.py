@@ -74,9 +74,10 @@ def confirmed(record: RevisionRecord, entry: PlanSlot) -> RevisionRecord:
 
 def encode_gossip(records: Mapping[str, RevisionRecord]) -> dict[str, bytes]:
     """Return gossip entries with as many of the records as fit, in their order."""
-    chunks: list[RecordsByHash] = []
+    chunks: list[dict[int, tuple[int, ...]]] = []
     for slot, record in records.items():
-        entry = {replica_hash(slot): record}
+        fields = msgspec.structs.astuple(record)
+        entry = {replica_hash(slot): fields if record.pinned else fields[:-1]}
         if chunks and len(msgspec.msgpack.encode(chunks[-1] | entry)) <= GOSSIP_BODY_MAX:
             chunks[-1] |= entry
         else:
