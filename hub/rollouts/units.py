@@ -23,6 +23,7 @@ from edge.documents import Control, Deployment, SiteStop, schemas
 from edge.model import Failure, ReplicaPlace, ReplicaStatus
 from edge.names import NodeName, Slot, deployment_of, parts_of, site_and_number, workload_of
 from edge.placement import Unplaced
+from edge.placement.colocation import colocated_workloads
 from edge.placement.ports import any_conflict
 from edge.placement.renames import strict_predecessors
 from edge.placement.replica_revisions import RevisionsByKey, replica_spec
@@ -252,7 +253,7 @@ def _unit(
         reconnect_by=device.reconnect_by,
         presence_since=device.presence_since,
         has_replaced=status is None and _has_removed_replica(newest, snapshot, source),
-        can_roll_back=_can_roll_back(spec, slot, device),
+        can_roll_back=_can_roll_back(spec, slot, device, is_new=not (running or assigned)),
         reason=failure.reason if failure else status.reason if status else "",
         log=failure.sealed_log if failure else None,
     )
@@ -398,16 +399,20 @@ def _source(
     return holder, nodes[holder]
 
 
-def _can_roll_back(spec: RolloutSpec, slot: Slot, status: DeviceStatus) -> bool:
+def _can_roll_back(spec: RolloutSpec, slot: Slot, status: DeviceStatus, *, is_new: bool) -> bool:
     """Return whether the previous revision has this replica and may run on the device.
 
-    If the hub has lost that revision, the answer is yes, because devices keep it on disk.
+    If the hub has lost that revision, the answer is yes, because devices keep it on disk. A missing
+    value rules out only a new replica, because a device removes none for that reason.
     """
     before = spec.previous
     if before is None:
         return True
     workload = moves.find_replica_spec({before.name: before}, slot)
-    return workload is not None and moves.workload_matches_device(workload, status)
+    if workload is None or not moves.workload_matches_device(workload, status):
+        return False
+    group = colocated_workloads(*workload)
+    return not (is_new and any(substitution.missing_value(each, status) for each in group))
 
 
 def _reported(status: DeviceStatus | None) -> _Reported:

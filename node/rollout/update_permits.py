@@ -274,10 +274,11 @@ class UpdatePermits(Struct, kw_only=True):
     def _next_slot(self, name: str, inputs: UpdatePermitInput) -> Slot | None:
         """Return the next replica of a deployment to update.
 
-        Failing replicas go first, because they would block the others.
+        Failing replicas go first, and then those that cannot start: both would block the others.
         """
         broken = {slot for slot, each in inputs.replicas.items() if each.is_broken}
-        for slot in sorted(self._wants, key=lambda each: (each not in broken, each)):
+        down = {slot for slot, e in inputs.replicas.items() if not (e.is_up_to_date or e.is_exempt)}
+        for slot in sorted(self._wants, key=lambda e: (e not in broken, e not in down, e)):
             version = self._wants[slot]
             replica = inputs.replicas.get(slot)
             is_free = slot not in self._granted and slot not in self._not_before

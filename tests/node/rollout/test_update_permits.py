@@ -246,3 +246,10 @@ def test_failed_new_unchanged_and_unlimited_slots_need_no_permit() -> None:
     assert not needs_update_permit(change(3, 3))
     for newest in (None, plain, first):
         assert not needs_update_permit(change(3, 2, newest=newest))
+
+
+def test_replica_that_cannot_start_is_updated_before_a_healthy_one() -> None:
+    permits = new_permits()
+    permits.set_pending_updates({API: NEW, WEB: NEW})
+    inputs = permit_input({API: replica(), WEB: replica(serves=0)})
+    assert permits.step(inputs, [], NOW).granted == {WEB: NEW}
