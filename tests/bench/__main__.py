@@ -40,7 +40,7 @@ BENCHES = {
     "shops": "duration of edgectl plan and of generating secrets for 50 and 500 shops",
     "apply": "duration of edgectl apply for 100 unchanged manifests",
     "hub": "hub CPU and memory with 1,000 devices and 50 wall displays",
-    "scale": "enrolment, deploys, listings and restarts with up to 10,000 devices",
+    "scale": "rollouts, listings, restarts and reconnection storms with up to 10,000 devices",
     "telemetry": "cost of application metrics for the hub and a device, and their pages",
     "hubs": "recovery time and data loss when the leader hub fails",
     "site": "enrolment and first deploy for a site of 250 devices",

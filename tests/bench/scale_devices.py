@@ -117,6 +117,9 @@ class Device:
         self._later(RNG.uniform(0, LAN_PROFILE.report_every), self._report_periodically)
         await self._line.run(RNG, handshakes)
 
+    def drop_connection(self) -> None:
+        self._line.drop_connection()
+
     def workloads(self, version: int) -> dict[str, Workload]:
         """Return the received workload of each replica that is assigned this revision."""
         return {
@@ -225,14 +228,18 @@ class SimulatedFleet:
         names = (f"{role}-{n}" if role else f"n{n}" for n, (_, role) in enumerate(self._groups))
         self.devices = [Device(name, opened.trusted_keys, tally) for name in names]
 
-    def join(self, stage: FakeDeviceRunner) -> None:
+    def join(self, stage: FakeDeviceRunner, handshakes_max: int = HANDSHAKES) -> None:
         """Enrol all devices and start their connections."""
         vouchers = (self._vouchers[each] for each in self._groups)
-        handshakes = asyncio.Semaphore(HANDSHAKES)
+        handshakes = asyncio.Semaphore(handshakes_max)
         with ThreadPoolExecutor(ENROLMENTS) as pool:
             all_settings = pool.map(Device.enrol, self.devices, vouchers, repeat(self._key))
             for device, settings in zip(self.devices, all_settings, strict=True):
                 stage.perform(device.run(settings, handshakes))
+
+    def drop_connections(self) -> None:
+        for device in self.devices:
+            device.drop_connection()
 
     def is_whole(self) -> bool:
         """Return whether every device knows all its peers."""

@@ -5,6 +5,7 @@ Ten thousand of these share the CPUs with the hub under test. They time out, pin
 """
 
 import asyncio
+import math
 import socket
 import ssl
 from collections import Counter
@@ -42,25 +43,32 @@ class LightMqttClient:
         self._answered, self._ended = asyncio.Event(), asyncio.Event()
         self._in = self._out = b""
         self._number = 0
+        self._connected_at = math.inf
         self._timer: asyncio.TimerHandle | None = None
 
     async def run(self, rng: Random, handshakes: asyncio.Semaphore) -> None:
         """Connect and keep reconnecting until cancelled.
 
-        The semaphore limits concurrent handshakes: thousands on one CPU would all time out.
+        The semaphore limits concurrent handshakes, which all share one CPU here.
         """
         pause = self._settings.retry_first
         while True:
+            self._connected_at = math.inf
             try:
                 with suppress(OSError):
                     async with handshakes:
                         await self._connect()
                     await self._ended.wait()
-                pause = self._settings.retry_first if self.is_up else pause
             finally:
                 self._close()
+            if self._loop.time() - self._connected_at > self._settings.retry_last:
+                pause = self._settings.retry_first
             await asyncio.sleep(pause * rng.uniform(0.5, 1.0))
             pause = min(pause * 2, self._settings.retry_last)
+
+    def drop_connection(self) -> None:
+        """Close the connection without a DISCONNECT packet. Any thread may call this."""
+        self._loop.call_soon_threadsafe(self._end)
 
     def subscribe(self, topics: tuple[str, ...]) -> None:
         """Subscribe to topics with QoS 1."""
@@ -153,6 +161,7 @@ class LightMqttClient:
     def _handle_packet(self, first: int, body: bytes) -> None:
         if first == CONNACK and not body[1]:
             self.is_up = True
+            self._connected_at = self._loop.time()
             self._answered.set()
             self._tally.update(("connected", "connections"))
             self._after(self._settings.keepalive, self._ping)
