@@ -13,7 +13,7 @@ from edge.api.upgrades import UpgradeProgress
 from edge.ctl.fleet import countersigning, device_rows
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
-from edge.ctl.hub import http_client
+from edge.ctl.hub import http_client, paths
 from edge.ctl.rollout import current_revision
 from edge.ctl.secrets import eligibility, recipients, sealed
 from edge.ctl.secrets.eligibility import SecretEligibility
@@ -38,9 +38,11 @@ def collect_rows(fleet: Fleet) -> FleetRows:
     status = hub.get_hub_status()
     rows = fleet.snapshot.status()
     listed = hub.list_deployments_if_changed("", 0.0)[0] or ()
+    if listed:
+        hub.read_ahead(paths.rollout_path(listed[0].name))
     devices = eligibility.load_eligibility(fleet, rows, lambda _: False)
-    effective, previous = current_revision.fetch_all_running(fleet, rows.replicas)
     rollouts = tuple(_rollouts(fleet, listed))
+    effective, previous = current_revision.fetch_all_running(fleet, rows.replicas, rollouts)
     review = countersigning.complete_review(fleet)
     now = hub.get_hub_time() or fleet.now()
     return FleetRows(
@@ -66,7 +68,7 @@ def collect_rows(fleet: Fleet) -> FleetRows:
         ),
         detached=left_behind.unused_image_volumes(
             effective,
-            device_rows.scheduler_views(rows.nodes, ledger),
+            devices.placement.nodes,
             {row.slot for row in rows.replicas if row.wanted},
         ),
         events=hub.last_events(),

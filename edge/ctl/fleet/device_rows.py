@@ -85,6 +85,9 @@ def volumes_of_moved_replicas(
 
     ``effective`` replaces the newest revisions, which may have been rolled back.
     """
+    node_rows = tuple(node_rows)
+    if not any(row.volumes for row in node_rows):
+        return ()
     by_term = sorted(replicas, key=lambda row: row.term)  # two during a handover
     views = scheduler_views(node_rows, ledger)
     return find_left_behind_volumes(effective or ledger.deployments, views, _assigned(by_term))

@@ -34,11 +34,13 @@ class CurrentRevision(Struct, frozen=True, kw_only=True):
         return self.rollout is None or self.rollout.phase == "done"
 
 
-def fetch_current(fleet: Fleet, newest: Deployment) -> CurrentRevision:
-    """Ask the hub how the rollout of a verified revision went."""
+def fetch_current(
+    fleet: Fleet, newest: Deployment, rollout: RolloutRow | None = None
+) -> CurrentRevision:
+    """Ask the hub how the rollout of a verified revision went, unless ``rollout`` is given."""
     if not outcome.has_staged_rollout(newest):
         return CurrentRevision(newest=newest, effective=newest)
-    rollout = fleet.hub.get_rollout_with_encrypted_logs(newest.name)
+    rollout = rollout or fleet.hub.get_rollout_with_encrypted_logs(newest.name)
     effective = newest
     if rollout and rollout.phase in rollout_status.ROLLBACK_PHASES:
         rows = fleet.hub.revisions(newest.name)
@@ -47,10 +49,13 @@ def fetch_current(fleet: Fleet, newest: Deployment) -> CurrentRevision:
 
 
 def fetch_running(
-    fleet: Fleet, newest: Deployment, replicas: Sequence[ReplicaRow]
+    fleet: Fleet,
+    newest: Deployment,
+    replicas: Sequence[ReplicaRow],
+    rollout: RolloutRow | None = None,
 ) -> tuple[Deployment, ...]:
     """Return the effective revision, and then the old one if a rollout has yet to replace it."""
-    current = fetch_current(fleet, newest)
+    current = fetch_current(fleet, newest, rollout)
     if current.is_rolled_back:
         return (current.effective,)
     assigned = (row for row in replicas if row.wanted)
@@ -58,17 +63,19 @@ def fetch_running(
 
 
 def fetch_all_running(
-    fleet: Fleet, replicas: Sequence[ReplicaRow]
+    fleet: Fleet, replicas: Sequence[ReplicaRow], rollouts: Sequence[RolloutRow] = ()
 ) -> tuple[dict[str, Deployment], dict[str, Deployment]]:
     """Return the effective revisions, and the old ones of unfinished rollouts, by deployment.
 
     This is for reports, so the newest revision stands in for one that cannot be loaded.
+    ``rollouts`` are those that the caller has fetched already.
     """
     effective = dict(fleet.ledger.deployments)
     previous = {}
+    fetched = {each.name: each for each in rollouts}
     for name, newest in tuple(effective.items()):
         with suppress(RequestError, TrustError):
-            effective[name], *older = fetch_running(fleet, newest, replicas)
+            effective[name], *older = fetch_running(fleet, newest, replicas, fetched.get(name))
             if older:
                 previous[name] = older[0]
     return effective, previous
