@@ -128,10 +128,14 @@ def connectivity_by_device(
 ) -> dict[NodeName, Connectivity]:
     """Return the connectivity of every device, by name."""
     sites: dict[str, _Site] = defaultdict(_Site)
-    for status in statuses.values():
-        if not status.is_revoked:
-            sites[status.site].devices[status.device] = status
     by_name: dict[NodeName, Connectivity] = {}
+    members = [each for each in statuses.values() if not each.is_revoked]
+    troubled = {e.site for e in members if not e.is_reporting or (e.latest and e.latest.suspects)}
+    for status in members:
+        if status.site in troubled:
+            sites[status.site].devices[status.device] = status
+        else:
+            by_name[status.name] = CONNECTED
     for site in sites.values():
         _collect_observations(site)
         _exclude_dead(site, now)

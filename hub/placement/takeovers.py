@@ -93,6 +93,8 @@ def reported_failovers(
     update that ends its failover counts only once one of the ``others`` reports it.
     """
     for replica in report.replicas:
+        if "@" in replica.slot:  # it is tied to its device
+            continue
         owner = owners.get(Slot(replica.slot))
         known_term = owner.term if owner else 0
         is_newer = known_term < replica.term <= known_term + VERSION_JUMP_MAX

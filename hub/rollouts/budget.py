@@ -34,7 +34,7 @@ from edge.rollout import strategies, waves, windows
 from edge.rollout.admission import Admission
 from edge.rollout.shapes import Rollout
 from edge.rollout.waves import lot
-from hub.rollouts.models import RolloutInput, RolloutProgress, RolloutReplica, RolloutScope
+from hub.rollouts.models import RolloutInput, RolloutReplica, RolloutScope
 from hub.rollouts.workload_canaries import WorkloadCanaries
 
 
@@ -248,13 +248,14 @@ def _select(
     may_repair = {slot for unit in down for slot in (unit.slot, *unit.needs)}
     starting: set[str] = set()
     canaries = WorkloadCanaries(inputs)
+    ignored = inputs.memory.ignored_replica_ids
     is_first = True
     for units in _update_groups(scope, candidates):
         members = {each.slot for each in units}
         needed = {slot for each in units for slot in each.needs} - members - starting
         if not needed.isdisjoint(awaited) or any(map(canaries.must_wait, units)):
             continue
-        counted = [each for each in units if not _is_exempt(inputs.memory, each)]
+        counted = [each for each in units if not _is_exempt(each, ignored)]
         # Replicas that are already down cost nothing, or unhealthy ones would wait for ever.
         costs = sum(each.slot not in unavailable for each in counted)
         is_repair = not members.isdisjoint(may_repair)
@@ -307,9 +308,9 @@ def _admission(inputs: RolloutInput, usage: _BudgetUsage, down: set[str]) -> Adm
     return admission
 
 
-def _is_exempt(memory: RolloutProgress, unit: RolloutReplica) -> bool:
+def _is_exempt(unit: RolloutReplica, ignored: Collection[str]) -> bool:
     stops_nothing = unit.is_first_start_on_device or unit.unverified == UNVERIFIED_STOPPED
-    return stops_nothing or unit.slot in memory.ignored_replica_ids
+    return stops_nothing or unit.slot in ignored
 
 
 def _order(scope: RolloutScope, unit: RolloutReplica) -> tuple[int, bool, int, str, int, str]:

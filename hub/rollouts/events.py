@@ -30,7 +30,7 @@ def blocked_rollout_events(
     for name, evidence in sorted(after.items()):
         previous = before.get(name)
         reported = previous.stranded if previous and previous.version == evidence.version else ()
-        new = [node for node in evidence.stranded if node not in reported]
+        new = sorted(set(evidence.stranded).difference(reported))
         if new:
             yield name, _blocked_text(rollouts[name], join_truncated(new))
 

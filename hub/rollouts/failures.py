@@ -60,10 +60,11 @@ def analyse_failures(inputs: RolloutInput) -> FailureAnalysis:
     analysis = FailureAnalysis(memory=_refresh_memory(inputs.scope, inputs.memory))
     units = inputs.scope.units
     working = {workload_of(e.slot) for e in units if e.is_required and e.online and not e.bad}
+    harmless = frozenset(analysis.memory.harmless)
+    ignored = analysis.memory.ignored_replica_ids
     for unit in (each for each in units if each.bad):
         is_fatal = unit.is_required and unit.online and workload_of(unit.slot) not in working
-        memory = analysis.memory
-        if unit.slot not in (memory.harmless if is_fatal else memory.ignored_replica_ids):
+        if unit.slot not in (harmless if is_fatal else ignored):
             analysis = _add_failure(analysis, inputs, unit)
     return analysis
 

@@ -389,9 +389,11 @@ def _needed_proofs(
     rolls_back = bool(running - assigned) or name in _rollbacks_with_data(sources, status)
     if assignment and assignment.ahead:  # an earlier offline bundle may have updated the device
         rolls_back = True
+    failures = selected.bad if rolls_back else ()
+    if not updates:
+        return failures
     wave = wave_of(name, sources.rollouts[name].spec.rollout, status.name, status.site)
-    wave_proofs = selected.waves.get(wave, ()) if updates else ()
-    return (*wave_proofs, *(selected.bad if rolls_back else ()))
+    return (*selected.waves.get(wave, ()), *failures)
 
 
 def _slots_on_new_revision(
