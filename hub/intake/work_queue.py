@@ -142,7 +142,7 @@ class WorkQueue(Struct):
 
 
 class ChangeNotifier:
-    """Wakes long-polling API requests whenever the hub's state may have changed."""
+    """Wakes waiters, such as long polls, whenever the hub's state may have changed."""
 
     def __init__(self) -> None:
         self._next = asyncio.Event()

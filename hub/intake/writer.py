@@ -105,6 +105,8 @@ class StateWriter:
         self.backlog = WriteBuffer()
         self.queue = WorkQueue()
         self.changes = ChangeNotifier()
+        self.document_changes = ChangeNotifier()
+        """Like `changes`, but only for signed documents other than reports and timestamps."""
         self.alerts = Alerts()
         """The current alerts, as last evaluated by `hub.alerts`."""
         self.site_alerts: dict[str, Alerts] = {}
@@ -390,6 +392,7 @@ class StateWriter:
         self._meta = dict(stored.meta)
         self._is_stale = False
         self._reload_time = self.clock() - started
+        self.document_changes.notify()
         # Rollout states are only rebuilt by the next decision.
         self.queue.decision_due.set()
 
@@ -521,6 +524,7 @@ class StateWriter:
             self._publish_signed([each.document for each in signed])
         if signed or accepted:
             self.changes.notify()
+            self.document_changes.notify()
 
     def _publish_signed(self, documents: Sequence[Document]) -> None:
         self.queue.publish(*(each.node for each in documents if isinstance(each, Assignment)))

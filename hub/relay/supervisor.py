@@ -32,7 +32,7 @@ def gateway_keys_by_port(ledger: Ledger) -> dict[int, tuple[str, str]]:
 async def run(writer: StateWriter, log: Callable[[str], None]) -> None:
     """Run the UDP relay once a site has a gateway, and keep its ports up to date."""
     while True:
-        latest = writer.changes.next_change_event()
+        latest = writer.document_changes.next_change_event()
         if not gateway_keys_by_port(writer.state.ledger):
             await latest.wait()
             continue
@@ -62,7 +62,7 @@ async def _send_ports(writer: StateWriter, stdin: asyncio.StreamWriter) -> None:
     """Send the port table to the relay whenever it changes."""
     before: Mapping[int, tuple[str, str]] = {}
     while True:
-        latest = writer.changes.next_change_event()
+        latest = writer.document_changes.next_change_event()
         ports = gateway_keys_by_port(writer.state.ledger)
         if ports != before:
             stdin.write(msgspec.json.encode(ports) + b"\n")
