@@ -39,7 +39,6 @@ from tests.bench.hub import write_metrics_history
 from tests.bench.measure import BenchFailed, Measurement, Report, Target
 from tests.bench.scale_devices import HANDSHAKES, SimulatedFleet
 from tests.support import fake_devices, hubs, registries
-from tests.support.fake_devices import FakeDeviceRunner
 from tests.support.hubs import Site
 
 LIMIT = {
