@@ -120,16 +120,25 @@ def assigned_candidates(
         is_outdated = place.term < current.term and place.version < current.version
         if is_outdated and not rules.device.rollout_gates.has_revision_failed(newest):
             return (current_candidate(current),)  # the hub has yet to learn of the takeover
-    elif place.version == recorded_revision(place.slot, rules) and _may_continue(place, rules):
+        return (candidate,)
+    if place.version == recorded_revision(place.slot, rules) and _may_continue(place, rules):
         return (replace(candidate, is_admitted=True),)
-    elif place.term > 1 and place.slot in rules.device.planned:
-        # The hub may know of a revision whose record has not reached this device, for example
-        # because the device is new.
-        fallback = replace(place, version=newest.fallback)
-        if is_superseded(place.version, newest):
-            return candidate, Candidate(fallback, "assignment")
-        return candidate, Candidate(fallback, "fallback")
-    return (candidate,)
+    return candidate, *_arrival_fallbacks(place, rules)
+
+
+def _arrival_fallbacks(place: ReplicaPlace, rules: PlacementRules) -> Candidates:
+    """Return what an arriving replica may run if this device refuses the assigned revision.
+
+    A moved replica's record may not have reached this device, or a deploy may have overtaken the
+    assignment. The hub changes neither revision before this device's wave.
+    """
+    newest = rules.deployments[place.deployment]
+    fallback = replace(place, version=newest.fallback)
+    has_moved = place.term > 1 and place.slot in rules.device.planned
+    if not is_superseded(place.version, newest):
+        return (Candidate(fallback, "fallback"),) if has_moved else ()
+    is_usable = rules.allows(fallback) and data_revision(place.slot, rules) <= newest.fallback
+    return (Candidate(fallback, "assignment"),) if has_moved or is_usable else ()
 
 
 def recorded_revision(slot: str, rules: PlacementRules) -> int:
