@@ -102,10 +102,13 @@ def _unit(
     """Return a replica's rollout progress; without a health check, running counts as healthy."""
     is_up = row.revision == version and row.state in WELL and row.healthy
     is_current = row.revision == row.wanted == version and row.node != ""
-    failure = None if row.healthy else failing.get((row.slot, row.node))
+    # A device that missed a revision or a deletion rolls back even without a rollback target.
+    is_rolled_back = 0 < row.revision < row.wanted == version and (row.slot, row.node) in failing
+    failure = None if row.healthy and not is_rolled_back else failing.get((row.slot, row.node))
     is_crash_looping = row.restarts >= MAX_RESTARTS_BEFORE_FAILURE and not row.healthy
     # For a job, the failure report with its log lines follows the state shortly.
     is_refused = row.state == "failed" and not is_job
+    is_failing = is_current and (is_refused or is_crash_looping or failure is not None)
     reason = (failure.reason if failure else "") or row.reason
     unverified = conditions.unverified_code(row) if row.revision == version else ""
     is_stopped = conditions.is_stopped(row)
@@ -120,7 +123,7 @@ def _unit(
         healthy=is_up,
         proved=is_up or is_stopped,
         unverified=conditions.UNVERIFIED_STOPPED if is_stopped else unverified,
-        bad=is_current and (is_refused or is_crash_looping or failure is not None),
+        bad=is_failing or (is_rolled_back and not is_stopped),
         reason=units.format_reason_with_restarts(reason, row.restarts) if not is_up else "",
         log=failure.log if failure else None,
     )

@@ -54,6 +54,13 @@ def test_all_healthy_is_done():
     )
 
 
+def test_fails_if_a_device_has_rolled_back_by_itself():
+    failure = FailureRow(slot="web/web.2", node="n2", reason="exit code 1")
+    result = classify(status(row(1), row(2, revision=1), failures=(failure,)))
+    assert isinstance(result, RolloutFailed)
+    assert failure.reason in result.problem
+
+
 def test_waits_for_a_starting_replica():
     starting = row(2, state="pulling", healthy=False, reason="12 MB")
     assert classify(status(row(1), starting)) == RolloutInProgress()
