@@ -74,6 +74,10 @@ def _deployment_gaps(facts: Facts, newest: Deployment) -> list[Gap]:
     if fallback and "abort" in facts.controls[newest.name, newest.version]:
         return list(_revision_gaps(facts, fallback))
     gaps = list(_revision_gaps(facts, newest))
+    if fallback is None and gaps and facts.has_failed(newest):
+        # A device that missed a revision rolls back to its own, which reports a failed rollout.
+        older = {each.slot for each in facts.running() if each.version < newest.version}
+        gaps = [each.with_halt() if each.subject in older else each for each in gaps]
     if all(map(_is_spare, gaps)) or fallback is None:
         return gaps
     causes = frozenset[Cause]().union(*(e.causes for e in gaps if not _is_spare(e)))
