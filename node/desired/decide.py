@@ -199,7 +199,12 @@ def _missed_update(
         return takeover if oldest > place.version else None
     if takeover.place.version <= present:
         return None
-    return RevisionChoice(place=structs.replace(place, version=takeover.place.version))
+    workload = rules.workload(takeover.place)
+    # Without failover, only the hub places the replica, and no conflict rule would stop this copy.
+    is_pinned = workload is not None and workload.failover == "none"
+    is_lost = is_pinned and candidates[0].source == "current"
+    updated = structs.replace(place, version=takeover.place.version)
+    return RevisionChoice(place=None if is_lost else updated)
 
 
 def choose_takeover(slot: str, term: int, policy: RollbackPolicy) -> RevisionChoice:
