@@ -106,7 +106,7 @@ class Revision(Struct, frozen=True, kw_only=True):
     workloads: Annotated[Counter, doc("number of workloads")] = 0
 
 
-class UnitRow(Struct, frozen=True, kw_only=True):
+class UnitRow(Struct, frozen=True, kw_only=True, gc=False):
     """The rollout status of one replica."""
 
     slot: str

@@ -177,6 +177,11 @@ def encode_capabilities(
 
 def reported_features(entries: Iterable[str]) -> tuple[str, ...]:
     """Return the optional feature names that a device lists in `Report.schemas`."""
+    return _parse_features(tuple(entries))
+
+
+@lru_cache(maxsize=CAPABILITY_CACHE_SIZE)
+def _parse_features(entries: tuple[str, ...]) -> tuple[str, ...]:
     return tuple(e.removeprefix(FEATURE_PREFIX) for e in entries if e.startswith(FEATURE_PREFIX))
 
 

@@ -12,7 +12,7 @@ from edge.api.hub import Event, HubRow, HubStorage
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.api.series import SeriesRow
 from edge.api.upgrades import UpgradeProgress
-from edge.documents import Deployment
+from edge.documents import Deployment, SiteStop
 from edge.health.problems import Problem
 from edge.model import Run, Workload
 from edge.placement.left_behind import LeftBehindVolume
@@ -224,9 +224,14 @@ class FleetRows(Struct, frozen=True, kw_only=True, dict=True):
         devices = self.devices_by_site.get(site, ())
         return [e for e in devices if e.reporting and e.state not in {"dead", "offline"}]
 
+    @cached_property
+    def _stops(self) -> Mapping[str, Mapping[str, SiteStop]]:
+        """The ledger sorts all stops on each access, which is too slow for every replica."""
+        return self.ledger.stops
+
     def is_to_stop(self, row: ReplicaRow) -> bool:
         """Return whether a replica's site has a stop for it, even if its device is unaware."""
-        stop = self.ledger.stops.get(row.deployment, {}).get(row.site)
+        stop = self._stops.get(row.deployment, {}).get(row.site)
         return stop is not None and stop.stops(row.slot)
 
     def may_be_running(self, row: ReplicaRow) -> bool:

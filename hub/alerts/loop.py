@@ -243,7 +243,7 @@ class AlertEvaluator(Struct, kw_only=True):
 
     def _clock_skew(self, node: str) -> float:
         """Return how many seconds a device's clock was ahead in its last metrics."""
-        return -self.writer.history.latest(node).get(CLOCK_OFFSET_METRIC, 0.0)
+        return -self.writer.history.latest_value(node, CLOCK_OFFSET_METRIC, 0.0)
 
 
 async def run_alert_evaluation(writer: StateWriter, folder: Path, log: LogFunction) -> None:

@@ -79,7 +79,10 @@ class RolloutHealthReports(Struct, frozen=True, kw_only=True):
 
 
 class HealthReportSources(Struct, frozen=True, kw_only=True):
-    """The data from which the hub picks the health reports to forward to devices in rollouts."""
+    """The data from which the hub picks the health reports to forward to devices in rollouts.
+
+    It is valid only until the hub's state changes, so do not keep it across an ``await``.
+    """
 
     ledger: Ledger
     cache: DocumentCache
@@ -88,6 +91,14 @@ class HealthReportSources(Struct, frozen=True, kw_only=True):
     """The health reports selected so far, by deployment."""
     reports: Mapping[str, ReceivedReport] = field(default_factory=dict)
     """The latest status report of each device, by device ID."""
+    _digests: dict[str, frozenset[str]] = field(default_factory=dict)
+
+    def forwarded_digests(self, name: str) -> frozenset[str]:
+        """Return the digests of a rollout's selected reports and their enrolment documents."""
+        if name not in self._digests:
+            documents = _documents(self, self.evidence[name].all_health_reports)
+            self._digests[name] = frozenset(each.digest for each in documents)
+        return self._digests[name]
 
 
 class HealthReportsForDevice(Struct, frozen=True, kw_only=True):
@@ -125,10 +136,9 @@ def health_reports_for_device(
     advance = _standby_proofs(sources, standby, status)
     readable = status.filter_readable((*proofs, *advance, *filter(None, [upgrade_proof])))
     needed = [each for each in readable if each.device != status.device]
-    all_proofs = [each for name in names for each in sources.evidence[name].all_health_reports]
     return HealthReportsForDevice(
         documents=(*controls, *_documents(sources, needed)),
-        surplus=frozenset(each.digest for each in _documents(sources, all_proofs)),
+        surplus=frozenset[str]().union(*map(sources.forwarded_digests, names)),
     )
 
 

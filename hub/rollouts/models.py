@@ -30,7 +30,7 @@ Phase = Literal[
 RolloutFinalResult = Literal["", "done", "failed", "aborted"]
 
 
-class RolloutReplica(Struct, frozen=True, kw_only=True):
+class RolloutReplica(Struct, frozen=True, kw_only=True, gc=False):
     """One replica that a rollout updates, on the device where it is scheduled."""
 
     slot: str

@@ -90,7 +90,7 @@ class FleetSnapshot(Struct, frozen=True, kw_only=True):
         return self._runs.get((deployment, version), ())
 
 
-class _Reported(Struct, frozen=True):
+class _Reported(Struct, frozen=True, gc=False):
     statuses: Mapping[str, ReplicaStatus]
     failures: Mapping[tuple[str, int], Failure]
 

@@ -5,6 +5,7 @@ block takes about a tenth of that, because most metrics hardly change.
 """
 
 import struct
+import sys
 import zlib
 from array import array
 from collections.abc import Iterator
@@ -38,7 +39,9 @@ def add_point(
 
     A late value only widens an existing point's range, because devices send the newest first.
     """
-    row = rows.setdefault(key, array("d"))
+    if key not in rows:
+        rows[sys.intern(key)] = array("d")  # most devices have the same keys
+    row = rows[key]
     begins_at = at // RESOLUTION_SECONDS * RESOLUTION_SECONDS
     index = len(row)
     while index and row[index - FIELDS_PER_POINT] > begins_at:

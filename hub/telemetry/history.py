@@ -30,7 +30,7 @@ METRICS_PER_HOUR_MAX = 3 * METRICS_PER_DEVICE_MAX
 """The limit for one hour of history, which also holds the metrics that expired in that hour."""
 
 
-class _CounterSample(Struct, frozen=True):
+class _CounterSample(Struct, frozen=True, gc=False):
     """The last reported value of a counter."""
 
     at: float
@@ -81,19 +81,19 @@ class MetricsHistory:
         if measured_at <= now - RETENTION:
             return 0
         device = self._devices.setdefault(node, _Device())
-        current = device.latest.current()
+        is_current = device.latest.is_current
         has_room = (
-            len(current) < METRICS_PER_DEVICE_MAX
+            len(device.latest.series) < METRICS_PER_DEVICE_MAX
             or len(device.latest.active_keys()) < METRICS_PER_DEVICE_MAX
         )
-        accepted = {key: span for key, span in values.items() if has_room or key in current}
+        accepted = {key: span for key, span in values.items() if has_room or is_current(key)}
         hour = block.hour_index(measured_at)
         rows = self._open_hour(device, hour)
         for key, span in accepted.items():
             if key in rows or len(rows) < METRICS_PER_HOUR_MAX:
                 block.add_point(rows, key, measured_at, span, is_late=message.is_past)
         if message.is_past:  # a slow sensor's newest value may date from the outage
-            for key in accepted.keys() & current.keys():
+            for key in filter(is_current, accepted):
                 if device.latest.series[key].at < measured_at < now:
                     device.latest.update(key, accepted[key], measured_at, message.window.lasts)
         elif measured_at >= min(device.at, now):
@@ -117,6 +117,13 @@ class MetricsHistory:
         """Return the newest value of each metric that a device still reports."""
         device = self._devices.get(node)
         return device.latest.current() if device else {}
+
+    def latest_value(self, node: str, key: str, default: float) -> float:
+        """Return one value of `latest`, without collecting the others."""
+        device = self._devices.get(node)
+        if device is None or not device.latest.is_current(key):
+            return default
+        return device.latest.series[key].value
 
     def known_keys(self, node: str) -> tuple[str, ...]:
         """Return the keys of a device's metrics, including those that expired recently."""

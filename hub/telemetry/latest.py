@@ -70,12 +70,19 @@ class LatestValues(Struct):
 
     def current(self) -> dict[str, float]:
         """Return the values that are still valid, without those of removed workloads."""
-        removed = tuple(f"{each}/" for each in self.removed_workloads)
+        has_removed = bool(self.removed_workloads)
         return {
             key: series.value
             for key, series in self.series.items()
-            if (not series.is_expired or self._is_retained(key)) and not key.startswith(removed)
+            if not (has_removed or series.is_expired) or self.is_current(key)
         }
+
+    def is_current(self, key: str) -> bool:
+        """Return whether a metric has a valid value, and its workload was not removed."""
+        series = self.series.get(key)
+        if series is None or key.rpartition("/")[0] in self.removed_workloads:
+            return False
+        return not series.is_expired or self._is_retained(key)
 
     def active_keys(self) -> set[str]:
         """Return the current series that have had a value recently."""

@@ -27,6 +27,17 @@ def test_returns_the_latest_value_and_the_series() -> None:
     assert history.latest("n2") == {}
 
 
+def test_a_single_value_is_returned_only_while_it_is_current() -> None:
+    history = MetricsHistory()
+    assert history.latest_value("n1", "temp_c", -1.0) == -1.0
+    history.record("n1", metrics_message({"temp_c": 40.0}, NOW), NOW)
+    assert history.latest_value("n1", "temp_c", -1.0) == 40.0
+    assert history.latest_value("n1", "cpu_percent", -1.0) == -1.0
+    for at in (NOW + HOUR, NOW + 2 * HOUR):
+        history.record("n1", metrics_message({"cpu_percent": 1.0}, at), at)
+    assert history.latest_value("n1", "temp_c", -1.0) == -1.0
+
+
 def test_keeps_only_one_day() -> None:
     history = filled(hours=50)
     points = history.points_of_last_day("n1", ["temp_c"])["temp_c"]
