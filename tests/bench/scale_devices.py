@@ -75,6 +75,7 @@ class Device:
         self._revisions: dict[tuple[str, int], Deployment] = {}
         self.name = name
         self.site = ""
+        self._voucher = ""
         self._seq = 0
         self._is_due = False
         self._has_series = False
@@ -82,6 +83,7 @@ class Device:
     def enrol(self, voucher: Voucher, join: SigningKey) -> MqttSettings:
         """Enrol in a fleet that the device already trusts; return its MQTT settings."""
         self.site = voucher.site
+        self._voucher = voucher.id
         key = SigningKey(a.seed(f"tls {self._name}"))
         seal = OpeningKey(a.seed(f"seal {self._name}")).public
         keys = documents.DeviceKeys(
@@ -159,7 +161,10 @@ class Device:
         document, held = _decode(data)
         before = self._held.get(held.stream)
         is_other_device = isinstance(document, Member | Report) and document.device != self._id
-        if is_other_device or (before and before.version >= held.version):
+        is_other_token = isinstance(document, Voucher) and document.id != self._voucher
+        if is_other_device or is_other_token:  # as in `node.desired.inventory`
+            return False
+        if before and before.version >= held.version:
             return False
         self._held[held.stream] = held
         if isinstance(document, Deployment):
