@@ -32,32 +32,36 @@ class ReplicaNames:
         self._owners = {each.address: each.name for each in policy.list_services(deployments)}
         """Virtual address → the service or replica that has it."""
 
-    def reachable_names(self, deployment: str, workload: str) -> tuple[ServiceRecord, ...]:
+    def reachable_names(
+        self, deployment: str, workload: str, deployments: Mapping[str, Deployment] | None = None
+    ) -> tuple[ServiceRecord, ...]:
         """Return the services and replicas that a workload may call, sorted by name.
 
         A name that a service, an alias or any other workload has is never given to a replica.
+        Pass ``deployments`` if this workload sees other revisions than the device does.
         """
-        services = policy.reachable_services(self._deployments, deployment, workload)
+        deployments = deployments or self._deployments
+        services = policy.reachable_services(deployments, deployment, workload)
         if not services:
             return ()
-        own = self._deployments[deployment].workloads
+        own = deployments[deployment].workloads
         (caller,) = (each for each in own if each.name == workload)
         taken = {*policy.service_name_aliases(deployment, own, caller), *caller.hosts}
         taken.update(each.name for each in own)
         records = {each.name: each for each in services}
         for service in services:
-            for record in self._replica_records(service, taken):
+            for record in self._replica_records(service, taken, deployments):
                 records.setdefault(record.name, record)
         return tuple(records[name] for name in sorted(records))
 
     def _replica_records(
-        self, record: ServiceRecord, taken: Collection[str]
+        self, record: ServiceRecord, taken: Collection[str], deployments: Mapping[str, Deployment]
     ) -> Iterator[ServiceRecord]:
         service = record.service
         label, dot, domain = record.name.partition(".")
         if label != service.workload:  # an alias
             return
-        workloads = self._deployments[service.deployment].workloads_by_name
+        workloads = deployments[service.deployment].workloads_by_name
         for slot in self._slots(service.deployment, workloads[label])[:NAMED_REPLICAS_MAX]:
             site, number = names.site_and_number(slot)
             host = f"{label}-{number if site else names.parts_of(slot)[2]}"

@@ -27,13 +27,14 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from edge import documents, envelope, site_features
-from edge.documents import Assignment, Plan, PlanSlot, SiteMember, schemas
+from edge.documents import Assignment, Deployment, Plan, PlanSlot, SiteMember, schemas
 from edge.documents.voices import DEVICE_NUMBER_MAX, Door
 from edge.model import Facts, Port, ReplicaPlace, Workload
 from edge.names import NodeName, Slot, deployment_of
 from edge.placement import colocation, device_files
 from edge.placement.replica_revisions import replica_spec
 from edge.secrets import secret_values
+from edge.services import mixed_revisions
 from edge.services.policy import is_forwarded_by_peers
 from edge.util.text_utils import join_truncated, pluralise
 from hub.fleet.devices import DeviceStatus
@@ -135,7 +136,7 @@ def build_failover_plans(inputs: FailoverPlanInput, now: float = 0.0) -> Failove
     numbers = allocate_subnet_numbers(devices, inputs.last)
     sites = _sites(inputs.statuses)
     candidates = _gateway_input(inputs, sites, numbers)
-    site_gateways = gateways.choose_site_gateways(candidates, inputs.targets.deployments)
+    site_gateways = gateways.choose_site_gateways(candidates, _deployments_in_use(inputs))
     for site, members in sorted(sites.items()):
         network = SiteNetwork(numbers=numbers, gateways=site_gateways.get(site, ()))
         slots, unsupported = _supported_slots(movable.get(site, []), members)
@@ -195,6 +196,21 @@ def _sites(statuses: Mapping[NodeName, DeviceStatus]) -> dict[str, list[DeviceSt
         if is_member and status.latest is not None and not status.is_too_old_for_site:
             sites.setdefault(status.site, []).append(status)
     return sites
+
+
+def _deployments_in_use(inputs: FailoverPlanInput) -> dict[str, Deployment]:
+    """Return the deployments with the services and calls of their unfinished rollouts."""
+    targets = inputs.targets
+    deployments = dict(targets.deployments)
+    outgoing = (*targets.previous.values(), *targets.superseded.values())
+    for name in deployments.keys() & {each.name for each in outgoing}:
+        others = [each for each in outgoing if each.name == name]
+        workloads = {w.name for each in (*others, deployments[name]) for w in each.workloads}
+        running = dict.fromkeys(workloads, tuple(each.version for each in others))
+        deployments[name] = mixed_revisions.merge_revisions(
+            deployments[name], others, running, workloads
+        )
+    return deployments
 
 
 def _gateway_input(

@@ -14,7 +14,7 @@ from node.functions import broker_lookup
 from node.functions.broker_access import BrokerAccess
 from node.functions.broker_password import AcceptedPassword
 from node.functions.mqtt_trigger import MessageSink, MqttTrigger
-from node.network import permissions
+from node.network import permissions, policy_view
 from node.network.manager import NetworkManager
 from node.runs.scheduler import JobScheduler
 
@@ -77,5 +77,6 @@ class SubscriptionFactory(Struct, frozen=True):
         )
 
     def _services(self, replica: Replica) -> tuple[policy.ServiceRecord, ...]:
-        deployments = self.agent.ledger.deployments
-        return policy.reachable_services(deployments, replica.deployment, replica.workload.name)
+        caller = (replica.deployment, replica.workload.name)
+        deployments = policy_view.build_view(self.agent).for_caller(*caller)
+        return policy.reachable_services(deployments, *caller)

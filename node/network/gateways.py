@@ -10,6 +10,7 @@ from urllib.parse import urlsplit
 
 from msgspec import Struct, field
 
+from edge.documents import Deployment
 from edge.services import policy
 from edge.services.policy import Service
 from edge.trust import Ledger
@@ -30,11 +31,11 @@ class GatewayRoutes(Struct, frozen=True, kw_only=True):
     """Pairs of a remote gateway's address and a local service that it may call."""
 
 
-def gateway_routes(ledger: Ledger) -> GatewayRoutes:
+def gateway_routes(ledger: Ledger, deployments: Mapping[str, Deployment]) -> GatewayRoutes:
     """Return tunnels and routes to other sites, via the gateways that the hub chose."""
     if ledger.plan is None or not ledger.plan.doors:
         return GatewayRoutes()
-    known = {each.name: each for each in policy.list_services(ledger.deployments)}
+    known = {each.name: each for each in policy.list_services(deployments)}
     routed: set[str] = set()
     tunnels = []
     via = dict[str, tuple[str, ...]]()

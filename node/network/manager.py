@@ -28,7 +28,14 @@ from node.containers.podman_runtime import PodmanRuntime
 from node.containers.replica import BLUE_KEY_SUFFIX, Replica
 from node.desired.agent import Agent
 from node.device import facts
-from node.network import conntrack, inherited, link_monitor, nft_table, stale_connections
+from node.network import (
+    conntrack,
+    inherited,
+    link_monitor,
+    nft_table,
+    policy_view,
+    stale_connections,
+)
 from node.network.conntrack import ConnectionCleaner
 from node.network.dns.records import ServiceNames
 from node.network.dns.service import DnsService
@@ -36,6 +43,7 @@ from node.network.firewall import Firewall, conntrack_warning, is_table_missing
 from node.network.inherited import InheritedBackends
 from node.network.nft_table import FunctionPort, NetworkState, NftTable
 from node.network.overlay import OverlayNetwork
+from node.network.policy_view import PolicyView
 from node.network.stale_connections import Connection
 
 NFTABLES_RETRY_DELAY = 5.0
@@ -116,6 +124,8 @@ class NetworkManager:
         self._allowed_cache: tuple[int, dict[tuple[str, str], ServiceNames]] = (-1, {})
         """A cache of the services each workload may call, and the config version it is for."""
         self._names = ReplicaNames({}, ())
+        self._policy = PolicyView()
+        """The view from which the last snapshot was taken."""
 
     async def create_nftables_table(self, hooks: Path) -> None:
         """Create the nftables table before any container starts.
@@ -290,7 +300,7 @@ class NetworkManager:
         return next((each for each in self._veths.endpoints if each.name == name), None)
 
     def _has_remote_callers(self, endpoint: ContainerEndpoint) -> bool:
-        deployment = self._agent.ledger.deployments.get(endpoint.deployment)
+        deployment = self._policy.deployments.get(endpoint.deployment)
         workloads = deployment.workloads if deployment else ()
         same_name = (each for each in workloads if each.name == endpoint.workload)
         return any(map(policy.is_forwarded_by_peers, same_name))
@@ -369,7 +379,8 @@ class NetworkManager:
         state = self._snapshot()
         if self._overlay is not None:
             running = (e for e in self._agent.observed.containers if e.is_running and e.address)
-            state = await self._overlay.refresh(state, {e.address: e.process_key for e in running})
+            process_keys = {each.address: each.process_key for each in running}
+            state = await self._overlay.refresh(state, process_keys, self._policy.deployments)
         lan = self._overlay.lan_dns_records(self._floating_address) if self._overlay else None
         is_starting = self._overlay is not None and self._overlay.is_starting
         state = await self.dns.sync_servers(state, lan, is_starting=is_starting)
@@ -469,7 +480,7 @@ class NetworkManager:
 
     def _is_internal(self, key: tuple[str, str]) -> bool:
         """A workload that has been deleted stays internal until its containers are gone."""
-        is_internal = policy.is_internal(self._agent.ledger.deployments, *key)
+        is_internal = policy.is_internal(self._policy.for_caller(*key), *key)
         return key in self._internal if is_internal is None else is_internal
 
     def _allowed_services(self) -> Mapping[tuple[str, str], ServiceNames]:
@@ -482,13 +493,15 @@ class NetworkManager:
             for each in self._agent.replicas()
             if each.workload.collect or (each.workload.run and each.workload.run.topic)
         }
-        if self._allowed_cache[0] != ledger.revision:
+        view = policy_view.build_view(self._agent)
+        if self._allowed_cache[0] != ledger.revision or view != self._policy:
             self._allowed_cache = (ledger.revision, {})
+            self._policy = view
             devices = [each.name for each in ledger.plan_members]
-            self._names = ReplicaNames(ledger.deployments, devices, ledger.site_of(ledger.me))
+            self._names = ReplicaNames(view.deployments, devices, ledger.site_of(ledger.me))
         cache = self._allowed_cache[1]
         for key in sorted(callers - cache.keys()):
-            cache[key] = self._names.reachable_names(*key)
+            cache[key] = self._names.reachable_names(*key, view.for_caller(*key))
         return {key: cache[key] for key in callers}
 
 

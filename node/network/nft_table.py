@@ -305,7 +305,7 @@ def _backends(service: Service, state: NetworkState) -> list[str]:
     if service.replica and not online:
         # Members of a cluster need to reach each other before they can become healthy.
         online = _unready_backends(service, remotes, state)[:1]
-    if online or service in state.remote_services:
+    if online or any(each.address == service.address for each in state.remote_services):
         return online
     offline = _offline_backends(remotes, state)
     if offline or not service.is_on_network:
@@ -402,9 +402,9 @@ def _published(endpoint: ContainerEndpoint, port: Port) -> Iterator[SetEntry]:
 
 
 def _services(allowed: AllowedServices) -> Iterable[Service]:
-    """Return each service that some local workload may call."""
+    """Return each service that some local workload may call, once for each set of ports."""
     services = (each.service for names in allowed.values() for each in names)
-    return {(each.name, each.replica): each for each in services}.values()
+    return dict.fromkeys(services)
 
 
 def _buckets(map_name: str, key: str, backends: list[str]) -> Iterator[SetEntry]:

@@ -8,6 +8,7 @@ from typing import Protocol
 
 from msgspec.structs import replace
 
+from edge.documents import Deployment
 from edge.errors import EdgeError
 from edge.model import Port, Serve
 from edge.placement import ports
@@ -85,6 +86,7 @@ class OverlayNetwork:
         self._problem = ""
         self._cache_key: tuple[int, frozenset[tuple[str, str]]] = (-1, frozenset())
         """The config version and local workloads for which the cached ports were computed."""
+        self._deployments: Mapping[str, Deployment] = {}
         self._served: Mapping[tuple[str, str], Collection[Serve]] = {}
         self._on_network: frozenset[tuple[str, str]] = frozenset()
         self._open_to_devices: frozenset[tuple[str, str]] = frozenset()
@@ -105,7 +107,12 @@ class OverlayNetwork:
         """Withdraw the previous daemon's replicas, if this daemon cannot route any traffic."""
         self._mesh.withdraw_deferred()
 
-    async def refresh(self, state: NetworkState, process_keys: Mapping[str, str]) -> NetworkState:
+    async def refresh(
+        self,
+        state: NetworkState,
+        process_keys: Mapping[str, str],
+        deployments: Mapping[str, Deployment],
+    ) -> NetworkState:
         """Gossip local replica addresses, update tunnels, and add peers to ``state``.
 
         ``process_keys`` maps the address of each running container to its process key.
@@ -114,7 +121,7 @@ class OverlayNetwork:
         view = self._mesh.view
         numbers = peers.device_subnet_numbers(ledger.plan)
         number = numbers.get(ledger.me, 0)
-        state = self._add_local_ports(state)
+        state = self._add_local_ports(state, deployments)
         self._announce(state, process_keys, is_known=bool(number))
         routes = self._routes
         is_restricted = len(self._shared) < self._site_wide_count
@@ -202,7 +209,9 @@ class OverlayNetwork:
 
     def lan_dns_records(self, floating: str) -> peers.LanDnsRecords | None:
         """Return the DNS records for the LAN, or None if site DNS is off."""
-        return peers.lan_dns_records(self._agent.ledger, self._mesh.view, _own_addresses, floating)
+        return peers.lan_dns_records(
+            self._agent.ledger, self._deployments, self._mesh.view, _own_addresses, floating
+        )
 
     def device_subnets(self) -> Mapping[str, str]:
         """Return device names by subnet prefix, such as ``240.0.5``."""
@@ -229,13 +238,16 @@ class OverlayNetwork:
             if each.device in members
         ]
 
-    def _add_local_ports(self, state: NetworkState) -> NetworkState:
+    def _add_local_ports(
+        self, state: NetworkState, deployments: Mapping[str, Deployment]
+    ) -> NetworkState:
         """Add the ports of local containers and serverless functions to ``state``."""
         ledger = self._agent.ledger
         attached = (each.workload_key for each in state.endpoints)
         functions = (each.workload_key for each in state.function_ports)
         local = frozenset((*attached, *functions))
-        if self._cache_key != (ledger.revision, local):
+        if self._cache_key != (ledger.revision, local) or deployments != self._deployments:
+            self._deployments = deployments
             self._cache_key = (ledger.revision, local)
             self._update_cache(local)
         listeners = [e for e in state.function_ports if e.workload_key in self._callable_functions]
@@ -251,7 +263,7 @@ class OverlayNetwork:
 
     def _update_cache(self, local: frozenset[tuple[str, str]]) -> None:
         """Recompute the local workloads' ports and routes from the current deployments."""
-        deployments = self._agent.ledger.deployments
+        deployments = self._deployments
         services = {
             (each.deployment, each.workload): each
             for each in policy.list_services(deployments)
@@ -259,7 +271,7 @@ class OverlayNetwork:
         }
         served = {key: each.serves for key, each in services.items()}
         self._on_network = frozenset(key for key, each in services.items() if each.is_on_network)
-        self._shared = peers.site_wide_ports(self._agent.ledger, self._agent.ledger.me)
+        self._shared = peers.site_wide_ports(self._agent.ledger, self._agent.ledger.me, deployments)
         workloads = (workload for each in deployments.values() for workload in each.workloads)
         self._site_wide_count = sum(each.publish == "site" for each in workloads)
         self._http = peers.serverless_function_ports(deployments)
@@ -275,10 +287,10 @@ class OverlayNetwork:
         self._open_to_devices = frozenset(
             each for each in inbound if each in by_devices or self._is_called_by_devices(*each)
         )
-        self._routes = gateways.gateway_routes(self._agent.ledger)
+        self._routes = gateways.gateway_routes(self._agent.ledger, deployments)
 
     def _is_called_by_devices(self, deployment: str, workload: str) -> bool:
-        deployments = self._agent.ledger.deployments
+        deployments = self._deployments
         callers = policy.allowed_callers(deployments, deployment, workload)
         workloads = ((name, w) for name, each in deployments.items() for w in each.workloads)
         return any((name, w.name) in callers and w.network == "host" for name, w in workloads)

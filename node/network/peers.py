@@ -277,7 +277,9 @@ def _decode_replica(number: int, slot: str, body: bytes, owns: bool) -> RemoteRe
     )
 
 
-def site_wide_ports(ledger: Ledger, device: str) -> dict[WorkloadKey, tuple[Port, ...]]:
+def site_wide_ports(
+    ledger: Ledger, device: str, deployments: Mapping[str, Deployment]
+) -> dict[WorkloadKey, tuple[Port, ...]]:
     """Return the site-wide ingress ports that a device serves, by workload.
 
     If the operator who signed a deployment is restricted to devices with certain labels, only those
@@ -286,7 +288,7 @@ def site_wide_ports(ledger: Ledger, device: str) -> dict[WorkloadKey, tuple[Port
     """
     approval = ledger.word_on(device)
     labels = approval.labels if approval else {}
-    ordered = sorted(ledger.deployments.values(), key=lambda e: (bool(e.scope), e.name))
+    ordered = sorted(deployments.values(), key=lambda e: (bool(e.scope), e.name))
     return {
         (deployment.name, workload.name): workload.ports
         for deployment in ordered
@@ -309,6 +311,7 @@ def floating_address(ledger: Ledger) -> str:
 
 def lan_dns_records(
     ledger: Ledger,
+    deployments: Mapping[str, Deployment],
     view: MeshView,
     own_addresses: Callable[[], Sequence[str]] = tuple,
     floating: str = "",
@@ -334,7 +337,8 @@ def lan_dns_records(
         if peer and peer.address and not peer.has_hub:  # so the plan cannot follow its address
             actual = (peer.address[0],)
         address = _current_address(member.address, actual)
-        for (deployment, workload), ports in site_wide_ports(ledger, member.device).items():
+        served = site_wide_ports(ledger, member.device, deployments)
+        for (deployment, workload), ports in served.items():
             name = f"{workload}.{deployment}.{SERVICE_DOMAIN}"
             addresses = records[name][0] if name in records else ()
             services = tuple(f"_{port.host}._{port.protocol}" for port in ports)

@@ -12,6 +12,7 @@ from edge.services.egress import EgressPolicy
 from edge.trust import authority, grants, host_access
 from node.containers.replica import Replica
 from node.desired.agent import Agent
+from node.network import policy_view
 
 
 def egress_policy(agent: Agent, replica: Replica) -> EgressPolicy:
@@ -21,12 +22,12 @@ def egress_policy(agent: Agent, replica: Replica) -> EgressPolicy:
         if container.deployment == replica.deployment and container.is_running:
             published |= egress.published_ports(container.ports, container.address)
     revision = agent.revisions.get((replica.deployment, _active_revision(agent, replica)))
+    caller = (replica.deployment, replica.workload.name)
+    deployments = policy_view.build_view(agent).for_caller(*caller)
     return EgressPolicy(
         has_host_access=revision is not None and _has_host_access(agent, revision),
         is_host_network=replica.workload.network == "host",
-        services=egress.allowed_service_endpoints(
-            agent.ledger.deployments, replica.deployment, replica.workload.name
-        ),
+        services=egress.allowed_service_endpoints(deployments, *caller),
         published=published,
     )
 

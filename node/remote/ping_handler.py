@@ -16,10 +16,10 @@ from edge.errors import ConfigError
 from edge.remote.bodies import ConnectionAttempt, ConnectionAttempts, PingServiceRequest
 from edge.services import explanations, policy
 from edge.services.policy import Service
-from edge.trust import Ledger
 from node.containers.network import veth_manager
 from node.containers.network.veth import ContainerEndpoint
-from node.network import commands
+from node.desired.agent import Agent
+from node.network import commands, policy_view
 from node.network.nft_table import TABLE_NAME, TEST_CONNECTION_MARK, NftTable
 from node.remote.call import RemoteCall
 from node.remote.stream import CallStream
@@ -34,7 +34,7 @@ async def serve_connectivity_test(call: RemoteCall, stream: CallStream) -> None:
     request = call.decode_body(PingServiceRequest)
     context = call.context
     view = context.traffic.container_info(call.container.name)
-    service = require_allowed_service(context.agent.ledger, view.endpoint, request.service)
+    service = require_allowed_service(context.agent, view.endpoint, request.service)
     if view.endpoint and view.endpoint.address:
         await asyncio.to_thread(check_firewall, view.endpoint, service)
     targets = service_backends_to_test(view.table, service, view.devices)
@@ -68,18 +68,19 @@ def _targets(
             yield ConnectionAttempt(port=int(backend_port), address=address, node=node)
 
 
-def require_allowed_service(ledger: Ledger, caller: ContainerEndpoint | None, name: str) -> Service:
+def require_allowed_service(agent: Agent, caller: ContainerEndpoint | None, name: str) -> Service:
     """Return a service such as ``shop/db``; raise if the caller may not call it."""
     if caller is None:
         problem = "cannot test the connection: the container uses Podman's network, not Tutti's"
         raise ConfigError(f"{problem}; the next deploy moves it to Tutti's network")
     deployment = caller.deployment
     workload = caller.workload
-    for entry in policy.reachable_services(ledger.deployments, deployment, workload):
+    deployments = policy_view.build_view(agent).for_caller(deployment, workload)
+    for entry in policy.reachable_services(deployments, deployment, workload):
         if entry.service.name == name:
             return entry.service
     title = f"{deployment}/{workload}"
-    why = explanations.explain_denied_connection(ledger.deployments, title, name)
+    why = explanations.explain_denied_connection(deployments, title, name)
     raise ConfigError(why or f"{title} cannot resolve the service name {name}")
 
 

@@ -119,6 +119,12 @@ EXHAUSTIVE_PARTS = {
         integration("rollout_failover"),
         (*ROLLOUTS, "node/failover"),
     ),
+    "rollout-names": Part(
+        4,
+        "service names and ports in a paused and an aborted rollout",
+        integration("rollout_names"),
+        ("edge/services", "node/network"),
+    ),
     "transitions-lab": Part(
         20,
         "a strict database through renames, canaries and drains with faults, also beside 0.4.0",

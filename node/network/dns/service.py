@@ -15,12 +15,13 @@ from node.containers.network.veth import ContainerEndpoint
 from node.containers.network.veth_manager import VethManager
 from node.desired.agent import Agent
 from node.device import facts
-from node.network import nft_table
+from node.network import nft_table, policy_view
 from node.network.dns import etc_files, records
 from node.network.dns.dnsmasq import DnsmasqPool, upstream_args
 from node.network.dns.records import DnsmasqArgs, ServiceNames
 from node.network.nft_table import NetworkState
 from node.network.peers import LanDnsRecords
+from node.network.policy_view import PolicyView
 
 DEVICE_HOSTS_FILE = Path("/etc/hosts")
 RESOLV_CONF_FILES = (Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf"))
@@ -38,6 +39,7 @@ class DnsService:
         self._veths = veths
         self._pool = DnsmasqPool()
         self._names: dict[str, HostNames] = {}
+        self._policy = PolicyView()
         self._written: object = None
         """The inputs from which the containers' files were last written."""
         self._problem = ""
@@ -56,6 +58,7 @@ class DnsService:
         ``lan`` is None if DNS for the LAN is off. It may be incomplete while the daemon
         ``is_starting``. Call `stop_drained_servers` once the ports are in nftables.
         """
+        self._policy = policy_view.build_view(self._agent)
         self._names = {each.name: self._host_names(each, state) for each in state.endpoints}
         upstream = upstream_args()
         helpers = (each for each in state.endpoints if each.name in state.helpers)
@@ -98,7 +101,7 @@ class DnsService:
 
     def _host_names(self, endpoint: ContainerEndpoint, state: NetworkState) -> HostNames:
         key = endpoint.workload_key
-        return tuple(state.allowed[key]), policy.extra_hosts(self._agent.ledger.deployments, *key)
+        return tuple(state.allowed[key]), policy.extra_hosts(self._policy.for_caller(*key), *key)
 
     async def _port_conflict(self, state: NetworkState) -> site_dns.Status:
         """Return who else receives the LAN's queries on this device, if anyone does.
@@ -177,7 +180,7 @@ class DnsService:
 
         The name gets the device's address on the LAN, because programs announce it to others.
         """
-        deployments = self._agent.ledger.deployments
+        deployments = self._policy.for_caller(*endpoint.workload_key)
         workload = policy.find_workload(deployments, "/".join(endpoint.workload_key))
         name = endpoint.host_name if workload and workload.hostname else socket.gethostname()
         if etc_files.has_name(hosts, name):

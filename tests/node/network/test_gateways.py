@@ -20,7 +20,8 @@ DEPLOYMENTS = [
 
 def routes_via(local_gateway, relay=""):
     """Return this device's routes when ``local_gateway`` is its site's gateway."""
-    return gateways.gateway_routes(ledger_via(local_gateway, relay))
+    ledger = ledger_via(local_gateway, relay)
+    return gateways.gateway_routes(ledger, ledger.deployments)
 
 
 def ledger_via(local_gateway, relay=""):

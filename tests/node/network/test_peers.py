@@ -119,7 +119,7 @@ def test_dns_names_the_floating_address_only_for_ports_that_every_device_serves(
         at=0.0, peers={inside.id: Peer(device=inside.id, name="n2", state="alive")}
     )
     records = peers.lan_dns_records(
-        replace(ledger, me=outside.id), neighbours, floating="10.0.0.250"
+        replace(ledger, me=outside.id), ledger.deployments, neighbours, floating="10.0.0.250"
     )
     assert records["web.front.internal"][0] == ("10.0.0.250",)
     assert records["web.cafe.internal"][0] == ("10.0.0.2",)
@@ -129,8 +129,8 @@ def test_scoped_site_port_stays_on_its_devices_and_yields_to_unscoped_ones():
     """For a deployment that was signed before `edgectl` refused it."""
     inside, outside = a.Device("n2"), a.Device("n3")
     ledger = ledger_with_scoped_port(inside, outside)
-    assert list(peers.site_wide_ports(ledger, outside.id)) == [("front", "web")]
-    shared = peers.site_wide_ports(ledger, inside.id)
+    assert list(peers.site_wide_ports(ledger, outside.id, ledger.deployments)) == [("front", "web")]
+    shared = peers.site_wide_ports(ledger, inside.id, ledger.deployments)
     assert ("cafe", "web") in shared
     remotes = [
         RemoteReplica(deployment="cafe", workload="web", address="240.0.2.2"),

@@ -17,6 +17,7 @@ from edge.ctl.deploy.previews import (
     lan_clients,
     network_policy,
     replication_plan,
+    service_renames,
     strict_renames,
     wifi_links,
 )
@@ -64,7 +65,7 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
             *plan.warnings,
             *strict_renames.overlap_warnings(data_input, plan.changes),
             *wave_resolution.failing_target_warnings(deployment, replicas),
-            *held_sites.shared_change_warnings(planned.running or deployment, deployment),
+            *_old_program_warnings(planned),
         ),
         voters=planned.failover.voters,
         prospects=planned.failover.predictions,
@@ -168,6 +169,15 @@ def _add_client_advice(
     addresses = {site: each.address for site, each in networks.items()}
     addresses.update(request.addresses)
     return lan_clients.add_client_advice(plan, movable, addresses, is_compose=request.is_compose)
+
+
+def _old_program_warnings(planned: PlannedRevision) -> tuple[str, ...]:
+    """Return the changes that affect the replicas which are updated later, or held."""
+    deployment = planned.deployment
+    return (
+        *service_renames.lost_name_warnings(planned.running, deployment),
+        *held_sites.shared_change_warnings(planned.running or deployment, deployment),
+    )
 
 
 def _impact_input(fleet: Fleet, request: DeployRequest, planned: PlannedRevision) -> ImpactInput:

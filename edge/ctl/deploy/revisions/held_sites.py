@@ -5,7 +5,7 @@ programs (`edge.model.HeldProgram`). All other settings are shared with the othe
 either reaches the held site or, if the old program could not work with it, is refused.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -136,7 +136,14 @@ def _find_conflict(before: Sequence[Workload], after: Sequence[Workload], site: 
         for setting, read in FIXED_SETTINGS.items():
             if read(workload) != read(new[name]):
                 return f"{name} would get other {setting}"
+    services = (each for each in before if each.name in old or each.reach == "fleet")
+    if lost := join_truncated(sorted(_dns_names(services) - _dns_names(after))):
+        return f"the name {lost} would no longer resolve, unless `aliases` keeps it"
     return ""
+
+
+def _dns_names(workloads: Iterable[Workload]) -> set[str]:
+    return {name for each in workloads for name in (each.name, *each.aliases)}
 
 
 def shared_change_warnings(before: Deployment, after: Deployment) -> Iterator[str]:

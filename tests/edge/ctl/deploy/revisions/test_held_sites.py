@@ -103,3 +103,14 @@ def test_bundle_has_the_images_of_its_own_site() -> None:
 def test_grant_of_a_deploy_key_covers_the_holds() -> None:
     released = replace(HELD, workloads=held_sites.without_holds(HELD.workloads))
     assert grants.template_digest(released) != grants.template_digest(HELD)
+
+
+def test_held_site_keeps_the_names_that_its_programs_may_call() -> None:
+    (web,) = revision(1, aliases=("www",)).workloads
+    store = a.workload("store", reach="fleet")
+    first = a.deployment(workloads=(web, store))
+    source = held(first, first, "hotel")
+    for edited in ((replace(web, aliases=()), store), (web, replace(store, name="pg"))):
+        with pytest.raises(ConfigError):
+            held_sites.carry_holds(source, edited)
+    assert held_sites.carry_holds(source, (web, replace(store, name="pg", aliases=("store",))))

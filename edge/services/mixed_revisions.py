@@ -1,0 +1,98 @@
+"""Service names, ports and permissions while a deployment runs in several revisions.
+
+The result is a `Deployment` for `edge.services.policy` alone; no container is created from it.
+
+- A workload has the newest revision's ports and permissions, plus those of the revisions it runs.
+- A name that two workloads have in different revisions leads to the one that is present.
+- No caller from another deployment is accepted unless the newest revision accepts it.
+"""
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+
+from msgspec.structs import replace
+
+from edge.documents import Deployment
+from edge.model import Workload
+from edge.services import policy
+
+
+def merge_revisions(
+    newest: Deployment,
+    older: Sequence[Deployment],
+    running: Mapping[str, Collection[int]],
+    present: Collection[str],
+) -> Deployment:
+    """Return the newest revision, extended by what its older replicas need.
+
+    ``running`` has each workload's revision numbers. ``present`` names the workloads that have a
+    replica within reach; it only decides between equal names, so it may come from the hub.
+    """
+    revisions = [*sorted(older, key=lambda each: -each.version), newest]
+    definitions: dict[str, list[Workload]] = {}
+    aliases: dict[str, set[str]] = {}
+    for revision in revisions:
+        for workload in revision.workloads:
+            aliases.setdefault(workload.name, set()).update(workload.aliases)
+            if revision is newest or revision.version in running.get(workload.name, ()):
+                definitions.setdefault(workload.name, []).append(workload)
+    merged = [
+        replace(
+            _merge_workload(own),
+            accepts=_accepted_callers(own[-1], newest),
+            aliases=tuple(sorted(aliases[name])),
+            networks=_networks(own, revisions),
+        )
+        for name, own in definitions.items()
+    ]
+    return replace(newest, workloads=_without_shadowing(merged, present))
+
+
+def _merge_workload(definitions: Sequence[Workload]) -> Workload:
+    """Combine a workload's definitions. In a conflict, the earlier one wins."""
+    backwards = definitions[::-1]
+    serves = {(e.port, e.protocol): e for each in backwards for e in each.serves}
+    site_wide = [each for each in backwards if each.publish == "site"]
+    ports = {(e.host, e.protocol): e for each in site_wide for e in each.ports}
+    base = next(filter(policy.is_service, definitions), definitions[0])
+    return replace(
+        base,
+        serves=tuple(serves.values()),
+        ports=tuple(ports.values()) if site_wide else base.ports,
+        publish="site" if site_wide else base.publish,
+        reach="fleet" if any(each.reach == "fleet" for each in definitions) else base.reach,
+        calls=tuple(dict.fromkeys(call for each in definitions for call in each.all_calls)),
+        hosts={name: address for each in backwards for name, address in each.hosts.items()},
+        internal=all(each.internal for each in definitions),
+    )
+
+
+def _accepted_callers(workload: Workload, newest: Deployment) -> tuple[str, ...]:
+    accepted = {caller for each in newest.workloads for caller in each.accepts}
+    return tuple(each for each in workload.accepts if each in accepted)
+
+
+def _networks(definitions: Sequence[Workload], revisions: Iterable[Deployment]) -> tuple[str, ...]:
+    """Give each revision its own networks, so that a pair which all of them separate stays so."""
+    if not any(each.networks for each in definitions):
+        return ()
+    networks = set[str]()
+    for revision in revisions:
+        workload = revision.workloads_by_name.get(definitions[0].name, definitions[0])
+        joined = workload.networks or ("", *(n for e in revision.workloads for n in e.networks))
+        networks.update(f"{revision.version}/{each}" for each in joined)
+    return tuple(sorted(networks))
+
+
+def _without_shadowing(
+    workloads: Sequence[Workload], present: Collection[str]
+) -> tuple[Workload, ...]:
+    """Keep the workloads without a replica from taking the aliases of the others."""
+    taken = {alias for each in workloads if each.name in present for alias in each.aliases}
+    result = []
+    for workload in workloads:
+        if workload.name in present:
+            result.append(workload)
+        elif workload.name not in taken:
+            free = tuple(each for each in workload.aliases if each not in taken)
+            result.append(replace(workload, aliases=free))
+    return tuple(result)
