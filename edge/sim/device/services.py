@@ -158,7 +158,7 @@ class SimServices(ServiceRegistry):
     def _create_release_downloader(self) -> SimDownloader:  # type: ignore[override]
         return self._context.downloader
 
-    def _tunnel_addresses(self) -> dict[str, tuple[str, str]]:
+    def _tunnel_addresses(self) -> dict[str, tuple[str, ...]]:
         return {}
 
     async def _test_system(self, _names: Collection[str] | None) -> dict[str, str]:
