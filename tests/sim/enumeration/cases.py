@@ -38,6 +38,8 @@ def faults(owner: str, standby: str) -> dict[str, list[Step]]:
         text = f"cut {host} from {','.join(each for each in others if each != host)}"
         return outage("cut", pairs=network.links_of_host(host, others), text=text)
 
+    neighbours = [each for each in ROLES if each != owner]
+    hub_side = network.links_of_host(owner, neighbours) + network.links_of_host(BROKER, neighbours)
     return {
         "power-owner": [outage("kill", node=owner)],
         "power-standby": [outage("kill", node=standby)],
@@ -47,6 +49,7 @@ def faults(owner: str, standby: str) -> dict[str, list[Step]]:
         "restart-hub": [Fault(kind="restart"), Fault(kind="wipe")],
         "hang-owner": [Fault(kind="pause", node=owner, seconds=FAULT_SECONDS)],
         "split-owner": [cut(owner, BROKER, *ROLES)],
+        "split-owner-and-hub": [outage("cut", pairs=hub_side, text=f"cut off {owner} and the hub")],
         "uplink-owner": [cut(owner, BROKER)],
         "broker": [cut(BROKER, HUB, *ROLES)],
         "packet-loss": [Fault(kind="weather", value=0.2, seconds=FAULT_SECONDS / 2)],
