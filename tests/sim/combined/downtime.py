@@ -4,7 +4,7 @@ The clock of an outage starts again whenever a documented limit applies.
 """
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import combinations
 
 from edge.documents import Deployment
@@ -260,12 +260,18 @@ class DowntimeMonitor:
         return min(boots) + TAKEOVER_SECONDS > min(missing) and facts.now < max(boots) + seconds
 
     def _awaits_dependency(self, request: _Request, alive: set[str]) -> bool:
-        """Return whether a needed job is unfinished, or a needed service is down."""
+        """Return whether a needed job is unfinished, or a needed service is down.
+
+        A job of the replica's own group that has not started needs an excuse itself.
+        """
         facts = self._facts
         runs = [each for each in facts.runs(request.revision.name) if each.node in alive]
         for name in {*request.workload.needs, *request.workload.site_needs}:
             own = [each for each in runs if workload_of(each.slot) == name]
-            if request.revision.workloads_by_name[name].run:
+            needed = request.revision.workloads_by_name[name]
+            if needed.run and request.revision.together and not own:
+                is_ready = not self._awaits_dependency(replace(request, workload=needed), alive)
+            elif needed.run:
                 is_ready = bool(own) and own[-1].exit_code == 0
             else:
                 is_ready = any(each.is_running and facts.was_ready(each) for each in own)
