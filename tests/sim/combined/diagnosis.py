@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from edge import conditions, health
 from edge.ctl import health_rows
 from edge.ctl.fleet.fleet import open_fleet
+from edge.documents import Deployment
 from edge.health.problems import Kind, Problem
 from edge.names import deployment_of, workload_of
 from tests.sim.combined.convergence import Cause, Gap
@@ -55,6 +56,20 @@ def stalled_rollouts(gaps: Iterable[Gap]) -> dict[str, str]:
     feasible -= {row.name for row in rows.rollouts if any(each.bad for each in row.units)}
     stalled = (each for each in health.find_problems(rows) if each.kind is Kind.ROLLOUT_STALLED)
     return {e.subject.deployment: e.summary for e in stalled if e.subject.deployment in feasible}
+
+
+def is_blocked_after_passing(revision: Deployment) -> bool:
+    """Return whether a rollout is blocked at a wave that has passed, and needs only one report."""
+    with open_fleet() as fleet:
+        rows = health_rows.collect_rows(fleet)
+    blocked = (each for each in health.find_problems(rows) if each.kind is Kind.ROLLOUT_BLOCKED)
+    if revision.rollout is None or all(e.subject.deployment != revision.name for e in blocked):
+        return False
+    row = next(each for each in rows.rollouts if each.name == revision.name)
+    units = [each for each in row.units if each.wave == row.wave]
+    tested = {workload_of(each.slot) for each in units}
+    has_passed = all(each.proved for each in units) and tested == revision.workloads_by_name.keys()
+    return has_passed and len(revision.rollout.waves[row.wave - 1].nodes) in {1, 2}
 
 
 def find_unexplained(gaps: Iterable[Gap], problems: Sequence[Problem]) -> Iterator[str]:

@@ -199,6 +199,10 @@ class CombinedRun:
         self._unexplained += [f"{Rule.DEADLOCK}: {each}" for each in again.values()]
 
     def _retry(self) -> None:
+        for gap in self._gaps:
+            newest = self.facts.newest.get(gap.subject)
+            if newest and not self.facts.lost and diagnosis.is_blocked_after_passing(newest):
+                self._violations.append(f"{Rule.DEADLOCK}: although its wave has passed, {gap}")
         before = self.operator.rescues.total()
         self.operator.retry(self._gaps)
         if self.operator.rescues.total() > before:

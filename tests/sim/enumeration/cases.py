@@ -20,6 +20,8 @@ SETTLE_SECONDS = 15.0
 """Time for the standbys to get their images and copies."""
 FAULT_SECONDS = 12.0
 """Longer than a lease."""
+HUBLESS_SECONDS = 24.0
+"""Outlasts the exemptions during a takeover, which would end the fault and bring the hub back."""
 SAMPLE_INTERVAL = 0.02
 QUIET_SECONDS = 4.0
 """A transition has ended when its commands have, and nothing changes for this long."""
@@ -40,6 +42,7 @@ def faults(owner: str, standby: str) -> dict[str, list[Step]]:
 
     neighbours = [each for each in ROLES if each != owner]
     hub_side = network.links_of_host(owner, neighbours) + network.links_of_host(BROKER, neighbours)
+    split = outage("cut", pairs=hub_side, text=f"cut {owner} and the hub from the site")
     return {
         "power-owner": [outage("kill", node=owner)],
         "power-standby": [outage("kill", node=standby)],
@@ -49,7 +52,7 @@ def faults(owner: str, standby: str) -> dict[str, list[Step]]:
         "restart-hub": [Fault(kind="restart"), Fault(kind="wipe")],
         "hang-owner": [Fault(kind="pause", node=owner, seconds=FAULT_SECONDS)],
         "split-owner": [cut(owner, BROKER, *ROLES)],
-        "split-owner-and-hub": [outage("cut", pairs=hub_side, text=f"cut off {owner} and the hub")],
+        "split-owner-and-hub": [replace(split, seconds=HUBLESS_SECONDS)],
         "uplink-owner": [cut(owner, BROKER)],
         "broker": [cut(BROKER, HUB, *ROLES)],
         "packet-loss": [Fault(kind="weather", value=0.2, seconds=FAULT_SECONDS / 2)],
