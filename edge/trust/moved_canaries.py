@@ -2,7 +2,7 @@
 
 - A pass of a moved replica counts as the report of a first-wave device at the same site, if one
   report is all that the second wave needs. So a device has always tested the revision, and the
-  signed sites limit which one.
+  signed sites limit which one. With waves of sites, the same holds for each later wave.
 - A deployment with a single replica or group is its own canary wherever it has moved, because no
   other replica waits for its result.
 """
@@ -17,10 +17,12 @@ from edge.trust import evidence
 def canaries_by_site(deployment: Deployment, sites: Mapping[str, str]) -> dict[str, str]:
     """Return the device that a moved replica reports for at each site; ``sites`` is by device."""
     rollout = deployment.rollout
-    if rollout is None or not rollout.waves[1:] or evidence.needed(deployment.name, rollout, 1) > 1:
+    if rollout is None or not rollout.waves[1:]:
         return {}
+    tested = range(len(rollout.waves) - 1 if rollout.waves_by == "site" else 1)
+    waves = {each for each in tested if evidence.needed(deployment.name, rollout, each + 1) == 1}
     wave_of = finder(deployment.name, rollout)
-    return {site: node for node, site in sorted(sites.items()) if site and wave_of(node) == 0}
+    return {site: node for node, site in sorted(sites.items()) if site and wave_of(node) in waves}
 
 
 def has_passed_after_move(report: Report, deployment: Deployment) -> bool:

@@ -42,7 +42,7 @@ class RolloutReplica(Struct, frozen=True, kw_only=True, gc=False):
     has_moved: bool = False
     """Whether the replica came to its device by a failover or a move."""
     reports_for: str = ""
-    """The lost device of the first wave for which this replica's result counts."""
+    """The lost device of its wave for which this replica's result counts."""
     needs: tuple[str, ...] = ()
     """The replicas on the same device or site that this one depends on, even indirectly."""
     missing_need: str = ""

@@ -21,7 +21,8 @@ def with_moved_canaries(
 ) -> RolloutScope:
     """Return the scope with the moved replicas that test the revision for a lost canary."""
     units = scope.units
-    if any(unit.wave == 0 and (unit.online or unit.proved) for unit in units):
+    lost = _waves_without_reporter(scope, newest)
+    if not lost:
         return scope
     features = (statuses[NodeName(unit.node)].features for unit in units)
     if not site_features.are_transitions_supported(features):
@@ -34,11 +35,27 @@ def with_moved_canaries(
     sites: dict[str, str] = {e.name: e.site for e in neighbours if not e.is_revoked}
     canaries = moved_canaries.canaries_by_site(newest, sites)
     is_single = moved_canaries.is_single_unit(newest)
+    is_by_site = newest.rollout is not None and newest.rollout.waves_by == "site"
 
     def place_in_wave(unit: RolloutReplica) -> RolloutReplica:
         is_testing = unit.has_moved and not unit.is_canary_exempt and unit.running == scope.version
         canary = canaries.get(unit.site, "") if is_testing else ""
-        is_canary = canary or (is_single and unit.node in hosts)
+        if canary and is_by_site:  # the replica is still in the wave of its site
+            return replace(unit, reports_for=canary) if unit.wave in lost else unit
+        is_canary = canary or (is_single and unit.node in hosts and 0 in lost)
         return replace(unit, wave=0, reports_for=canary) if is_canary else unit
 
     return replace(scope, units=tuple(map(place_in_wave, units)))
+
+
+def _waves_without_reporter(scope: RolloutScope, newest: Deployment) -> set[int]:
+    """Return the waves that need the report of a moved replica.
+
+    A wave of sites includes their standbys, but only the devices that it names can report for it.
+    """
+    rollout = newest.rollout
+    present = (unit for unit in scope.units if unit.online or unit.proved)
+    if rollout is None or rollout.waves_by != "site":
+        return set() if any(unit.wave == 0 for unit in present) else {0}
+    hosts = {unit.node for unit in present}
+    return {index for index, wave in enumerate(rollout.waves[:-1]) if hosts.isdisjoint(wave.nodes)}

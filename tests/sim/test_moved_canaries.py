@@ -39,6 +39,19 @@ def test_pass_on_the_standby_opens_the_next_wave(world, placement, count) -> Non
     assert running(world, "web") == [2] * count
 
 
+@pytest.mark.parametrize("world", [{"a": 1, "b": 3, "c": 1}], indirect=True)
+@pytest.mark.parametrize("waves", [["site=b", "100%"], ["site=a", "site=b", "100%"]])
+def test_standby_reports_for_a_wave_of_sites(world, waves) -> None:
+    web = SERVICE | {"every": "site"}
+    assert deploy(world, {"web": web}) == ExitCode.OK
+    owner = next(e.node for e in world.container_runs if e.slot == "shop/web~b")
+    rollout = {"healthy_for": "5s", "waves_by": "site", "waves": waves}
+    begin_deploy(world.run_for(10), {"web": web | NEW}, {"rollout": rollout}, "--timeout 1s")
+    world.nodes[owner].cut_power()
+    assert run(world, WATCH) == ExitCode.OK
+    assert running(world, "web") == [2, 2, 2]
+
+
 def test_failure_on_the_standby_rolls_back(world) -> None:
     lose_canary_during_update(world, {"web": SERVICE | {"replicas": 3}}, "web")
     for device in world.nodes.values():
