@@ -33,6 +33,8 @@ which would vouch for a program that the replica has not run.
 """
 EXIT = "exit"
 """The last failure since the replica ran stably was an exit. The code is the exit code."""
+OLD_CONTAINER = "old-container"
+"""A ``strict`` replica has ``old_running``. The code is the revision that created the container."""
 ROTATION = "rotation"
 """A secret is being rotated. The code is a `RotationState`; ``failed`` lists the ``secrets``."""
 LOG_FORWARDING = "log-forwarding"

@@ -10,6 +10,7 @@ from functools import cache
 from edge import conditions
 from edge.api.nodes import ReplicaRow
 from edge.documents import Deployment
+from edge.model import ReplicaStatus
 from edge.names import parts_of
 from edge.util.text_utils import join_truncated
 from hub.fleet.devices import DeviceStatus
@@ -44,8 +45,7 @@ def with_exclusivity(rows: Iterable[ReplicaRow], view: FleetView) -> Iterator[Re
         for device in (each for each in devices if not each.is_revoked):
             for status in device.replicas:
                 workload = (status.deployment, status.workload)
-                mode = failover_modes(*workload).get(status.version, "strict")
-                if status.old_running or mode != "strict":
+                if _may_lack_lease(status, failover_modes(*workload)):
                     copies.setdefault(workload, []).append((status.slot, device.name))
         return copies
 
@@ -66,6 +66,17 @@ def with_exclusivity(rows: Iterable[ReplicaRow], view: FleetView) -> Iterator[Re
         problem = f"not yet exclusive: a copy without a lease may still run on {names}"
         condition = conditions.create(conditions.NOT_EXCLUSIVE, "unconfirmed", problem=problem)
         yield row.with_note(problem, condition) if names else row
+
+
+def _may_lack_lease(status: ReplicaStatus, modes: FailoverModes) -> bool:
+    """Return whether a reported replica, or its previous container, may not be ``strict``."""
+    if modes.get(status.version, "strict") != "strict":
+        return True
+    if not status.old_running:
+        return False
+    old = conditions.find(status, conditions.OLD_CONTAINER)
+    strict = {str(version) for version, mode in modes.items() if mode == "strict"}
+    return old is None or old.code not in strict
 
 
 def _may_have_taken_over(

@@ -147,6 +147,15 @@ def test_update_from_strict_stops_first(world, mode):
     assert_one_at_a_time(world, "db.1")
 
 
+def test_old_container_with_a_lease_is_exclusive(world, monkeypatch):
+    assert deploy(world, {"db": SERVICE | {"failover": "none"}}, {}) == ExitCode.OK
+    assert deploy(world, {"db": STRICT}, {}) == ExitCode.OK
+    monkeypatch.setattr(runtime, "IMAGE_PULL_SECONDS", (15.0, 15.0))
+    deploy(world, {"db": STRICT | {"image": "registry.example/app:3"}}, {}, 1)
+    assert [each.version for each in world.run_for(8).container_runs if each.is_running] == [2]
+    assert Kind.REPLICA_NOT_EXCLUSIVE not in {each.kind for each in diagnosis.current_problems()}
+
+
 def test_update_from_strict_that_moves_waits_for_the_isolated_owner(world):
     moved = SERVICE | on(world, "n2")
     assert deploy(world, {"db": STRICT | on(world, "n1")}, {}) == ExitCode.OK
