@@ -29,7 +29,7 @@ from node.desired.observed import ObservedState
 from node.rollout import inferred_revisions, revision_choice
 from node.rollout.limits import AssignedReplicas, ReplicaOwnership
 from node.rollout.revision_choice import RevisionChoice
-from node.rollout.revision_rules import Candidates
+from node.rollout.revision_rules import Candidate, Candidates
 from node.rollout.rollback import RollbackPolicy, old_blue_green_replicas
 from node.rollout.update_permits import RevisionChange, needs_update_permit
 
@@ -183,9 +183,7 @@ def _missed_update(
     present = min(place.version, inputs.places.get(slot, place).version)
     oldest = revision_choice.data_revision(slot, rules)
     last = inputs.site.ownership.recorded.get(slot, 0) if slot in rules.device.planned else 0
-    last = last or inferred_revisions.missed_revision(
-        candidates[0].place, rules.device, is_assigned=candidates[0].source != "current"
-    )
+    last = last or _inferred_missed_revision(candidates[0], inputs)
     is_running = any(
         each.slot == slot and each.version <= present and each.is_alive
         for each in inputs.observed.containers
@@ -205,6 +203,28 @@ def _missed_update(
     is_lost = is_pinned and candidates[0].source == "current"
     updated = structs.replace(place, version=takeover.place.version)
     return RevisionChoice(place=None if is_lost else updated)
+
+
+def _inferred_missed_revision(candidate: Candidate, inputs: DesiredStateInput) -> int:
+    """Return the revision that a replica had on a neighbour, or 0 if it cannot have started there.
+
+    That is the case if a dependency in its group was behind (`node.rollout.group_revisions`).
+    """
+    rules = inputs.rollback_policy.limits
+    place = candidate.place
+    is_assigned = candidate.source != "current"
+
+    def missed(member: ReplicaPlace) -> int:
+        return inferred_revisions.missed_revision(member, rules.device, is_assigned=is_assigned)
+
+    revision = missed(place)
+    signed = rules.revisions.get((place.deployment, revision))
+    if signed is None or not signed.together:
+        return revision
+    names = dependencies.all_dependencies(signed.workloads_by_name, place.workload)
+    members = (each for each in inputs.places.values() if each.deployment == signed.name)
+    is_ahead = any(max(e.version, missed(e)) < revision for e in members if e.workload in names)
+    return 0 if is_ahead else revision
 
 
 def choose_takeover(slot: str, term: int, policy: RollbackPolicy) -> RevisionChoice:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from msgspec.structs import replace
 
+from edge import site_features
 from edge.conditions import BOOT_WAIT_REASON
 from edge.errors import RuntimeFailure, StoreError
 from edge.model import Neighbour
@@ -415,7 +416,10 @@ class FailoverLoop:
             self.record_job_run(slot, note)
             if not await wait_until(self.clock, lambda: leasing.is_note_recorded(slot, note)):
                 problem = f"cannot start {slot}: too few quorum members recorded the job attempt"
-                raise RuntimeFailure(f"{problem}; upgrade edge-node on all quorum members")
+                advice = "check that the site's devices can reach each other"
+                if not site_features.has_transitions(self.agent.ledger.plan):
+                    advice += ", and that they run the same version of edge-node"
+                raise RuntimeFailure(f"{problem}; {advice}")
         self._guarded.require_lease(slot)  # again: the guard may have been slow
 
     def record_job_run(self, slot: Slot, note: str) -> None:
@@ -477,6 +481,7 @@ class FailoverLoop:
             versions={str(slot): each for slot, each in outcome.versions.items()},
             superseded=self._superseded_announcements(),
             recorded=self.revisions.revisions,
+            rolled_back=self.revisions.rolled_back(),
             writers=self.revisions.without_rolled_back(data.writers),
             others=frozenset(slot for slot, each in owners if each.device not in {"", me}),
             handed_over=data.handed_over.union(

@@ -78,6 +78,11 @@ class RevisionExchange(Struct):
             for member, _ in colocation.colocated_replicas(replica.placement_request, slot)
         }
 
+    def rolled_back(self) -> frozenset[tuple[str, int]]:
+        """Return the value of `ReplicaOwnership.rolled_back`."""
+        records = self.records.items()
+        return frozenset((deployment_of(slot), e.failed) for slot, e in records if e.failed)
+
     def without_rolled_back(self, writers: Mapping[str, int]) -> dict[str, int]:
         """Return the revision that last wrote each replica's data, unless it was rolled back."""
         failed = {slot: each.failed for slot, each in self.records.items()}

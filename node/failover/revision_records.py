@@ -2,6 +2,7 @@
 
 Invariant: only a replica's owner changes its revision. A takeover or a move continues the recorded
 revision, and never starts a revision older than the one that last wrote the replica's data.
+`node.rollout.group_revisions` reconciles the records of a half-updated group.
 
 1. The owner saves its replicas' revisions in one write before it starts them
    (`node.desired.agent`), and announces them in signed gossip. Every device stores these records.

@@ -17,7 +17,7 @@ from edge.names import deployment_of, workload_of
 from edge.placement import colocation
 from edge.placement.replica_revisions import is_superseded, replica_spec
 from edge.trust import Refused
-from node.rollout import inferred_revisions, limits, revision_rules
+from node.rollout import group_revisions, inferred_revisions, limits, revision_rules
 from node.rollout.bake_time import BakeState
 from node.rollout.limits import PlacementRules
 from node.rollout.revision_rules import Candidate, Candidates, Obstacle
@@ -143,7 +143,31 @@ def _arrival_fallbacks(place: ReplicaPlace, rules: PlacementRules) -> Candidates
 
 def recorded_revision(slot: str, rules: PlacementRules) -> int:
     """Return the revision that a replica continues with if it comes here, or 0 if unknown."""
-    return max(rules.device.ownership.recorded.get(slot, 0), data_revision(slot, rules))
+    own = max(rules.device.ownership.recorded.get(slot, 0), data_revision(slot, rules))
+    return _group_revisions(slot, rules).get(slot, own)
+
+
+def _group_revisions(slot: str, rules: PlacementRules) -> dict[str, int]:
+    """Return the revisions that a replica's group continues with, if it is half updated."""
+    ownership = rules.device.ownership
+    newest = rules.deployments.get(deployment_of(slot))
+    if newest is None or not (newest.together and newest.fallback):
+        return {}
+    group = _group_of(slot)
+    oldest = {e: data_revision(e, rules) for e in ownership.recorded if _group_of(e) == group}
+    members = {each: max(ownership.recorded[each], oldest[each]) for each in oldest}
+    update = rules.revisions.get((newest.name, max(members.values(), default=0)))
+    if update is None or not update.together or min(members.values()) == update.version:
+        return {}
+    members = {e: version for e, version in members.items() if replica_spec(e, 0, {}, update)}
+    members = group_revisions.startable_revisions(members, oldest, update, rules.revisions)
+    has_failed = (update.name, update.version) in ownership.rolled_back
+    has_failed |= rules.device.rollout_gates.has_revision_failed(newest)
+    if has_failed or update.version != newest.version:
+        return members
+    if group_revisions.should_finish_update(members, update, rules.revisions):
+        return dict.fromkeys(members, update.version)
+    return members
 
 
 def data_revision(slot: str, rules: PlacementRules) -> int:

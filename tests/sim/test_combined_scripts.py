@@ -61,6 +61,19 @@ def test_stored_script_passes(name: str) -> None:
 
 
 @pytest.mark.long
+@pytest.mark.parametrize(
+    "name", ["group-fails-over-during-migration", "half-renamed-group-fails-over-without-hub"]
+)
+def test_standby_finishes_the_update_of_a_group_without_the_hub(name: str) -> None:
+    stored = script.load_stored(name)
+    *commands, split = stored.steps
+    with scenario.started(replace(stored, steps=(*commands, replace(split, seconds=90)))) as run:
+        run.simulation.run_for(70)
+        moved = (e for e in run.facts.runs("shop") if e.node in {"n2", "n3"} and not e.attempt)
+        assert [each.started_in for each in moved] == [2, 2, 2]
+
+
+@pytest.mark.long
 def test_site_serves_again_if_the_dependency_of_a_job_fails_after_a_start() -> None:
     with scenario.started(script.load_stored("dependency-of-job-fails-after-start")) as run:
         run.simulation.run_for(30)

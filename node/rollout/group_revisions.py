@@ -1,0 +1,75 @@
+"""Chooses the revisions with which a half-updated `together` group continues on another device.
+
+The owner updates the members one by one, so their records can differ. The next owner may have no
+hub to finish the update, and a member never starts before its dependencies have its revision.
+
+- A member that is ahead of a dependency has not started, so it goes back to that one's revision.
+- If its data or a rename prevents that, its dependencies go forward instead.
+- Once a run-once job may have migrated data, the whole group goes forward. It does not if that
+  takes another image or secret, which may be out of reach, or if the revision has failed.
+"""
+
+from collections.abc import Iterable, Mapping
+
+from edge.documents import Deployment
+from edge.model import Workload
+from edge.names import workload_of
+from edge.placement.replica_revisions import RevisionsByKey, replica_spec
+from edge.runs import dependencies
+
+
+def startable_revisions(
+    recorded: Mapping[str, int],
+    oldest: Mapping[str, int],
+    update: Deployment,
+    revisions: RevisionsByKey,
+) -> dict[str, int]:
+    """Return revisions with which no member waits for the update of a dependency.
+
+    ``update`` is the highest recorded revision, and ``oldest`` has the limits of the members' data.
+    """
+    result = dict(recorded)
+    ahead = [slot for slot in sorted(recorded) if recorded[slot] == update.version]
+    needs = {slot: _needed_members(slot, recorded, update) for slot in ahead}
+
+    def lowest(slot: str) -> int:
+        return min((result[each] for each in needs[slot]), default=update.version)
+
+    for slot in ahead:
+        old = revisions.get((update.name, lowest(slot)))
+        if old and (oldest[slot] > old.version or _may_be_renamed(slot, old, update)):
+            result |= dict.fromkeys(needs[slot], update.version)
+    for slot in ahead:
+        if replica_spec(slot, lowest(slot), revisions):
+            result[slot] = lowest(slot)
+    return result
+
+
+def should_finish_update(
+    members: Mapping[str, int], update: Deployment, revisions: RevisionsByKey
+) -> bool:
+    """Return whether a run-once job can start in the update, and the rest needs nothing new."""
+    workloads = update.workloads_by_name
+    if update.rollout and update.rollout.strategy == "blue-green":
+        return False
+    jobs = (e for e in members if dependencies.is_run_once_job(workload_of(e), workloads))
+    prerequisites = ([job, *_needed_members(job, members, update)] for job in jobs)
+    if not any(all(members[e] == update.version for e in slots) for slots in prerequisites):
+        return False
+    specs = (replica_spec(slot, version, revisions) for slot, version in members.items())
+    present = _images_and_secrets(each[1] for each in specs if each)
+    return _images_and_secrets(update.workloads) <= present
+
+
+def _needed_members(slot: str, members: Iterable[str], update: Deployment) -> list[str]:
+    names = dependencies.all_dependencies(update.workloads_by_name, workload_of(slot))
+    return [each for each in members if workload_of(each) in names]
+
+
+def _may_be_renamed(slot: str, old: Deployment, update: Deployment) -> bool:
+    removed = old.workloads_by_name.keys() - update.workloads_by_name.keys()
+    return bool(removed) and workload_of(slot) not in old.workloads_by_name
+
+
+def _images_and_secrets(workloads: Iterable[Workload]) -> set[object]:
+    return {item for each in workloads for item in (each.image, *each.secrets)}
