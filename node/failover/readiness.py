@@ -175,7 +175,10 @@ class ReadinessExchange:
         # The revision before an update may have been skipped, or may never have been ready.
         previous = min((reached, *(each.version for each in containers)))
         if not dependencies.is_condition_met(condition, workload, status, is_running=is_running):
-            return min(previous, status.version - 1) if status.old_running else 0
+            # In a rollback, the old container may be the one that has failed.
+            running = (each.version for each in containers if each.is_running)
+            is_broken = any(agent.rollouts.bake.has_failed(place.slot, each) for each in running)
+            return min(previous, status.version - 1) if status.old_running and not is_broken else 0
         # An unchanged container is healthy in the new revision before its restore point is saved.
         is_unchecked = data.checked.get(place.slot, 0) < status.version
         if workload.replication and (is_unchecked or place.slot in data.waits):
