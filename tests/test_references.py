@@ -1,5 +1,6 @@
 """The reference pages match the code."""
 
+import json
 import multiprocessing
 import re
 from concurrent.futures import ProcessPoolExecutor
@@ -9,7 +10,7 @@ import click
 import pytest
 
 from edge.api.alerts import AlertKind
-from tests import references
+from tests import openapi, references
 from tests.command_reference import click_commands, format_reference
 
 TEXTS = {path.name: path.read_text(encoding="utf-8") for path in references.PAGES}
@@ -32,6 +33,12 @@ def new_process():
 def test_the_generated_parts_are_current(name, new_process):
     """`./dev fmt` rewrites them."""
     assert TEXTS[name] == new_process.submit(references.regenerate, TEXTS[name]).result()
+
+
+@pytest.mark.long
+def test_the_openapi_file_is_current():
+    """`./dev fmt` rewrites it."""
+    assert json.loads(openapi.FILE.read_bytes()) == json.loads(openapi.render())
 
 
 def test_each_alert_kind_has_a_documented_condition():

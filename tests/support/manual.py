@@ -23,3 +23,9 @@ def section(link: str) -> str:
     """Return the text of a section such as ``guides/backup.md#move-the-hub``."""
     path, _, name = link.partition("#")
     return sections((DOCS / path).read_text())[name]
+
+
+def code_blocks(page: str, language: str) -> list[str]:
+    """Return the code blocks of a page such as ``guides/backup.md``, without the last newline."""
+    text = (DOCS / page).read_text()
+    return re.findall(rf"^```{language}\n(.*?)\n```", text, re.MULTILINE | re.DOTALL)
