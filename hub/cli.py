@@ -19,6 +19,7 @@ from edge.util import debug_log
 from edge.util.text_utils import format_host_for_url
 from edge.util.units import DAY
 from hub import settings
+from hub.container import commands as container_commands
 from hub.settings import SETTINGS_FILE, Settings
 from hub.usage import SETTING_FLAGS, parser
 
@@ -46,6 +47,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     debug_log.configure(options.log_level, may_block=False)
     os.umask(PRIVATE_UMASK)
     try:
+        container_commands.require_supported(options.verb)
         _check_unknown_variables(options)
         code = COMMANDS[options.verb](options, _load_settings(options))
     except* EdgeError as errors:

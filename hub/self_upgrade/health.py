@@ -1,18 +1,16 @@
 """The health gate of a hub's upgrade, and the file in /run from which it learns the hub's state."""
 
 import asyncio
-import http.client
 import os
-import ssl
-from contextlib import closing, suppress
+from contextlib import suppress
 
 import msgspec
 from msgspec import Struct
 
 from edge.errors import StoreError
 from edge.util import decoding, files
+from hub import api_probe
 from hub.broker.hub_client import HubMqttClient
-from hub.keys.identity import CA_CERT_FILE
 from hub.settings import Settings
 
 RUNTIME_FOLDER = "/run/tutti-hub"
@@ -42,18 +40,13 @@ async def publish_health(link: HubMqttClient) -> None:
 
 def read_health(config: Settings) -> HubHealth | None:
     """Return the hub's state, or None if its API does not answer."""
-    api = config.api_address
-    context = ssl.create_default_context(cafile=config.state / CA_CERT_FILE)
-    context.check_hostname = False
-    host = api.local_host
-    connection = http.client.HTTPSConnection(host, api.port, timeout=10, context=context)
-    with suppress(OSError, http.client.HTTPException, *decoding.DECODE_ERRORS), closing(connection):
-        connection.request("GET", "/v1/hub")
-        if connection.getresponse().status == http.client.OK:
-            content = files.read_small_file_or_empty(HEALTH_FILE)
-            if config.database and not content:
-                return HubHealth(is_follower=True)
-            return msgspec.json.decode(content, type=HubHealth)
+    if api_probe.fetch_status(config) is None:
+        return None
+    content = files.read_small_file_or_empty(HEALTH_FILE)
+    if config.database and not content:
+        return HubHealth(is_follower=True)
+    with suppress(*decoding.DECODE_ERRORS):
+        return msgspec.json.decode(content, type=HubHealth)
     return None
 
 

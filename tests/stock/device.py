@@ -17,7 +17,7 @@ from tests.support.firmware import SITE, members
 from tests.support.labs import Lab, wait
 
 PREINSTALLED = (
-    *("apparmor", "crun", "python3", "python3-venv"),
+    *("apparmor", "crun", "curl", "python3", "python3-venv"),
     *packages.DEVICE_PACKAGES,
     *packages.HUB_PACKAGES,
     *("ufw", "firewalld", "wireguard-go", "network-manager"),

@@ -1,8 +1,8 @@
-"""`./dev package`: build the wheel, the sdist and Debian packages for amd64 and arm64.
+"""`./dev package`: build every file of a release, as docs/guides/releases.md lists them.
 
-The output goes to ``dist/``, with digests in SHA256SUMS, and is reproducible for a
-commit. The hub's package includes the device packages so that it can serve them. The
-edgectl package includes their digests, so that a hub cannot substitute others.
+Apart from the signatures, the output is reproducible for a commit. The hub's package includes the
+device packages so that it can serve them. The edgectl package includes their digests, so that a
+hub cannot substitute others.
 """
 
 import argparse
@@ -12,16 +12,16 @@ import shutil
 import sys
 import tempfile
 from collections.abc import Callable
+from contextlib import chdir
 from importlib import metadata
 from pathlib import Path
-from typing import get_args
 
 from edge import __version__
 from edge.documents import schemas
 from edge.errors import ImageError
 from edge.image.content import docstrings, payload, pruning, signatures, tools, wheels
 from edge.image.content.parts import Architecture
-from edge.image.package import debian, libraries, locks
+from edge.image.package import debian, dependency_list, libraries, locks, repository
 from edge.image.package.debian import EDGECTL_PACKAGE, HUB_PACKAGE, NODE_PACKAGE, DebianPackage
 from edge.install import apparmor, depends, oci_hook, packages, steps
 from edge.install.extras import TUTTI_PACKAGES
@@ -34,7 +34,11 @@ PYVENV_CFG = "home = /usr/bin\ninclude-system-site-packages = false\n"
 DEVICE_PACKAGES_DIR = "share/packages"
 """The venv folder with the device .deb files (hub package) or their checksums (edgectl)."""
 CHECKSUMS_FILE = "SHA256SUMS"
-OUTPUT_PATTERNS = ("tutti-*.deb", "tutti_edge-*.whl", "tutti_edge-*.tar.gz", CHECKSUMS_FILE)
+SIGNATURE_FILE = f"{CHECKSUMS_FILE}.asc"
+CONTAINER_FILES = ("Containerfile", "compose.yaml")
+WHEEL_PATTERN = "tutti_edge-*.whl"
+PACKAGE_PATTERNS = ("tutti-*.deb", WHEEL_PATTERN, "tutti_edge-*.tar.gz", CHECKSUMS_FILE)
+RELEASE_FILES = (SIGNATURE_FILE, dependency_list.FILE, *CONTAINER_FILES, *repository.FILES)
 
 AddFilesCallback = Callable[[Path], None]
 """A function that adds extra files to a Debian package, given the path of its venv."""
@@ -44,27 +48,49 @@ def main() -> None:
     """Build everything into the folder that the command line names."""
     parser = argparse.ArgumentParser(prog="./dev package")
     parser.add_argument("folder", nargs="?", type=Path, default="dist", help="default: dist")
-    out = parser.parse_args().folder.absolute()
+    help_text = "sign the checksums and an apt repository with this GnuPG key"
+    parser.add_argument("--sign-key", metavar="FINGERPRINT", help=help_text)
+    options = parser.parse_args()
+    out = options.folder.absolute()
     os.environ["SOURCE_DATE_EPOCH"] = str(payload.source_date_epoch(SOURCE_ROOT))
     try:
+        key = None if options.sign_key is None else repository.find_signing_key(options.sign_key)
         clear_output_folder(out)
-        os.chdir(SOURCE_ROOT)  # hatchling builds the current directory
-        build = ("-Pm", "hatchling", "build", "-d", out)
-        tools.run_command(sys.executable, *build, env=dict(os.environ))
-        _build_debs(next(out.glob("*.whl")))
-        (out / CHECKSUMS_FILE).write_text(render_checksums(out))
+        with chdir(SOURCE_ROOT):  # hatchling builds the current directory
+            build = ("-Pm", "hatchling", "build", "-d", out)
+            tools.run_command(sys.executable, *build, env=dict(os.environ))
+        _build_debs(next(out.glob(WHEEL_PATTERN)))
+        add_release_files(out, key)
     except (ImageError, OSError) as error:
         sys.exit(f"package: {error}")
     for path in sorted(out.iterdir()):
         print(f"{path.stat().st_size / 1e6:6.1f} MB  {path}")
+    if key is None:
+        print("nothing is signed; for an apt repository, pass --sign-key", file=sys.stderr)
+
+
+def add_release_files(folder: Path, key: str | None) -> None:
+    """Complete a folder that has the packages. Only with a key does it become a repository."""
+    for name in CONTAINER_FILES:
+        shutil.copyfile(SOURCE_ROOT / "hub" / "container" / name, folder / name)
+    dependency_list.write_dependency_list(folder)
+    if key:
+        repository.write_repository(folder, key, payload.source_date_epoch(SOURCE_ROOT))
+    checksums = folder / CHECKSUMS_FILE
+    checksums.write_text(render_checksums(folder))
+    if key:
+        (folder / SIGNATURE_FILE).write_bytes(repository.detached_signature(checksums, key))
 
 
 def clear_output_folder(folder: Path) -> None:
     """Remove an earlier build; raise `ImageError` if the folder has anything else."""
     folder.mkdir(parents=True, exist_ok=True)
     paths = sorted(folder.iterdir())
+    # Without a build beside it, a file such as compose.yaml is the user's own.
+    has_build = any(folder.glob(WHEEL_PATTERN))
+    patterns = (*PACKAGE_PATTERNS, *RELEASE_FILES) if has_build else PACKAGE_PATTERNS
     for path in paths:
-        if not any(map(path.match, OUTPUT_PATTERNS)):
+        if not any(map(path.match, patterns)):
             raise ImageError(f"cannot build in {folder}, which has {path.name}; name a new folder")
     for path in paths:
         path.unlink()
@@ -76,10 +102,9 @@ def render_checksums(folder: Path) -> str:
 
 
 def _build_debs(wheel: Path) -> None:
-    architectures: tuple[Architecture, ...] = get_args(Architecture)
     with tempfile.TemporaryDirectory() as name:
         devices = Path(name)
-        for each in architectures:
+        for each in debian.ARCHITECTURES:
             shutil.copy(build_deb(NODE_PACKAGE, each, wheel), devices)
 
         def add_device_packages(home: Path) -> None:
@@ -89,7 +114,7 @@ def _build_debs(wheel: Path) -> None:
             (home / DEVICE_PACKAGES_DIR).mkdir(parents=True)
             (home / DEVICE_PACKAGES_DIR / CHECKSUMS_FILE).write_text(render_checksums(devices))
 
-        for each in architectures:
+        for each in debian.ARCHITECTURES:
             build_deb(HUB_PACKAGE, each, wheel, add_device_packages)
             build_deb(EDGECTL_PACKAGE, each, wheel, add_checksums)
 
@@ -178,7 +203,8 @@ def add_system_files(package: DebianPackage, root: Path) -> None:
                 f"{package.venv}/{SITE_PACKAGES}", follows_upgrades=True
             ),
         )
-        for file in (packages.PODMAN_CONFIG, apparmor.APPARMOR_RULES_FILE, hook):
+        settings = (packages.PODMAN_CONFIG, apparmor.APPARMOR_RULES_FILE, debian.NODE_APT_PIN)
+        for file in (*settings, hook):
             path = root / file.path[1:]
             path.parent.mkdir(parents=True)
             path.write_text(file.text)

@@ -6,10 +6,22 @@ restarts the daemon within seconds and leaves containers running.
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from typing import get_args
 
+from edge.image.content.parts import Architecture
 from edge.install import packages, release_paths
 from edge.install.purge import REMOVE_NETWORK_SCRIPT, STOP_DNS_SCRIPT, STORE_RESERVE_FOLDER
+from edge.install.steps import FileSpec
 
+ARCHITECTURES: tuple[Architecture, ...] = get_args(Architecture)
+MAINTAINER = "Tutti <tutti@localhost>"
+REPOSITORY_ORIGIN = "Tutti"
+NODE_APT_PIN = FileSpec(
+    path="/etc/apt/preferences.d/tutti-node",
+    text="Explanation: Upgrades of a device need an operator's signature: use `edgectl upgrade`.\n"
+    f"Package: tutti-node\nPin: release o={REPOSITORY_ORIGIN}\nPin-Priority: 1\n",
+)
+"""Keeps `apt upgrade` from replacing the daemon on a device that has the repository for a hub."""
 LIB_DIR = "/usr/lib"
 PYTHON_VERSIONS = ("3.11", "3.12", "3.13", "3.14")
 """The Python versions of Debian 12, Ubuntu 24.04, Debian 13 and Ubuntu 26.04.
@@ -102,7 +114,7 @@ def render_control(package: DebianPackage, version: str, architecture: str, kibi
         "Package": package.name,
         "Version": version,
         "Architecture": architecture,
-        "Maintainer": "Tutti <tutti@localhost>",
+        "Maintainer": MAINTAINER,
         "Installed-Size": str(kibibytes),
         "Depends": ", ".join((*python, *package.depends)),
         "Section": "admin",

@@ -1,0 +1,96 @@
+"""The commands of docs/start/first-fleet.md, and machines on which to run them.
+
+The machines have no systemd and no internet access, so these functions start the daemons and
+mirror Docker Hub.
+"""
+
+import json
+from contextlib import AbstractContextManager, ExitStack
+from pathlib import Path
+
+from tests.integration.test_pip import STORAGE, find_one, http_status, serve
+from tests.support import manual
+from tests.support.bare_root import Root, bare_root
+from tests.support.labs import wait
+
+ADD_REPOSITORY, INSTALL_HUB, INSTALL_EDGECTL, INIT, RECOVERY, LIST_NODES, DEPLOY, REQUEST = (
+    manual.code_blocks("start/first-fleet.md", "sh")
+)
+HUB = "192.0.2.10"
+DEVICE = "192.0.2.20"
+PASSPHRASE_FILE = "$HOME/passphrase"
+WRITE_PASSPHRASE = f"(umask 077; echo correct horse battery staple >{PASSPHRASE_FILE})"
+PREPARE_APT = """\
+rm -f /etc/apt/sources.list /etc/apt/sources.list.d/*
+echo 'APT::Get::Assume-Yes "true";' >/etc/apt/apt.conf.d/99-test
+"""
+MIRROR_DOCKER_HUB = """\
+set -e
+image=$(mktemp -d)
+mkdir "$image/bin" "$image/tmp"
+cp /usr/bin/busybox "$image/bin"
+ln -s busybox "$image/bin/sh"
+tar -C "$image" -c bin tmp | podman import -q -c 'ENV PATH=/bin' - {registry}/library/busybox:1.37
+rm -r "$image"
+podman push -q --tls-verify=false {registry}/library/busybox:1.37
+podman rmi {registry}/library/busybox:1.37
+"""
+USE_MIRROR = """\
+edgectl registry login {registry} --plain-http --yes
+edgectl registry mirror docker.io {registry}
+"""
+
+
+def machine(folder: Path) -> AbstractContextManager[Root]:
+    """Return a machine without Tutti, and without a network."""
+    folder.mkdir()
+    return bare_root(folder, lambda root: shell(root, PREPARE_APT + WRITE_PASSPHRASE))
+
+
+def in_home(script: str) -> str:
+    """Make a script run in the user's home, and without a prompt for the passphrase."""
+    return f"set -e; cd; export EDGE_PASSPHRASE_FILE={PASSPHRASE_FILE}\n{script}"
+
+
+def shell(root: Root, script: str) -> str:
+    output = root.run("sh", "-c", in_home(script))
+    print(output)
+    return output
+
+
+def init_command(hub_output: str) -> str:
+    return INIT.replace("FINGERPRINT", find_one(r"^fingerprint +(\S+)", hub_output))
+
+
+def join_command(init_output: str) -> str:
+    return find_one(r"^echo .*", init_output)
+
+
+def wait_for_device(laptop: Root) -> None:
+    def states() -> list[str]:
+        return [row["state"] for row in json.loads(shell(laptop, f"{LIST_NODES} -o json"))]
+
+    wait(lambda: states() == ["ready"], "the device is ready")
+
+
+def create_fleet(laptop: Root, device: Root, hub_output: str, running: ExitStack) -> None:
+    """Follow the page from `fleet init` until the web server is deployed."""
+    wait(lambda: http_status(laptop, f"https://{HUB}:8443/v1/hub") == "200", "the hub")
+    join = join_command(shell(laptop, init_command(hub_output)))
+    shell(laptop, RECOVERY)
+    shell(device, join)
+
+    device.run("mkdir", "-p", "/run/podman")
+    socket = "unix:///run/podman/podman.sock"
+    serve(device, running, "podman", "system", "service", "--time=0", socket)
+    running.callback(device.run, "podman", "rm", "--all", "--force", "--time=0")
+    serve(device, running, "edge-node", "run", "--join", "/etc/tutti/join.toml")
+    wait_for_device(laptop)
+
+    registry = f"{DEVICE}:5000"
+    device.write("/root/registry.yml", STORAGE.replace("127.0.0.1", DEVICE))
+    serve(device, running, "docker-registry", "serve", "/root/registry.yml")
+    wait(lambda: http_status(laptop, f"http://{registry}/v2/") == "200", "the registry")
+    shell(device, MIRROR_DOCKER_HUB.format(registry=registry))
+    shell(laptop, USE_MIRROR.format(registry=registry))
+    shell(laptop, DEPLOY)
