@@ -40,6 +40,7 @@ fmt:
     ruff format .
     ruff check --fix-only --quiet .
     python -m tests.asyncapi
+    python -m tests.openapi
     python -m tests.references
     python -m tests.surface
 
@@ -63,6 +64,10 @@ types:
 # Check the import rules of .importlinter
 arch:
     lint-imports
+
+# Check the GitHub workflows and their shell scripts
+workflows:
+    actionlint
 
 # Run the fast unit tests, with few examples for each property test
 quick *ARGS:
@@ -238,7 +243,7 @@ pictures:
 bench NAME="" *ARGS:
     {{ root }} python -m tests.bench {{ NAME }} {{ ARGS }}
 
-# Build the wheel, the source archive and Debian packages for amd64 and arm64 in dist/
+# Build a release in dist/; `--sign-key FINGERPRINT` makes it a signed apt repository
 package *ARGS:
     python -m edge.image.package.build {{ ARGS }}
 

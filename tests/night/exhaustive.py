@@ -519,6 +519,13 @@ EXHAUSTIVE_PARTS = {
         integration("hub_upgrade"),
         ("hub/self_upgrade", "hub/systemd", "edge/image/package"),
     ),
+    "hub-container": Part(
+        10,
+        "the hub under Docker Compose: a new image, a crash and a restore",
+        integration("hub_container"),
+        ("hub/container", "hub/api_probe.py", "edge/image/package", "docs/guides/hub-container.md"),
+    ),
+    "workflows": Part(1, "the GitHub workflows, with actionlint", ("workflows",), (".github",)),
     "reboots": Part(
         10,
         "planned reboots, and the system's journal",
@@ -528,8 +535,8 @@ EXHAUSTIVE_PARTS = {
     "tutorials": Part(
         12,
         "tutorials and README",
-        integration("tutorial first_fleet readme"),
-        ("README.md", "docs/start", "edge/ctl/commands"),
+        integration("tutorial first_fleet readme api_example"),
+        ("README.md", "docs/start", "docs/examples/api", "edge/ctl/commands"),
     ),
     "interop": Part(
         25,
@@ -611,6 +618,12 @@ EXHAUSTIVE_PARTS = {
     ),
     "stock-12": Part(20, "packages and units on Debian 12", stock(12, STOCK_SYSTEM), PACKAGES),
     "stock-13": Part(20, "the same on Debian 13", stock(13, STOCK_SYSTEM), PACKAGES),
+    "stock-13-first-fleet": Part(
+        20,
+        '"Your first fleet" from the apt repository on Debian 13',
+        stock(None, "first_fleet"),
+        (*PACKAGES, "docs/start/first-fleet.md"),
+    ),
     "stock-12-network": Part(
         25,
         "firewalls and WireGuard on Debian 12",

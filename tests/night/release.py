@@ -125,11 +125,12 @@ RELEASE_PARTS = {
     ),
     "release-upgrades": Part(
         25,
-        "upgrades from the last release, packages under systemd, and log forwarding",
+        "upgrades from the last release, packages under systemd, the hub's image, log forwarding",
         on_labs(
             "package_upgrades::a_released_device_upgrades_rolls_back_and_upgrades_twice",
             "hub_upgrade::release_that_migrates_and_crashes_is_rolled_back_with_the_backup",
             "hub_upgrade::good_release_is_committed_although_the_command_is_killed",
+            "hub_container::the_fleet_survives_a_new_image",
             "upgrade::a_fleet_goes_over_machine_by_machine[1c9293b6-hub]",
             "upgrade::a_fleet_goes_over_machine_by_machine[1c9293b6-devices]",
             "upgrade::the_way_back[1c9293b6]",
@@ -138,14 +139,16 @@ RELEASE_PARTS = {
     ),
     "release-interop": Part(
         15,
-        "the tutorials, a Compose stack, Prometheus and an MQTT client",
+        "the tutorials, a Compose stack, Prometheus, API and MQTT clients, and the workflows",
         (
             *on_labs(
                 "tutorial::tutorial_commands_work_verbatim[podman5]",
                 "tutorial::cold_rooms_tutorial_leads_to_a_chart_and_a_notification",
                 "readme",
                 "first_fleet",
+                "api_example",
             ),
+            "workflows",
             "compose -k \"'five_services and tutti'\"",
             "interop -k \"'test_prometheus or behind_live or mosquitto'\"",
         ),

@@ -54,4 +54,6 @@ def stock(release: int | None, wanted: str) -> tuple[str]:
 DEBIAN_SELECTIONS = {12: "bookworm", 13: "\"'not bookworm'\""}
 STOCK_SYSTEM = "apparmor compose hub sandbox uninstall"
 STOCK_NETWORK = "firewalls tunnel"
-STOCK_FILES = f"{STOCK_SYSTEM} {STOCK_NETWORK} floating_address replication shipping soak"
+STOCK_FILES = (
+    f"{STOCK_SYSTEM} {STOCK_NETWORK} first_fleet floating_address replication shipping soak"
+)
