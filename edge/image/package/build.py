@@ -104,7 +104,7 @@ def render_checksums(folder: Path) -> str:
 def _build_debs(wheel: Path) -> None:
     with tempfile.TemporaryDirectory() as name:
         devices = Path(name)
-        for each in debian.ARCHITECTURES:
+        for each in repository.ARCHITECTURES:
             shutil.copy(build_deb(NODE_PACKAGE, each, wheel), devices)
 
         def add_device_packages(home: Path) -> None:
@@ -114,7 +114,7 @@ def _build_debs(wheel: Path) -> None:
             (home / DEVICE_PACKAGES_DIR).mkdir(parents=True)
             (home / DEVICE_PACKAGES_DIR / CHECKSUMS_FILE).write_text(render_checksums(devices))
 
-        for each in debian.ARCHITECTURES:
+        for each in repository.ARCHITECTURES:
             build_deb(HUB_PACKAGE, each, wheel, add_device_packages)
             build_deb(EDGECTL_PACKAGE, each, wheel, add_checksums)
 

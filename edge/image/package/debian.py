@@ -6,14 +6,11 @@ restarts the daemon within seconds and leaves containers running.
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import get_args
 
-from edge.image.content.parts import Architecture
 from edge.install import packages, release_paths
 from edge.install.purge import REMOVE_NETWORK_SCRIPT, STOP_DNS_SCRIPT, STORE_RESERVE_FOLDER
 from edge.install.steps import FileSpec
 
-ARCHITECTURES: tuple[Architecture, ...] = get_args(Architecture)
 MAINTAINER = "Tutti <tutti@localhost>"
 REPOSITORY_ORIGIN = "Tutti"
 NODE_APT_PIN = FileSpec(

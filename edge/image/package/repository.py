@@ -6,11 +6,14 @@ The repository is flat: it has no subfolders, so the attachments of a release pa
 import os
 from email.utils import formatdate
 from pathlib import Path
+from typing import get_args
 
 from edge.errors import ImageError
 from edge.image.content import tools
-from edge.image.package.debian import ARCHITECTURES, REPOSITORY_ORIGIN
+from edge.image.content.parts import Architecture
+from edge.image.package.debian import REPOSITORY_ORIGIN
 
+ARCHITECTURES: tuple[Architecture, ...] = get_args(Architecture)
 INDEX_FILE = "Packages"
 RELEASE_FILE = "InRelease"
 PUBLIC_KEY_FILE = "tutti.asc"

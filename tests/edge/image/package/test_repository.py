@@ -29,7 +29,7 @@ def dist(tmp_path, key):
     folder.mkdir()
     (folder / "tutti_edge-2-py3-none-any.whl").touch()
     for name in NAMES:
-        for arch in debian.ARCHITECTURES:
+        for arch in repository.ARCHITECTURES:
             fields = {"Package": name, "Version": "2", "Architecture": arch, "Depends": ""}
             path = folder / f"{name}_2_{arch}.deb"
             debs.write_deb(path, METADATA, "./tomli-2.0.dist-info/METADATA", **fields)
@@ -64,7 +64,7 @@ def apt(tmp_path, dist):
     return run
 
 
-@pytest.mark.parametrize("arch", debian.ARCHITECTURES)
+@pytest.mark.parametrize("arch", repository.ARCHITECTURES)
 def test_apt_downloads_the_package_for_its_architecture(apt, dist, tmp_path, arch):
     apt("update", arch=arch)
     apt("download", "tutti-hub", arch=arch)
