@@ -55,13 +55,25 @@ def limit_replicas(
         stops={slot: each.stop for slot, each in pairs if each.stop},
         finished=dict(pair for each in stored for pair in _finished_jobs(each, assigned)),
         restored=frozenset(slot for each in in_use for slot in _restored_replicas(each.inputs)),
-        handed_over=frozenset(slot for slot, each in pairs if each.hand_to),
+        handed_over=frozenset(slot for each in in_use for slot in _handed_over(each)),
         in_handover=frozenset(slot for slot, each in pairs if each.move in EXCLUSIVE_STEPS),
         standby=frozenset(slot for each in copies for slot in each.unit.slots),
         writers={slot: revision for each in in_use for slot, revision in _writers(each).items()},
         stored=frozenset(slot for each in stored for slot in each.unit.slots),
         dormant=frozenset(e.inputs.unit.deployment for e in decided if e.inputs.is_detached),
     )
+
+
+def _handed_over(decided: DecidedUnit) -> tuple[str, ...]:
+    """Return the replicas that this device gives up, because a neighbour has their data.
+
+    A group that has failed over from that neighbour stays. Otherwise it would be given up and taken
+    over again at each step.
+    """
+    inputs = decided.inputs
+    target = decided.machine.decision.hand_to
+    is_staying = inputs.is_part and target not in inputs.reachable
+    return inputs.unit.slots if target and not is_staying else ()
 
 
 def _restored_replicas(inputs: UnitInput) -> tuple[str, ...]:

@@ -294,6 +294,8 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     def _give_up(
         self, inputs: UnitInput, record: UnitRecord, winner: PeerData
     ) -> RecordChange | None:
+        if not (winner.details.covers(record.unit) or winner.device in inputs.heard):
+            return None  # its notices about the other volumes may still arrive (`regrouping`)
         if self.unused_copy and inputs.settings and inputs.local.is_stopped:
             return divergence.demote_unused(record, self.unused_copy, winner)
         return divergence.demote_loser(inputs, record, winner)

@@ -5,7 +5,8 @@ splits or joins units, the records follow, one change at a time:
 
 - A record takes the ID of the unit that has its volumes now, or is split between several.
 - Volumes with separate histories stay separate *parts* of a unit until one device has all their
-  originals. That device joins the histories.
+  originals. That device joins the histories. It separates them again if a neighbour has taken over
+  only one part, because the other parts would be set aside without a successor.
 - Of two records for one volume, which 0.3.0 made, one remains.
 """
 
@@ -76,7 +77,11 @@ class Grouping(Struct, frozen=True, kw_only=True):
         unit = spec.unit
         holders = (e for e in self.announcements if e.notice.role != "none")
         announced = sorted(holders, key=lambda each: each.notice.role != "primary")
-        known = [frozenset(unit.volumes).intersection(e.unit.all_volumes) for e in self._active()]
+        known: list[frozenset[str]] = []
+        for record in self._active():
+            own = frozenset(unit.volumes).intersection(record.unit.all_volumes)
+            lost = self._taken_over_part(record)
+            known += [own & lost, own - lost]
         known += [each.details.select(unit.deployment, unit.volumes) for each in announced]
         groups: list[frozenset[str]] = []
         covered: set[str] = set()
@@ -93,6 +98,38 @@ class Grouping(Struct, frozen=True, kw_only=True):
         rest = frozenset(unit.volumes).difference(*others)
         yield _part(spec, unit.id, rest, [slot for slot in unit.slots if slot not in taken])
         yield from parts
+
+    def _taken_over_part(self, record: UnitRecord) -> frozenset[str]:
+        """Return the volumes of an original that a neighbour has taken over without the others.
+
+        The others must be announced as a part too. If not, they were only added since the copy.
+        """
+        if record.role != "primary":
+            return frozenset()
+        unit = record.unit
+        parts = [
+            (each.notice, names)
+            for each in self.announcements
+            if (names := each.details.select(unit.deployment, unit.volumes))
+        ]
+        for notice, names in parts:
+            is_rival = notice.role == "primary" and notice.generation >= record.lineage.generation
+            if is_rival and any(names.isdisjoint(others) for _, others in parts):
+                return names
+        return frozenset()
+
+    def _without_unrelated_news(self, part: UnitRecord, whole: Unit) -> UnitRecord:
+        """Forget a neighbour's newer data if it is only that of another part of a split record."""
+        history = part.history
+        newer = [
+            each
+            for each in self.announcements
+            if each.device == history.newer_on and each.is_about(whole)
+            if each.notice.generation >= history.newer_generation
+        ]
+        if not newer or any(each.is_about(part.unit) for each in newer):
+            return part
+        return part.with_history(replace(history, newer_on="", newer_generation=0))
 
     def _retire_duplicate(self) -> Regroup | None:
         """Of two records with a volume in common, keep the one that the replicas have used."""
@@ -132,6 +169,9 @@ class Grouping(Struct, frozen=True, kw_only=True):
             change = _move(record, replace(unit, unmounted=tuple(sorted(rest))), None)
         else:
             change = _move(record, unit, own.limited_to(rest))
+            if self._taken_over_part(record):
+                new = tuple(self._without_unrelated_news(each, own) for each in change.new)
+                change = replace(change, new=new)
         return replace(change, is_ready=record.history.is_linked or self.has_met_peers)
 
     def _make_way(self, record: UnitRecord, unit: Unit) -> Regroup | None:
@@ -178,6 +218,8 @@ class Grouping(Struct, frozen=True, kw_only=True):
             created=second.created | first.created,
             history=replace(joined.history, marker=""),
         )
+        if self._taken_over_part(joined):
+            return None
         return Regroup((first.unit.id, second.unit.id), (joined,))
 
 

@@ -119,7 +119,7 @@ def wait_while_outdated(inputs: UnitInput, device: str, *, is_proven: bool) -> U
         return wait_for_promotion(summary, "to start from it", inputs.promotion(best))
     fact = "has newer data" if is_proven else "took over later, and may have newer data"
     remedy = "to start from the older data here without its writes"
-    if not notice:
+    if device not in inputs.reachable:
         remedy = f"bring it back, or {remedy}"
     return wait_for_promotion(f"{inputs.name(device)} {fact}", remedy, inputs.promotion())
 
