@@ -162,8 +162,11 @@ def describe_points(points: UpdatePoints, revision: int, now: float) -> Iterator
 
 
 def replaced_since(listing: FleetVolumes, deployment: Deployment) -> list[str]:
-    """Return the IDs of the versions that were set aside after a revision was signed."""
-    own = (row for row in listing.volumes if row.deployment == deployment.name)
+    """Return the IDs of the versions that were set aside after a revision was signed.
+
+    A tail does not count, because an automatic failover continues with the same data.
+    """
+    own = (e for e in listing.volumes if e.deployment == deployment.name and e.divergence != "tail")
     return sorted({row.id for row in own if (row.set_aside_at or 0.0) > deployment.issued_at})
 
 

@@ -120,3 +120,10 @@ def test_each_offered_point_has_a_command_with_its_own_device():
     (unit,) = failed_update.find_update_points(listing, builders.deployment("shop"), SITES)
     text = "\n".join(failed_update.describe_points(unit, 3, NOW))
     assert all(versions.promote_command(each) in text for each in listing.restore_points)
+
+
+@pytest.mark.parametrize(("divergence", "count"), [("tail", 0), ("replaced", 1)])
+def test_plain_failover_does_not_count_as_going_back(divergence, count):
+    aside = volume("data-diverged-1", divergence=divergence, set_aside_at=DEVICE_NOW)
+    replaced = failed_update.replaced_since(listing_of(n1=[aside]), builders.deployment("shop"))
+    assert len(replaced) == count
