@@ -382,7 +382,9 @@ class ConflictResolver(Struct, kw_only=True):
 
     def _is_as_healthy(self, claim: OwnershipClaim) -> bool:
         local = self.snapshot.local_state(claim.slot)
-        if local.is_healthy or self.snapshot.is_releasing(claim.slot):
+        # A rival with only some of the volumes cannot become healthy before this device yields.
+        needs_health = local.is_healthy and claim.slot not in self.snapshot.partly_taken
+        if needs_health or self.snapshot.is_releasing(claim.slot):
             return claim.is_healthy
         return claim.is_healthy or claim.state == "running"
 

@@ -82,6 +82,8 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
     """This device's replicas whose data it has handed to a neighbour."""
     received: frozenset[Slot] = frozenset()
     """The replicas whose data a neighbour has handed to this device."""
+    partly_taken: frozenset[Slot] = frozenset()
+    """This device's replicas that a neighbour has taken over with only some of their volumes."""
     copy_holders: Mapping[Slot, tuple[str, ...]] = field(default_factory=dict)
     """For replicated or moving data: the only devices that may take over, the best first."""
     sides: Mapping[Slot, Side] = field(default_factory=dict)

@@ -165,6 +165,7 @@ def limit_failover(
     stuck: set[Slot] = set()
     released: set[Slot] = set()
     received: set[Slot] = set()
+    partly_taken: set[Slot] = set()
     holders: dict[Slot, tuple[str, ...]] = {}
     sides: dict[Slot, Side] = {}
     for each in (e for e in decided if not (e.inputs.is_detached or e.inputs.unit.is_per_device)):
@@ -175,6 +176,7 @@ def limit_failover(
         is_owner = inputs.owner == inputs.me
         if isinstance(state, PrimaryRules):
             sides |= dict.fromkeys(slots, state.side(inputs))
+            partly_taken.update(_partly_taken(inputs))
         if machine.has_received(inputs):
             received.update(slots)
         if machine.decision.hand_to:
@@ -195,7 +197,17 @@ def limit_failover(
         held=failover.held | held,
         released=frozenset(released),
         received=frozenset(received),
+        partly_taken=frozenset(partly_taken),
         copy_holders=holders,
         sides=sides,
     )
     return limited, frozenset(stuck)
+
+
+def _partly_taken(inputs: UnitInput) -> list[Slot]:
+    """Return an original's entries of `FailoverInput.partly_taken`."""
+    for peer in inputs.peers:
+        is_rival = peer.is_present and (peer.notice.is_running or peer.notice.is_waiting)
+        if is_rival and (inputs.is_part or not peer.details.covers(inputs.unit)):
+            return [*map(Slot, inputs.unit.slots)]
+    return []
