@@ -66,6 +66,7 @@ SECRET = {"secrets": {"token": "$TOKEN"}}
 VOLUME = {"volumes": ["data:/data"]}
 DATA = VOLUME | {"replicate": {"every": "10s", "failover_after": "0s"}}
 DATABASE = OLD | STRICT | DATA
+QUEUE = DATABASE | service("queue") | {"volumes": ["messages:/data"]}
 GROUP = {"together": True}
 QUICK = {"healthy_for": "3s", "progress_deadline": "60s"}
 ROLLING = {"rollout": QUICK}
@@ -100,6 +101,16 @@ TRANSITIONS = {
         deploy(ROLLING, GROUP, db=OLD | STRICT, web=WEB | STRICT),
     ),
     "together-off": _change(deploy(GROUP, db=OLD | DATA, web=WEB), deploy(db=NEW | DATA, web=WEB)),
+    "join-data": _change(deploy(db=DATABASE, queue=QUEUE), deploy(GROUP, db=DATABASE, queue=QUEUE)),
+    "join-rename-data": _change(
+        deploy(db=DATABASE, queue=QUEUE), deploy(ROLLING, GROUP, db=DATABASE, bus=QUEUE)
+    ),
+    "split-data": _change(
+        deploy(GROUP, db=DATABASE, queue=QUEUE), deploy(db=DATABASE, queue=QUEUE)
+    ),
+    "split-rename-data": _change(
+        deploy(GROUP, db=DATABASE, queue=QUEUE), deploy(ROLLING, db=DATABASE, bus=QUEUE)
+    ),
     "replicate-on": _change(deploy(db=OLD | VOLUME | PINNED), deploy(ROLLING, db=OLD | DATA)),
     "replicate-off": _change(deploy(db=OLD | DATA), deploy(db=OLD | VOLUME | PINNED)),
     "add-workload": _change(deploy(GROUP, db=OLD), deploy(ROLLING, GROUP, db=OLD, web=WEB)),
