@@ -78,6 +78,19 @@ MOVE = Command(line=f"move shop/db.1 --to {{standby}} {TIMEOUT}")
 SITE_DATABASE = DATABASE | PER_SITE
 STOP_SITE = _revise("stop shop --site a")
 HOLD_SITE = _revise("rollout hold shop --site a")
+SITE_WAVES = {"rollout": QUICK | {"waves_by": "site", "waves": ["site=a", "100%"]}}
+
+
+def migrating_group(build: int) -> dict[str, Table]:
+    """Return a group whose job waits for the database, whose update waits for the cache's."""
+    job = JOB | {"image": service(build=build)["image"]}
+    return {
+        "cache": service("cache", build) | STRICT | PER_SITE,
+        "db": SITE_DATABASE | service(build=build),
+        "job": job | STRICT | PER_SITE | {"needs": ["db"]},
+        "web": service("web", build) | STRICT | PER_SITE | {"needs": ["db", "job"]},
+    }
+
 
 TRANSITIONS = {
     "update": _change(deploy(db=OLD), deploy(ROLLING, db=NEW)),
@@ -88,6 +101,9 @@ TRANSITIONS = {
     "update-needs": _change(
         deploy(db=OLD | PER_SITE, web=WEB | {"needs": ["db"]}),
         deploy(ROLLING, db=NEW | PER_SITE, web=service("web", 2) | {"needs": ["db"]}),
+    ),
+    "update-group": _at_sites(
+        (deploy(GROUP, **migrating_group(1)),), deploy(SITE_WAVES, GROUP, **migrating_group(2))
     ),
     "rename": _change(deploy(db=OLD | STRICT), deploy(store=OLD | STRICT)),
     "rename-data": _change(deploy(db=DATABASE), deploy(ROLLING, store=DATABASE | NEW)),
