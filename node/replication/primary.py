@@ -88,6 +88,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     _resend_at: float = 0.0
     _rival_since: float | None = None
     _needed_at: float = 0.0
+    _absent_holders: frozenset[str] = frozenset()
     _created: dict[str, str] | None = None
     _sides: SideTracker = field(default_factory=SideTracker)
     _copy_list: CopyListWriter = field(default_factory=CopyListWriter)
@@ -449,6 +450,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         is_dormant = not inputs.exists and has_history and local.has_volumes is not False
         is_awaited = inputs.exists and _is_needed_by_neighbour(inputs, record)
         is_awaited |= local.is_assigned and record.history.marks.is_unverified
+        is_awaited |= local.is_assigned and self._awaits_absent_holder(inputs)
         # After a move, the jobs' own records have yet to take over these marks.
         is_awaited |= local.is_assigned and any(
             revision == local.revision and slot not in local.finished_jobs
@@ -462,6 +464,16 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         if is_recent and (has_copies or not local.is_assigned or inputs.uptime < RECORD_LINGER / 4):
             return None
         return RecordChange(None) if self._is_cleaned else UnitDecision(order=DeleteOrder())
+
+    def _awaits_absent_holder(self, inputs: UnitInput) -> bool:
+        """Return whether a neighbour with older data has yet to learn that it is not needed.
+
+        It gives that data up only for an announced original, and would wait for it in a failover.
+        """
+        absent = (e.device for e in inputs.peers if e.notice.has_data and not e.is_present)
+        members = self._absent_holders.union(absent).intersection(inputs.names)
+        self._absent_holders = members - inputs.heard
+        return bool(self._absent_holders)
 
     def _send(self, inputs: UnitInput, record: UnitRecord, peer: str, mode: SyncMode) -> SendOrder:
         sync = self.next_sync
