@@ -330,7 +330,10 @@ class ConflictResolver(Struct, kw_only=True):
             policy = "keep_longest"  # a replica that waits for its data would wait for ever
         if self.ownership.conflict_round_count(slot, self.now) >= CONFLICT_ROUNDS_BEFORE_TIE_BREAK:
             return break_tie((mine, *others)).device
-        return choose_surviving_owner(policy, (mine, *others), owner.original or self.me).device
+        # Two devices that took the replica from each other would both wait for the other to win.
+        is_tied = any((each.device, each.term) == (owner.original, owner.term) for each in rivals)
+        original = "" if is_tied else owner.original or self.me
+        return choose_surviving_owner(policy, (mine, *others), original).device
 
     def _outbid(self, slot: Slot, rivals: list[OwnershipClaim]) -> list[FailoverEvent]:
         """Keep a disputed replica by raising its takeover counter, a limited number of times."""

@@ -184,10 +184,10 @@ class FailoverStateMachine:
                 self.ownership.since.setdefault(slot, NEVER_TIMESTAMP)
 
     def _accept_arrivals(self, inputs: FailoverInput, claimed: ClaimsByReplica, now: float) -> None:
-        """Take each ``strict`` replica that the hub moved here, once its owner stops claiming it.
+        """Take each replica that the hub moved here, once its owner stops claiming it.
 
         The hub's term may be too low for that, because a takeover that did not get the lease leaves
-        a term here that the hub never learns of.
+        a term here that the hub never learns of. So does one that an update removes at once.
         """
         before = inputs.assigned if self._assigned is None else self._assigned
         self._assigned = inputs.assigned
@@ -203,7 +203,7 @@ class FailoverStateMachine:
                 continue
             is_settled = now - peer.since >= conflicts.TAKEOVER_RACE_WINDOW
             awaits_data = slot in inputs.held or slot in inputs.copy_holders
-            if inputs.movable[slot].is_strict and is_settled and not awaits_data:
+            if is_settled and not awaits_data:
                 self.ownership.take_over(slot, self.me, now)
 
     def _outbid_dead_owners(self, inputs: FailoverInput) -> None:

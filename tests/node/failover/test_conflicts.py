@@ -178,6 +178,18 @@ def test_hash_decides_if_both_devices_claim_to_be_the_original() -> None:
     assert max(terms.values()) < 20
 
 
+def test_one_of_two_devices_that_took_a_replica_from_each_other_wins() -> None:
+    terms = []
+    for device, other in ((ME, HOLDER), (HOLDER, ME)):
+        machine = failover(device)
+        machine.ownership.owners[SLOT] = ReplicaOwner(device=device, term=3, original=other)
+        seen = view("alive", "alive", gossiped={other: claim(other, 3)})
+        inputs = mine(seen, movable={SLOT: movable(rejoin="keep_original")})
+        inputs = as_seen_by(device, inputs) if device != ME else inputs
+        terms.append(machine.step(inputs, 100.0).owned[SLOT])
+    assert sorted(terms) == [3, 4]
+
+
 def test_longer_running_device_yields_to_one_that_cannot_yield() -> None:
     machines = {ME: failover(ME), HOLDER: failover(HOLDER)}
     terms, ran = {ME: 1, HOLDER: 4}, {ME: 500.0, HOLDER: 10.0}
