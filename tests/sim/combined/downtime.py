@@ -39,6 +39,8 @@ class _Replica:
     """The container that served last."""
     served_at: float
     excused_at: float
+    copy_holders: frozenset[str] = frozenset()
+    """The standbys that have had a recent copy during this outage."""
 
 
 @dataclass(frozen=True)
@@ -245,7 +247,10 @@ class DowntimeMonitor:
         if any(each.replicate for each in request.group):
             # Only an `available` copy ages while the site is down.
             at = replica.served_at if request.workload.failover == "strict" else replica.excused_at
-            if not any(self._has_copy(each, request, at) for each in standbys):
+            holders = {each for each in standbys if self._has_copy(each, request, at)}
+            replica.copy_holders |= holders
+            former = standbys & replica.copy_holders
+            if not holders and not any(self._has_promoted(each, request) for each in former):
                 yield Limit.NO_COPY
             return
         has_state = any(each.volumes or each.run for each in request.group)
@@ -262,6 +267,12 @@ class DowntimeMonitor:
             for each in storage.copies.values()
             if each.snapshot and at - each.taken_at < max_lag
         )
+
+    def _has_promoted(self, device: str, request: _Request) -> bool:
+        """Return whether a standby has turned its copy into volumes, which uses the copy up."""
+        volumes = self._facts.simulation.nodes[device].storage.volumes
+        names = (volume.source for each in request.group for volume in each.volumes)
+        return all((request.revision.name, each) in volumes for each in names)
 
     def _has_booted_apart(self, devices: set[str], seconds: float) -> bool:
         """Return whether the working devices have all booted recently, without the others."""
