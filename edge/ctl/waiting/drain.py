@@ -51,13 +51,15 @@ class Drain(Operation[FleetRows], kw_only=True):
             self._diverged = diverged_volumes(rows.nodes)
         moves = self.tracker.follow(rows, elapsed)
         if self._moved_at is None:
-            handovers = pending_handovers(rows.nodes, self.tracker.requests)
-            is_finished = moves.is_finished and not handovers
+            pending = [*pending_handovers(rows.nodes, self.tracker.requests)]
+            if moves.is_finished and not moves.problems:
+                pending += self._pending_confirmations(rows.nodes)
+            is_finished = moves.is_finished and not pending
             if why := self._superseded_reason(rows.nodes, is_finished=is_finished):
                 problem = f"cannot finish {self.subject}: {why}"
                 return Progress("superseded", problem, exit_code=ExitCode.ROLLOUT_FAILED)
             if not is_finished:
-                lines = (*moves.lines, *handovers)
+                lines = (*moves.lines, *pending)
                 return Progress("running", lines=lines, is_active=moves.is_active)
             self._moved_at = elapsed
             self._staying = moves.problems
@@ -95,6 +97,13 @@ class Drain(Operation[FleetRows], kw_only=True):
     @property
     def _lacks_receipt(self) -> bool:
         return not self.leaves_data and bool({*self.tracker.unreceipted} - self._staying.keys())
+
+    def _pending_confirmations(self, nodes: Sequence[NodeRow]) -> Iterator[str]:
+        """Describe the online devices whose report predates the drain, and may lack a takeover."""
+        offline = device_rows.unavailable_devices(nodes)
+        for row in (each for each in nodes if each.held and each.name not in offline):
+            if row.held.get(f"node/{row.id}", 0) < self.tracker.requests.get(row.name, 0):
+                yield f"waiting for {row.name} to confirm the drain"
 
     def _starting_successors(self, replicas: Iterable[ReplicaRow]) -> Iterator[str]:
         """Describe the services that may have run, and have yet to start on their next device."""
