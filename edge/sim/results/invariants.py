@@ -165,6 +165,8 @@ def _counted_starts(
         same_data = (each for each in local if each.volume_identities == start.volume_identities)
         return [each for each in same_data if each.term >= left_in]
     if job.failover == "none":
+        if start.was_moved_unfinished:  # a device that missed its drain may be the second to start
+            earlier = [each for each in earlier if each in local or each.term <= start.term]
         done = [each for each in earlier if each.exit_code == 0 and not each.was_moved_unfinished]
         return [each for each in earlier if each in local + done or each.term >= start.term]
     return local if job.failover == "available" else list(earlier)
