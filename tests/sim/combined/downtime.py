@@ -207,22 +207,9 @@ class DowntimeMonitor:
         disturbed = facts.disturbed_since(facts.now)
         if disturbed and replica.run.was_stopped and self._is_moving(replica):
             yield Limit.MOVING
-        if self._is_joining_lost_device(replica.run, request):
-            yield Limit.OUTDATED
         if self._awaits_dependency(request, alive):
             yield Limit.DEPENDENCY
         yield from convergence.find_causes(facts, request.revision, request.slot, workload)
-
-    def _is_joining_lost_device(self, run: ContainerRun, request: _Request) -> bool:
-        """Return whether a replica has stopped to take its data to a new group's silent device."""
-        facts = self._facts
-        is_joining = request.revision.together and not facts.revision(run).together
-        if not (is_joining and run.was_stopped and request.workload.replicate):
-            return False
-        targets = (facts.site_of(run.node) & self._silent) - {run.node}
-        since = signed_at(request.revision) - TAKEOVER_SECONDS
-        members = facts.runs(request.revision.name)
-        return any(e.node in targets and (e.ended_at or facts.now) > since for e in members)
 
     def _are_healthy(self, devices: set[str]) -> bool:
         simulation = self._facts.simulation

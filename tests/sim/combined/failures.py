@@ -49,7 +49,6 @@ class Limit(StrEnum):
     RESTART_GRACE = "a daemon has announced a restart (concepts/failover.md#strict-mode)"
     BOOT_WAIT = "the site has booted with a device missing (concepts/failover.md#available-mode)"
     NO_COPY = "no standby has a recent copy (guides/replication.md#when-a-device-is-lost)"
-    OUTDATED = "a later owner may have newer data (concepts/replication.md#ownership-and-conflicts)"
     MOVING = "a move needs both devices and the hub (concepts/failover.md#strict-mode)"
     DEPENDENCY = "a dependency is not ready (reference/manifest.md#start-order)"
 
