@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from node.replication import divergence, outdated, standby, states, transitions
 from node.replication.inputs import RecordChange, UnitDecision, UnitInput
+from node.replication.joining import OwnerWatch
 from node.replication.models import Snapshot
 from node.replication.orders import (
     CompareOrder,
@@ -41,6 +42,7 @@ class UnitMachine(Struct, kw_only=True):
     original: OriginalTracker
     state: UnitState = field(default_factory=NoData)
     updates: UpdateGate = field(default_factory=UpdateGate)
+    owner: OwnerWatch = field(default_factory=OwnerWatch)
     order: Order | None = None
     """The order in progress."""
     decision: UnitDecision = field(default_factory=UnitDecision)
@@ -76,12 +78,13 @@ class UnitMachine(Struct, kw_only=True):
         inputs = replace(inputs, is_boot=self.is_boot, is_busy=self.order is not None)
         if inputs.record is None:
             return standby.step_without_data(inputs, self.original)
+        self.owner.observe(inputs, inputs.record)
         return self._step_role(inputs, inputs.record)
 
     def _step_role(self, inputs: UnitInput, record: UnitRecord) -> RecordChange | UnitDecision:
         match state := self.state:
             case PrimaryRules():
-                return state.step(inputs, record, self.updates)
+                return state.step(inputs, record, self.updates, self.owner)
             case Released():
                 if inputs.settings:
                     history = outdated.learn_as_primary(inputs, record)
@@ -136,6 +139,7 @@ class UnitMachine(Struct, kw_only=True):
             original=replace(self.original),
             state=state,
             updates=replace(self.updates),
+            owner=replace(self.owner),
             is_boot=self.is_boot,
         )
 

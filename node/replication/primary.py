@@ -19,6 +19,7 @@ from node.replication import divergence, outdated, sides, startup
 from node.replication.copy_lists import CopyListWriter
 from node.replication.divergence import ForkDetector
 from node.replication.inputs import PeerData, RecordChange, UnitDecision, UnitInput
+from node.replication.joining import OwnerWatch
 from node.replication.lineage import Lineage
 from node.replication.local_copy import LocalCopyPlan, LocalCopyRules
 from node.replication.models import Marks, Snapshot, SyncMode
@@ -105,7 +106,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         return self._sides.side if inputs.follows_clients else Side.UNKNOWN
 
     def step(
-        self, inputs: UnitInput, record: UnitRecord, updates: UpdateGate
+        self, inputs: UnitInput, record: UnitRecord, updates: UpdateGate, owner: OwnerWatch
     ) -> RecordChange | UnitDecision:
         """Decide about a unit whose role is ``primary``."""
         self._sides.observe(inputs, self.schedule.newest_sync_at(self.schedule.states))
@@ -128,6 +129,8 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         self.start_condition = _start_condition(inputs, new)
         if new != record:
             return RecordChange(new, _describe_new_hold(record, new, self.start_condition))
+        if owner.is_lost_without_data(inputs, record) and not record.history.vanished:
+            return self._keep_unreleased(inputs, record)
         return (
             self._stop_if_superseded(inputs, record)
             or self._resolve_rivals(inputs, record)
@@ -136,6 +139,16 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
             or self._update_marks(inputs, record, updates)
             or self._step_in_use(inputs, record)
         )
+
+    def _keep_unreleased(
+        self, inputs: UnitInput, record: UnitRecord
+    ) -> RecordChange | UnitDecision:
+        """Declare a part current once its group has failed over (`node.replication.joining`)."""
+        self.move = None
+        if inputs.lacks_lease or not (inputs.local.is_assigned or inputs.waiting_device):
+            return UnitDecision(wait="the device of its group is lost; waiting for the failover")
+        text = "the device of its group was lost before the data moved, so the data here is current"
+        return replace(self._declare_newest(inputs, record), event=text)
 
     def _step_in_use(self, inputs: UnitInput, record: UnitRecord) -> RecordChange | UnitDecision:
         if self._has_arrived(inputs, record):

@@ -44,6 +44,8 @@ class Grouping(Struct, frozen=True, kw_only=True):
     joinable: Collection[str] = ()
     """The IDs of the originals that are checked and undisputed."""
     has_met_peers: bool = True
+    lost: Collection[str] = ()
+    """The unreachable neighbours."""
 
     def parts(self) -> dict[str, UnitSpec]:
         """Return the units to decide about, by ID."""
@@ -77,6 +79,8 @@ class Grouping(Struct, frozen=True, kw_only=True):
         unit = spec.unit
         holders = (e for e in self.announcements if e.notice.role != "none")
         announced = sorted(holders, key=lambda each: each.notice.role != "primary")
+        # A join that reached no standby is lost with its device.
+        announced.sort(key=lambda each: each.device in self.lost and each.details.covers(unit))
         known: list[frozenset[str]] = []
         for record in self._active():
             own = frozenset(unit.volumes).intersection(record.unit.all_volumes)

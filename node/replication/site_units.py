@@ -210,6 +210,7 @@ def _grouping(
         mounted=frozenset((mounted - replicated) | in_units),
         joinable=joinable,
         has_met_peers=site.has_met_peers,
+        lost=[device for device, peer in site.failover.view.peers.items() if not peer.is_reachable],
     )
 
 

@@ -11,7 +11,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.model.replication import Replicate
-from node.replication import copy_lists, outdated, restore_points, restoring, waiting
+from node.replication import copy_lists, joining, outdated, restore_points, restoring, waiting
 from node.replication.inputs import PeerData, RecordChange, UnitDecision, UnitInput
 from node.replication.lineage import Lineage
 from node.replication.models import Snapshot
@@ -76,9 +76,11 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
             return change
         if record.history.is_retired:
             return self._step_retired(inputs, original)
+        if inputs.is_part and self.copy and self.copy.position == original.released:
+            self.taken_at = None if self.copy.is_damaged else original.held_at
         if self.copy and (result := self._step_complete(inputs, record, original, self.copy)):
             return result
-        decision = self._wait(inputs, record, original)
+        decision = self._wait(*self._takeover_view(inputs, record, original), original)
         is_abandoned = self.copy is None and restoring.may_restore(inputs)
         if is_abandoned or self._is_unneeded(inputs, record):
             return replace(decision, order=DeleteOrder())
@@ -155,14 +157,29 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
         lag = self.lag(original, inputs)
         is_fresh = lag <= (inputs.settings or Replicate()).max_lag
         is_due = inputs.now >= original.takeover_at(inputs)
-        if is_fresh and is_due and _may_take_over(inputs, record, copy):
+        view = self._takeover_view(inputs, record, original)
+        if is_fresh and is_due and _may_take_over(*view, copy):
             text = f"taking over from a copy that lacks at most the last {lag:.1f} s of writes"
             text += " before contact was lost"
             new = promotion(inputs, record, copy)
+            if copy.position == original.released and not record.history.newer_on:
+                generation = new.lineage.generation + 1  # the target may have promoted unseen
+                new = replace(new, lineage=replace(new.lineage, generation=generation))
             if not (original.holder or copy.marks.is_updating):  # both devices lost power
                 new = new.with_history(replace(new.history, finished=copy.marks.applied))
             return RecordChange(new, text, lag)
         return _diverge_on_verdict(inputs, copy)
+
+    def _takeover_view(
+        self, inputs: UnitInput, record: UnitRecord, original: OriginalTracker
+    ) -> tuple[UnitInput, UnitRecord]:
+        """Return the input and the record that decide whether the copy is outdated."""
+        if original.writes_ended_at is None or not joining.has_lost_peer(inputs, record):
+            return inputs, record
+        age = self.age(original.writes_ended_at)
+        if age is None or age > (inputs.settings or Replicate()).max_lag:
+            return inputs, record
+        return joining.without_peer(inputs, record)
 
     def _step_retired(
         self, inputs: UnitInput, original: OriginalTracker

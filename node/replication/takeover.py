@@ -34,6 +34,9 @@ def takeover_candidates(
                     return (device,) if is_going else None
     if inputs.now < takeover_at:
         return None
+    if inputs.is_part and not usable:
+        # Each copy announces whether it is outdated despite `node.replication.joining`.
+        usable = [each for each in ranked if each in present and notices[each].role == "copy"]
     current = (each for each in usable if not notices[each].hold)
     holders = (each for each in current if notices[each].role in {"copy", "released"})
     return tuple(sorted(holders, key=lambda device: notices[device].is_damaged))

@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from edge.model.replication import MoveState
-from node.replication import divergence, primary
+from node.replication import divergence, joining, primary
 from node.replication.inputs import RecordChange, UnitDecision, UnitInput
 from node.replication.lineage import Position
 from node.replication.orders import (
@@ -32,6 +32,11 @@ def step_released(
     name = inputs.name(record.peer)
     sync = record.snapshot.sync if record.snapshot else 0
     if rival and rival.notice.generation > record.lineage.generation:
+        return RecordChange(replace(record, role="demoting"))
+    has_failed_over = inputs.owner not in {"", record.peer} and inputs.failover != "none"
+    was_owner = record.peer in record.history.later_owners
+    if joining.has_lost_peer(inputs, record) and was_owner and has_failed_over:
+        # The target may have started, so the rules for a takeover from a copy apply.
         return RecordChange(replace(record, role="demoting"))
     is_newest = inputs.highest_generation <= record.lineage.generation
     if (notice and notice.role == "copy") or not is_newest or not inputs.has_met_peers:

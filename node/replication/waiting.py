@@ -6,7 +6,9 @@ from msgspec.structs import replace
 from edge.conditions import Promotion
 from edge.model.replication import Replicate
 from edge.util import units
+from node.replication import joining
 from node.replication.inputs import UnitDecision, UnitInput
+from node.replication.lineage import Position
 from node.replication.models import Snapshot
 
 MIN_UPTIME = 10.0
@@ -30,6 +32,10 @@ class OriginalTracker(Struct, kw_only=True):
     writes_ended_at: float | None
     """Like `lost_at`, but not reset by a primary that returns without starting the replicas."""
     holder: str = ""
+    held_at: float | None = None
+    """When this device was last the primary."""
+    released: Position | None = None
+    """The snapshot that this device released at `held_at`."""
     _isolated_since: float = float("inf")
 
     def observe(self, inputs: UnitInput, copy: Snapshot | None) -> None:
@@ -40,7 +46,7 @@ class OriginalTracker(Struct, kw_only=True):
         holders = (e for e in inputs.peers if e.notice.role in {"primary", "released"})
         holder = max(holders, key=lambda each: (each.is_present, each.notice.rank), default=None)
         self.holder = holder.device if holder else self.holder
-        is_here = inputs.record is not None and inputs.record.role not in {"copy", "diverging"}
+        is_here = self._observe_role(inputs)
         own = inputs.record.lineage.generation if inputs.record else 0
         newest = max(inputs.highest_generation, copy.lineage.generation if copy else 0)
         if is_here and own >= newest:
@@ -56,6 +62,19 @@ class OriginalTracker(Struct, kw_only=True):
             self.lost_at = self.writes_ended_at = inputs.now - tolerated_for
         elif self.lost_at is None:
             self.lost_at = inputs.now
+
+    def _observe_role(self, inputs: UnitInput) -> bool:
+        """Note a release of the original, and return whether it still counts as being here."""
+        record = inputs.record
+        if record is None or record.role in {"copy", "diverging"}:
+            return False
+        if record.role == "primary":
+            self.held_at = inputs.now
+            self.released = None
+        elif record.role == "released" and record.snapshot:
+            self.released = record.snapshot.position
+        is_leaving = record.role in {"released", "demoting"}
+        return not (is_leaving and joining.has_lost_peer(inputs, record))
 
     def takeover_at(self, inputs: UnitInput) -> float:
         """Return when a copy may take the place of the original."""
