@@ -173,10 +173,12 @@ def test_only_the_running_revision_takes_a_port_after_a_rollback(world) -> None:
         assert (f"p{port}" in world.hub.state.ledger.deployments) == is_free
 
 
-@pytest.mark.parametrize(
-    ("world", "is_alone"), [({"a": 2}, False), ({"a": 1}, True)], indirect=["world"]
-)
-def test_a_first_deploy_misses_a_standby_only_without_a_neighbour(world, is_alone) -> None:
+@pytest.mark.parametrize("world", [{"a": 2}], indirect=True)
+@pytest.mark.parametrize("is_alone", [False, True])
+def test_a_first_deploy_misses_a_standby_only_if_its_neighbour_is_off(world, is_alone) -> None:
+    if is_alone:
+        world.nodes["n2"].cut_power()
+        world.run_for(40)
     write_manifest("shop", SERVICE | {"volumes": ["data:/data"], "replicate": {"every": "10s"}})
     test_commands.run_later(world, "deploy shop.toml --yes", 0.0)
     problems = set()

@@ -119,7 +119,8 @@ def test_removed_workload_stops_when_an_existing_one_takes_its_volume(world) -> 
     assert run(world, "node label n5 role=db") == ExitCode.OK
     plain = STRICT | {"require": {"role": "db"}}
     writer = plain | {"volumes": ["data:/data"]}
-    supersede(world, [{"db": plain}, {"db": plain, "api": writer}, {"db": writer}])
+    api = writer | {"command": ["api"]}  # with equal settings, the last edit would be a rename
+    supersede(world, [{"db": plain}, {"db": plain, "api": api}, {"db": writer}])
     finish(world, ["db"])
     assert runs(world, "api")[-1].ended_at <= runs(world, "db")[-1].began_at
 
