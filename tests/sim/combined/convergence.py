@@ -1,6 +1,6 @@
 """Compares the containers with what the operator asked for, and finds out what is infeasible."""
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from itertools import product
@@ -386,13 +386,17 @@ def suitable_devices(facts: Facts, revision: Deployment, slot: str) -> set[str]:
 
 def _has_lost_original(facts: Facts, revision: Deployment, workload: Workload) -> bool:
     """Return whether a lost device may have had data that no copy replaces by itself."""
-    return bool(facts.lost) and (workload.failover == "none" or not has_copy(facts, revision))
+    names = {volume.source for volume in workload.volumes}
+    is_copied = has_copy(facts, revision, names)
+    return bool(facts.lost) and (workload.failover == "none" or not is_copied)
 
 
-def has_copy(facts: Facts, revision: Deployment) -> bool:
+def has_copy(facts: Facts, revision: Deployment, volumes: Collection[str] = ()) -> bool:
+    """Return whether a deployment has a copy; with ``volumes``, a copy of one of those."""
     disks = (node.storage for node in facts.simulation.nodes.values())
-    copies = (each.snapshot for disk in disks for each in disk.copies.values())
-    return any(each and each.unit.deployment == revision.name for each in copies)
+    copies = (each for disk in disks for each in disk.copies.values())
+    matching = (each.snapshot for each in copies if not volumes or each.files.keys() & volumes)
+    return any(each and each.unit.deployment == revision.name for each in matching)
 
 
 def _was_displaced_before_start(facts: Facts, slot: str, allowed: set[str]) -> bool:
