@@ -19,7 +19,7 @@ from edge.model import Workload
 from edge.names import deployment_of, parts_of, site_and_number
 from edge.sim import fleet
 from edge.sim.device.runtime import FAULT_VARIABLE, ContainerRun
-from edge.sim.network import BROKER, HUB
+from edge.sim.network import BROKER, HUB, DirectedLink
 from edge.sim.simulation import Simulation
 from edge.util.units import DAY, HOUR, MINUTE
 from tests.sim.combined.stop_log import StopLog, held_workload
@@ -73,6 +73,8 @@ class Facts:
         """The periods in which each device was down, out of reach or hit by another fault."""
         self.evictions: list[tuple[str, float]] = []
         """When each device was drained, relabelled or revoked."""
+        self._cuts: list[tuple[float, set[DirectedLink]]] = [(0.0, set())]
+        """The broken links, from each time at which they changed."""
         self._has_left_data = False
         simulation.injector.data_monitor.must_keep_data = self._must_keep_data
         simulation.kernel.at(3.0, self._sample)
@@ -118,6 +120,12 @@ class Facts:
             for name, periods in self._disturbances.items()
             if any(first <= end and last + RECOVERY_SECONDS > start for first, last in periods)
         }
+
+    def cut_off_from(self, device: str, at: float) -> set[str]:
+        """Return the neighbours that neither a device nor the hub could reach at a time."""
+        cuts = next(links for since, links in reversed(self._cuts) if since <= at)
+        unreachable = (each for each in self.site_of(device) if (device, each) in cuts)
+        return {each for each in unreachable if (BROKER, each) in cuts}
 
     def mark_disturbed(self, name: str, until: float) -> None:
         periods = self._disturbances[name]
@@ -291,6 +299,8 @@ class Facts:
     def _sample(self) -> None:
         simulation = self.simulation
         network = simulation.network
+        if set(network.cuts) != self._cuts[-1][1]:
+            self._cuts.append((self.now, set(network.cuts)))
         has_hub = simulation.hub.session.is_up and network.is_connected(HUB, BROKER)
         for name, device in simulation.nodes.items():
             is_online = device.daemon is not None and device.daemon.hub.session.is_up

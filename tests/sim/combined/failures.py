@@ -40,6 +40,7 @@ class Limit(StrEnum):
     """Why a replica may be down or run twice for now. See also `convergence.Cause`."""
 
     BECOMING_STRICT = "an `available` copy is out of reach (concepts/failover.md#strict-mode)"
+    LEAVING_STRICT = "most voters missed a change to `none` (concepts/failover.md#strict-mode)"
     NO_PAIR = "a rename has also changed the mode (concepts/failover.md#strict-mode)"
     NAME_KEPT = "a rename also edits and reuses a name (concepts/failover.md#strict-mode)"
     NO_FAILOVER = "the replica cannot fail over (concepts/failover.md#choosing-a-failover-mode)"

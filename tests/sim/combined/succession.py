@@ -59,6 +59,8 @@ def find_double_runs(facts: Facts) -> Iterator[str]:
             facts.exemptions.add(Limit.NAME_KEPT.name)
         elif _is_becoming_strict(facts, overlap):
             facts.exemptions.add(Limit.BECOMING_STRICT.name)
+        elif _has_majority_missed_pinning(facts, overlap):
+            facts.exemptions.add(Limit.LEAVING_STRICT.name)
         elif not _has_just_resumed(overlap):
             period = f"for {overlap.seconds:.1f} s from {overlap.at:.1f} s"
             yield f"{Rule.TWO_COPIES}: {_describe(first)} and {_describe(second)}, {period}"
@@ -139,6 +141,19 @@ def _is_becoming_strict(facts: Facts, overlap: invariants.SplitBrain) -> bool:
     return bool(
         {other.node, strict.node} & facts.disturbed_between(end - SLOW_STOP_SECONDS[1], end)
     )
+
+
+def _has_majority_missed_pinning(facts: Facts, overlap: invariants.SplitBrain) -> bool:
+    """Return whether a ``strict`` copy ran only while a split hid an update to ``none``."""
+    pinned, strict = sorted((overlap.first, overlap.second), key=lambda each: each.is_strict)
+    if facts.workload(pinned).failover != "none" or pinned.started_in <= strict.started_in:
+        return False
+    own = (e for e in facts.simulation.container_runs if e.slot == pinned.slot and not e.is_strict)
+    pinned_at = min(each.began_at for each in own if each.started_in > strict.started_in)
+    must_stop_at = max(pinned_at, overlap.at + overlap.seconds - SLOW_STOP_SECONDS[1])
+    unaware = facts.cut_off_from(pinned.node, pinned_at)
+    unaware &= facts.cut_off_from(pinned.node, must_stop_at)
+    return strict.node in unaware and 2 * len(unaware) > len(facts.site_of(pinned.node))
 
 
 def find_downgrades(facts: Facts, run: ContainerRun) -> Iterator[str]:
