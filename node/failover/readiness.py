@@ -34,6 +34,8 @@ READINESS_FILE = StateFile(
     "site-readiness.json", dict[str, dict[str, Counter]], on_damage="ignore", order="deterministic"
 )
 """Site → need → `NeedState.reached`. If the file is damaged, the neighbours' gossip restores it."""
+RESUMING_FILE = StateFile("site-resuming.json", tuple[str, ...], on_damage="ignore")
+"""The needs with `NeedState.is_resuming`. Their wait begins again when the daemon starts."""
 
 
 class ReadinessEntry(Struct, frozen=True, array_like=True):
@@ -77,6 +79,7 @@ class ReadinessExchange:
         self._gossip = GossipPublisher(mesh)
         self._booted_at = booted_at
         self._reached = agent.device.store.state.load(READINESS_FILE) or {}
+        self._resuming = agent.device.store.state.load(RESUMING_FILE) or ()
         self._missing_since: dict[str, float] = {}
         self._failed_at: dict[str, float] = {}
         self._ready_since_boot: set[str] = set()
@@ -94,8 +97,10 @@ class ReadinessExchange:
         states = {key: self._state(key, need, entries[key], now) for key, need in needs.items()}
         self._ready_since_boot &= needs.keys()
         self._reached = {site: {key: each.reached for key, each in states.items()}}
+        self._resuming = tuple(sorted(key for key, each in states.items() if each.is_resuming))
         with suppress(StoreError):  # the next step tries again
             self._agent.device.store.state.save_if_changed(READINESS_FILE, self._reached)
+            self._agent.device.store.state.save_if_changed(RESUMING_FILE, self._resuming)
         self._publish(site, {key: replace(own[key], reached=states[key].reached) for key in needs})
         return SiteReadiness(states)
 
@@ -203,7 +208,7 @@ class ReadinessExchange:
         now: float,
     ) -> None:
         stops = self._agent.site_stops()
-        earlier = self._stopped_at
+        earlier = dict.fromkeys(self._resuming, now) | self._stopped_at
         self._stopped_at = {}
         for key, need in needs.items():
             own = (each for each in stops if each.name == need.deployment.name)
