@@ -16,7 +16,7 @@ from edge.documents import Deployment
 from edge.errors import StoreError, TemporaryError
 from edge.model import ReplicaStatus
 from edge.rollout import order
-from node.containers.actions import ProvideSecrets, Start
+from node.containers.actions import Action, ProvideSecrets, Start
 from node.containers.container_spec import HostSettings
 from node.containers.replica import Replica, RuntimeSnapshot
 from node.desired import active_hours
@@ -174,6 +174,16 @@ class ReconcilerCore(Struct, kw_only=True):
         names = replica.workload.secrets
         versions = replica.secret_versions
         return self.agent.device.decrypt_secrets(replica.deployment, names, versions)
+
+    def is_withdrawn(self, action: Action) -> bool:
+        """Return whether an action would start a service that was stopped or removed meanwhile.
+
+        A chain can take as long as its old container needs to stop.
+        """
+        if not isinstance(action, Start) or action.is_job:
+            return False
+        replica = self.agent.replica(action.slot)
+        return replica is None or any(each.code == conditions.STOP_HOLD for each in replica.holds)
 
     def record_start(self, start: Start) -> None:
         """Save that a container starts. This must be the last step before the start."""

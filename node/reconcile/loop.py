@@ -319,6 +319,8 @@ class Reconciler(Struct, kw_only=True):
             self.core.check_secrets(chain)
             async with queue.admit(chain):
                 for action in chain.actions:
+                    if self.core.is_withdrawn(action):
+                        return
                     self._log_action(chain.key, action)
                     for remark in await self._act(action):
                         self.agent.emit_event("remark", chain.key, remark)

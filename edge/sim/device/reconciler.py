@@ -82,11 +82,13 @@ class SimReconciler:
         try:
             self.core.check_secrets(chain)
             for action in chain.actions:
+                if self.core.is_withdrawn(action):
+                    break
                 await self._act(action)
+            else:
+                self.core.record_success(chain, self.thread.time())
         except EdgeError as error:
             self.core.record_failure(chain, error, self.thread.time())
-        else:
-            self.core.record_success(chain, self.thread.time())
         self.core.in_flight.end(chain.key)
         self.wakeup.request_replan()
 
