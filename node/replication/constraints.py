@@ -67,12 +67,12 @@ def limit_replicas(
 def _handed_over(decided: DecidedUnit) -> tuple[str, ...]:
     """Return the replicas that this device gives up, because a neighbour has their data.
 
-    A group that has failed over from that neighbour stays. Otherwise it would be given up and taken
+    Replicas that fail over from that neighbour stay. Otherwise they would be given up and taken
     over again at each step.
     """
     inputs = decided.inputs
     target = decided.machine.decision.hand_to
-    is_staying = inputs.is_part and target not in inputs.reachable
+    is_staying = decided.machine.original.can_replace_target(inputs) and target not in inputs.reachable
     return inputs.unit.slots if target and not is_staying else ()
 
 
@@ -179,7 +179,8 @@ def limit_failover(
             partly_taken.update(_partly_taken(inputs))
         if machine.has_received(inputs):
             received.update(slots)
-        if machine.decision.hand_to:
+        is_failing_over = not is_owner and machine.original.can_replace_target(inputs)
+        if machine.decision.hand_to and not is_failing_over:
             released.update(slots)
         elif is_owner and isinstance(state, PrimaryRules) and (inputs.settings or inputs.request):
             held.update(slots)
@@ -191,7 +192,8 @@ def limit_failover(
             order = takeover.takeover_candidates(inputs, notice, takeover_at)
             if order is None:
                 held.update(slots)
-            holders |= dict.fromkeys(slots, order or ())
+            candidates = takeover.with_receivers(inputs, order or (), failover.nodes)
+            holders |= dict.fromkeys(slots, candidates)
     limited = replace(
         failover,
         held=failover.held | held,

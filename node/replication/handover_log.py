@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from edge.model.handovers import REPORTED_HANDOVERS_MAX, Handover, HandoverState
 from edge.replication_fields import MAX_UNIT_REPLICAS
 from edge.util.units import DAY, HOUR
+from node.replication import lost_target
 from node.replication.inputs import UnitInput
 
 RETENTION = DAY
@@ -46,6 +47,8 @@ def follow_role(entries: tuple[Handover, ...], inputs: UnitInput) -> tuple[Hando
             incoming = [each for each in related if each not in outgoing]
             entries = _with_state(entries, incoming, "failed-over")
         return _with_state(entries, outgoing, "cancelled")
+    if record.role == "demoting" and lost_target.has_lost_peer(inputs, record):
+        return entries  # the target may never have accepted the data
     position = record.snapshot.position
     entry = Handover(
         slots=tuple(sorted({*record.unit.slots, *inputs.unit.slots}))[:MAX_UNIT_REPLICAS],

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from node.replication import divergence, outdated, standby, states, transitions
 from node.replication.inputs import RecordChange, UnitDecision, UnitInput
-from node.replication.joining import OwnerWatch
+from node.replication.lost_target import OwnerWatch
 from node.replication.models import Snapshot
 from node.replication.orders import (
     CompareOrder,
@@ -90,7 +90,7 @@ class UnitMachine(Struct, kw_only=True):
                     history = outdated.learn_as_primary(inputs, record)
                     if history.later_owners != record.history.later_owners:
                         return RecordChange(record.with_history(history))
-                return transitions.step_released(inputs, record, state)
+                return transitions.step_released(inputs, record, state, self.original)
             case StandbyRules():
                 result = state.step(inputs, record, self.original)
                 if isinstance(result, RecordChange) and self.order is not None:

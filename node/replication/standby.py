@@ -11,7 +11,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.model.replication import Replicate
-from node.replication import copy_lists, joining, outdated, restore_points, restoring, waiting
+from node.replication import copy_lists, lost_target, outdated, restore_points, restoring, waiting
 from node.replication.inputs import PeerData, RecordChange, UnitDecision, UnitInput
 from node.replication.lineage import Lineage
 from node.replication.models import Snapshot
@@ -76,7 +76,7 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
             return change
         if record.history.is_retired:
             return self._step_retired(inputs, original)
-        if inputs.is_part and self.copy and self.copy.position == original.released:
+        if inputs.settings and self.copy and self.copy.position == original.released:
             self.taken_at = None if self.copy.is_damaged else original.held_at
         if self.copy and (result := self._step_complete(inputs, record, original, self.copy)):
             return result
@@ -174,12 +174,14 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
         self, inputs: UnitInput, record: UnitRecord, original: OriginalTracker
     ) -> tuple[UnitInput, UnitRecord]:
         """Return the input and the record that decide whether the copy is outdated."""
-        if original.writes_ended_at is None or not joining.has_lost_peer(inputs, record):
+        if original.writes_ended_at is None or not lost_target.has_lost_peer(inputs, record):
+            return inputs, record
+        if not (inputs.is_part or (self.copy and self.copy.position == original.released)):
             return inputs, record
         age = self.age(original.writes_ended_at)
         if age is None or age > (inputs.settings or Replicate()).max_lag:
             return inputs, record
-        return joining.without_peer(inputs, record)
+        return lost_target.without_peer(inputs, record)
 
     def _step_retired(
         self, inputs: UnitInput, original: OriginalTracker
@@ -352,7 +354,7 @@ def _is_better(peer: PeerData, copy: Snapshot, me: str) -> bool:
         return notice.generation > copy.lineage.generation
     if notice.role == "none":
         return notice.hold == "outdated"  # a copy of an outdated original is outdated too
-    is_usable = peer.is_present and notice.role == "copy" and not notice.is_damaged
+    is_usable = peer.is_present and notice.role in {"copy", "released"} and not notice.is_damaged
     return is_usable and (notice.rank, peer.device) > (copy.rank, me)
 
 

@@ -1,5 +1,8 @@
 """Decides which devices may take over a replicated unit, and when."""
 
+from collections.abc import Mapping
+
+from edge.placement import NodeView
 from node.replication.inputs import UnitInput
 from node.replication.notices import Notice, device_hash
 
@@ -34,9 +37,24 @@ def takeover_candidates(
                     return (device,) if is_going else None
     if inputs.now < takeover_at:
         return None
-    if inputs.is_part and not usable:
-        # Each copy announces whether it is outdated despite `node.replication.joining`.
-        usable = [each for each in ranked if each in present and notices[each].role == "copy"]
+    if not usable:
+        # Each copy announces whether it is outdated despite `node.replication.lost_target`.
+        # Release 0.3.0 does not.
+        usable = [each for each in ranked if each in present and notices[each].keeps_points]
     current = (each for each in usable if not notices[each].hold)
     holders = (each for each in current if notices[each].role in {"copy", "released"})
     return tuple(sorted(holders, key=lambda device: notices[device].is_damaged))
+
+
+def with_receivers(
+    inputs: UnitInput, holders: tuple[str, ...], nodes: Mapping[str, NodeView]
+) -> tuple[str, ...]:
+    """Add the devices that may get the data, if all of its holders are drained or cordoned.
+
+    The best holder then promotes its copy, and moves it to the device that has taken the replicas.
+    """
+    is_schedulable = any(nodes[each].scheduling == "active" for each in holders if each in nodes)
+    if not holders or is_schedulable or inputs.owner in inputs.reachable:
+        return holders
+    receivers = {*inputs.receivers} if inputs.own_refusal else {*inputs.receivers, inputs.me}
+    return (*holders, *sorted(receivers.difference(holders)))

@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from edge.model.replication import MoveState
-from node.replication import divergence, joining, primary
+from node.replication import divergence, lost_target, primary
 from node.replication.inputs import RecordChange, UnitDecision, UnitInput
 from node.replication.lineage import Position
 from node.replication.orders import (
@@ -18,13 +18,14 @@ from node.replication.orders import (
 from node.replication.records import History, UnitRecord
 from node.replication.standbys import UNREACHABLE
 from node.replication.states import Released, Transition
+from node.replication.waiting import OriginalTracker
 
 TARGET_TIMEOUT = 30.0
 """Seconds after which the source of a move takes the data back from a target that is gone."""
 
 
 def step_released(
-    inputs: UnitInput, record: UnitRecord, state: Released
+    inputs: UnitInput, record: UnitRecord, state: Released, original: OriginalTracker
 ) -> RecordChange | UnitDecision:
     """Wait until the target has promoted its copy, or certainly will not."""
     rival = inputs.primary
@@ -35,7 +36,7 @@ def step_released(
         return RecordChange(replace(record, role="demoting"))
     has_failed_over = inputs.owner not in {"", record.peer} and inputs.failover != "none"
     was_owner = record.peer in record.history.later_owners
-    if joining.has_lost_peer(inputs, record) and was_owner and has_failed_over:
+    if original.can_replace_target(inputs) and was_owner and has_failed_over:
         # The target may have started, so the rules for a takeover from a copy apply.
         return RecordChange(replace(record, role="demoting"))
     is_newest = inputs.highest_generation <= record.lineage.generation
@@ -113,6 +114,7 @@ def _after_transition(inputs: UnitInput, record: UnitRecord) -> RecordChange:
     if record.role == "demoting" and record.snapshot and not record.peer:  # it was unchanged
         return RecordChange(copy.with_history(replace(record.history, marker="")))
     if record.role == "demoting" and record.snapshot:
-        return RecordChange(replace(copy, peer=record.peer, has_moved=True))
+        has_moved = not lost_target.has_lost_peer(inputs, record)
+        return RecordChange(replace(copy, peer=record.peer, has_moved=has_moved))
     # Without a record, the replicas would look like new ones, and could start empty.
     return RecordChange(copy if inputs.settings and inputs.local.is_assigned else None)

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from edge.conditions import Promotion
 from edge.model.replication import Replicate
 from edge.util import units
-from node.replication import joining
+from node.replication import lost_target
 from node.replication.inputs import UnitDecision, UnitInput
 from node.replication.lineage import Position
 from node.replication.models import Snapshot
@@ -46,6 +46,9 @@ class OriginalTracker(Struct, kw_only=True):
         holders = (e for e in inputs.peers if e.notice.role in {"primary", "released"})
         holder = max(holders, key=lambda each: (each.is_present, each.notice.rank), default=None)
         self.holder = holder.device if holder else self.holder
+        if holder and lost_target.is_released_to_lost_owner(inputs, holder.notice):
+            self.holder = inputs.owner
+            holder = None
         is_here = self._observe_role(inputs)
         own = inputs.record.lineage.generation if inputs.record else 0
         newest = max(inputs.highest_generation, copy.lineage.generation if copy else 0)
@@ -74,7 +77,20 @@ class OriginalTracker(Struct, kw_only=True):
         elif record.role == "released" and record.snapshot:
             self.released = record.snapshot.position
         is_leaving = record.role in {"released", "demoting"}
-        return not (is_leaving and joining.has_lost_peer(inputs, record))
+        if is_leaving and lost_target.has_lost_peer(inputs, record):
+            self.holder = record.peer
+            return False
+        return True
+
+    def can_replace_target(self, inputs: UnitInput) -> bool:
+        """Return whether the data that this device released may stand in for its lost target."""
+        if inputs.record is None or not lost_target.has_lost_peer(inputs, inputs.record):
+            return False
+        if inputs.is_part:
+            return True
+        if self.released is None or self.held_at is None or self.writes_ended_at is None:
+            return False
+        return self.writes_ended_at - self.held_at <= (inputs.settings or Replicate()).max_lag
 
     def takeover_at(self, inputs: UnitInput) -> float:
         """Return when a copy may take the place of the original."""

@@ -1,13 +1,15 @@
-"""Lets the parts of a new group fail over if its device is lost before the group's first sync.
+"""Lets replicated data fail over if the device that it moves to is lost before its first sync.
 
-Invariant: a part disregards that one device's claim to newer data only if the possible loss is no
+That *target* is chosen by a move or a drain, or is the device on which the parts of a group join.
+
+Invariant: a device disregards the target's claim to newer data only if the possible loss is no
 more than in an ordinary failover. Claims of all other devices still count (`outdated`).
 
-- An original that was never released is current if its device saw the owner without the data until
+- A part that was never released is current if its device saw the owner without the data until
   contact was lost, and has been neither isolated nor stopped since.
 - A copy lacks only the writes since its last sync with that device, although a move or a join has
   raised the generation there. ``max_lag`` limits that time. A released original becomes such a
-  copy.
+  copy. After a move, only the source's copy qualifies, because the others lack the last sync.
 
 These observations are not stored, so after a restart the source waits for an operator.
 """
@@ -18,6 +20,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from node.replication.inputs import UnitInput
+from node.replication.notices import Notice, device_hash
 from node.replication.records import UnitRecord
 from node.replication.sides import MAX_STEP_INTERVAL
 
@@ -53,8 +56,15 @@ class OwnerWatch(Struct):
 
 
 def has_lost_peer(inputs: UnitInput, record: UnitRecord) -> bool:
-    """Return whether the other device of a part's last sync is unreachable."""
-    return inputs.is_part and bool(record.peer) and record.peer not in inputs.reachable
+    """Return whether the other device of the last sync is unreachable, and may be replaced."""
+    can_fail_over = inputs.is_part or (inputs.settings is not None and inputs.failover != "none")
+    return can_fail_over and bool(record.peer) and record.peer not in inputs.reachable
+
+
+def is_released_to_lost_owner(inputs: UnitInput, source: Notice) -> bool:
+    """Return whether a neighbour has released replicated data to an unreachable owner."""
+    is_lost = inputs.settings is not None and inputs.owner not in {"", inputs.me, *inputs.reachable}
+    return is_lost and source.role == "released" and source.peer == device_hash(inputs.owner)
 
 
 def without_peer(inputs: UnitInput, record: UnitRecord) -> tuple[UnitInput, UnitRecord]:
