@@ -10,7 +10,7 @@ from edge.control_labels import DRAIN_LEAVE_DATA_LABEL
 from edge.sim import operator
 from edge.sim.device.oracle import SiteVolume
 from hub.api import rows
-from tests.sim.combined.script import Command, Fault
+from tests.sim.combined.script import Fault
 from tests.sim.enumeration import cases
 from tests.sim.enumeration.transitions import DATABASE, DRAIN, MOVE, Transition, deploy
 from tests.sim.test_data import fault, handover, missing_rows, promote, running, simulate

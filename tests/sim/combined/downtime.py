@@ -28,6 +28,8 @@ RETURN_SECONDS = 10.0
 """The additional time for which a device that has just started waits for a missing neighbour."""
 RECENT_SECONDS = 30.0
 """A change that is this much older than an outage may have caused it."""
+FIRST_SYNC_SECONDS = 10.0
+"""From the stop on the source of a move until the target has synced; less than any ``max_lag``."""
 LASTING_SECONDS = 120.0
 BOOT_WAIT_SECONDS = 300.0
 VOTER_WAIT_SECONDS = 62.0
@@ -205,11 +207,37 @@ class DowntimeMonitor:
         if workload.failover == "strict" and self._has_booted_apart(site, VOTER_WAIT_SECONDS):
             yield Limit.BOOT_WAIT
         disturbed = facts.disturbed_since(facts.now)
-        if disturbed and replica.run.was_stopped and self._is_moving(replica):
+        is_interrupted = disturbed and replica.run.was_stopped and self._is_moving(replica)
+        if is_interrupted and not self._must_survive_move(replica.run, request):
             yield Limit.MOVING
         if self._awaits_dependency(request, alive):
             yield Limit.DEPENDENCY
         yield from convergence.find_causes(facts, request.revision, request.slot, workload)
+
+    def _must_survive_move(self, source: ContainerRun, request: _Request) -> bool:
+        """Return whether a move of replicated data must survive the loss of one device."""
+        facts = self._facts
+        if not (request.workload.replicate and source.ended_at is not None):
+            return False
+        site = facts.site_of(source.node)
+        lost = site & self._silent
+        is_only_fault = len(lost) == 1 and facts.disturbed_since(source.ended_at) == lost
+        if not is_only_fault or request.workload.failover == "none":
+            return False
+        is_expected = any(facts.now < facts.grace_ends_at.get(each, 0.0) for each in lost)
+        suitable = convergence.suitable_devices(facts, request.revision, request.slot)
+        return not is_expected and bool(suitable & (site - lost))
+
+    def _has_recent_source(self, replica: _Replica, request: _Request) -> bool:
+        """Return whether a replica has just moved, so that its source still has a recent copy."""
+        run = replica.run
+        runs = (e for e in self._facts.runs(request.revision.name) if e.slot == run.slot)
+        return any(
+            each.was_stopped and self._must_survive_move(each, request)
+            for each in runs
+            if each.ended_at is not None and each.node not in self._silent
+            if 0 <= replica.served_at - each.ended_at < FIRST_SYNC_SECONDS
+        )
 
     def _are_healthy(self, devices: set[str]) -> bool:
         simulation = self._facts.simulation
@@ -237,7 +265,8 @@ class DowntimeMonitor:
             holders = {each for each in standbys if self._has_copy(each, request, at)}
             replica.copy_holders |= holders
             former = standbys & replica.copy_holders
-            if not holders and not any(self._has_promoted(each, request) for each in former):
+            has_data = holders or any(self._has_promoted(each, request) for each in former)
+            if not (has_data or self._has_recent_source(replica, request)):
                 yield Limit.NO_COPY
             return
         has_state = any(each.volumes or each.run for each in request.group)
