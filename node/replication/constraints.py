@@ -72,7 +72,9 @@ def _handed_over(decided: DecidedUnit) -> tuple[str, ...]:
     """
     inputs = decided.inputs
     target = decided.machine.decision.hand_to
-    is_staying = decided.machine.original.can_replace_target(inputs) and target not in inputs.reachable
+    is_staying = (
+        decided.machine.original.can_replace_target(inputs) and target not in inputs.reachable
+    )
     return inputs.unit.slots if target and not is_staying else ()
 
 

@@ -19,9 +19,9 @@ from node.replication import divergence, outdated, sides, startup
 from node.replication.copy_lists import CopyListWriter
 from node.replication.divergence import ForkDetector
 from node.replication.inputs import PeerData, RecordChange, UnitDecision, UnitInput
-from node.replication.lost_target import OwnerWatch
 from node.replication.lineage import Lineage
 from node.replication.local_copy import LocalCopyPlan, LocalCopyRules
+from node.replication.lost_target import OwnerWatch
 from node.replication.models import Marks, Snapshot, SyncMode
 from node.replication.moves import Move, MoveGoal
 from node.replication.orders import (
@@ -143,7 +143,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     def _keep_unreleased(
         self, inputs: UnitInput, record: UnitRecord
     ) -> RecordChange | UnitDecision:
-        """Declare a part current once its group has failed over (`node.replication.lost_target`)."""
+        """Declare a part current once its group has failed over (`lost_target`)."""
         self.move = None
         if inputs.lacks_lease or not (inputs.local.is_assigned or inputs.waiting_device):
             return UnitDecision(wait="the device of its group is lost; waiting for the failover")
