@@ -12,7 +12,7 @@ from edge.model import Workload
 from edge.model.replication import Replicate
 from edge.names import deployment_of, parts_of, workload_of
 from edge.sim.device.runtime import IMAGE_PULL_SECONDS, SLOW_STOP_SECONDS, ContainerRun
-from edge.sim.network import BROKER, links_of_host
+from edge.sim.network import BROKER, HUB, links_of_host
 from tests.sim.combined import convergence
 from tests.sim.combined.convergence import Cause
 from tests.sim.combined.facts import Facts, is_within_hours, signed_at
@@ -184,7 +184,12 @@ class DowntimeMonitor:
             return True
         if not (run.is_strict and request.revision.together) or facts.revision(run).together:
             return False
-        others = (e for e in facts.runs(request.revision.name) if e.is_running)
+        # The group may fail over to this device, but only the hub can end the move.
+        links = ((HUB, BROKER), (run.node, BROKER))
+        has_hub = all(facts.simulation.network.is_connected(*each) for each in links)
+        since = facts.now if has_hub else signed_at(request.revision)
+        runs = facts.runs(request.revision.name)
+        others = (each for each in runs if each.ended_at is None or each.ended_at > since)
         suffix = parts_of(request.slot)[2]
         return any(e.node != run.node and parts_of(e.slot)[2] == suffix for e in others)
 
