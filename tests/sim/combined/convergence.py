@@ -98,7 +98,8 @@ def _deployment_gaps(facts: Facts, newest: Deployment) -> list[Gap]:
     old = {each.subject: each for each in _revision_gaps(facts, fallback)}
     common = dict(facts.slots(newest)).keys() & dict(facts.slots(fallback)).keys() & old.keys()
     common -= set(_blue_green_pairs(facts, newest, fallback))
-    common -= set(_left_at_earlier_revision(facts, newest, fallback, is_stalled=bool(causes)))
+    is_stalled = bool(causes) or _is_paused(facts, newest)
+    common -= set(_left_at_earlier_revision(facts, newest, fallback, is_stalled=is_stalled))
     down = (each.with_causes_of(old[each.subject]) for each in gaps if each.subject in common)
     # The halt itself explains an infeasible replica that has never started.
     started = {each.slot for each in facts.runs(newest.name)}
@@ -112,6 +113,14 @@ def _repeated_job_causes(facts: Facts, revision: Deployment) -> Iterator[Cause]:
     for slot, job in facts.slots(revision):
         if job.run and not job.run.at and job.name in needed and slot not in started:
             yield from _placement_causes(facts, revision, slot, job)
+
+
+def _is_paused(facts: Facts, revision: Deployment) -> bool:
+    """Return whether the last event of a rollout is a pause, after which it must be resumed."""
+    subject = f"{revision.name} revision {revision.version}"
+    texts = (e.text for e in reversed(facts.simulation.trace.lines) if e.kind == "rollout")
+    last = next((each for each in texts if each.startswith(subject)), "")
+    return last.startswith(f"{subject} is paused")
 
 
 def _lacks_canary(facts: Facts, revision: Deployment) -> bool:
@@ -154,7 +163,7 @@ def _left_at_earlier_revision(
     """Yield the replicas that a pause leaves at a revision between the newest and its fallback.
 
     That revision moved them to their device, or served throughout a failed start-first update.
-    A rollout that ``is_stalled`` by a replica that cannot run has not reached the others at all.
+    A rollout that ``is_stalled`` by a fault or an infeasible replica has not reached the others.
     """
     assert newest.rollout is not None
     is_pause = newest.rollout.on_failure == "pause"
