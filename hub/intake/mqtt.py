@@ -293,8 +293,10 @@ class MessageHandler(Struct, kw_only=True):
         """Return whether scheduling or a rollout was waiting for this device to come back."""
         rollouts = state.rollout_states
         assigned = state.assignments.get(device)
+        targets = (node for each in state.placement.waiting for node in each.reasons)
         return (
             bool(state.placement.unplaced)
+            or any(state.ledger.names.get(node) == device for node in targets)
             or _is_upgrading(state, device)
             or _is_moving_data(state, device)
             or manager.is_device_in_rollout(rollouts, assigned)
