@@ -237,6 +237,9 @@ class Operator:
 
         def check(process: Process) -> Iterator[str]:
             yield from effects.check_moved(facts, slot, target, process.began_at)
-            yield from effects.check_handed_over(facts, sources, process.output)
+            # A move that signs nothing repeats the last reports, which a fault may have outdated.
+            devices = {target, *(each.node for each in sources)}
+            if process.documents or not devices <= facts.disturbed_since(process.began_at):
+                yield from effects.check_handed_over(facts, sources, process.output)
 
         return check
