@@ -85,6 +85,8 @@ class ReadinessExchange:
         self._ready_since_boot: set[str] = set()
         self._stopped_at: dict[str, float] = {}
         """Need → when its workload was last stopped at this site; kept until it is met again."""
+        self._last_newest: dict[str, int] = {}
+        """Need → the newest revision that met it in the last step."""
 
     def step(self, view: MeshView, data: DataDecision, now: float) -> SiteReadiness:
         """Save and gossip the site's readiness, and return it."""
@@ -210,12 +212,15 @@ class ReadinessExchange:
         stops = self._agent.site_stops()
         earlier = dict.fromkeys(self._resuming, now) | self._stopped_at
         self._stopped_at = {}
+        newest = {key: max(each.newest for each in entries[key]) for key in needs}
         for key, need in needs.items():
             own = (each for each in stops if each.name == need.deployment.name)
             if any(each.includes(need.dependency.workload) for each in own):
                 self._stopped_at[key] = now
-            elif key in earlier and not any(each.newest for each in entries[key]):
+            elif key in earlier and newest[key] in {0, self._last_newest.get(key)}:
+                # A result from before the start, such as an old job's, does not end the wait.
                 self._stopped_at[key] = earlier[key]
+        self._last_newest = newest
 
     def _state(
         self, key: str, need: _SiteNeed, entries: Sequence[ReadinessEntry], now: float
