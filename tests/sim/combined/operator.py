@@ -117,7 +117,17 @@ class Operator:
         """Deploy again, without the obstacles that the operator has put into the manifests."""
         for name in names:
             self.rescues["corrected deploy"] += 1
-            self.execute(deploy_command(manifests.without_obstacles(self.manifests[name])))
+            table = manifests.without_obstacles(self.manifests[name])
+            for workload in table["workload"].values():
+                if self._is_unused_label(workload.get("every", "")):
+                    workload["every"] = "*"
+            self.execute(deploy_command(table))
+
+    def _is_unused_label(self, selector: str) -> bool:
+        key, is_label, value = selector.partition("=")
+        facts = self._facts
+        devices = (each for name, each in facts.devices.items() if name not in facts.lost)
+        return bool(is_label) and all(each.labels.get(key) != value for each in devices)
 
     def _write_files(self, command: Command) -> None:
         for path, text in (command.files or {}).items():
