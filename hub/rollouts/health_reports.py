@@ -3,7 +3,7 @@
 - A device in a later wave gets reports from devices on which the revision passed its health checks,
   preceded by their join tokens and enrolment records.
 - So does a device that may take a replica over, in advance. Without them, a failover would start
-  the previous revision.
+  the previous revision. For a new replica, it also gets those that open the owner's wave.
 - A device that must roll back gets reports from devices on which the revision failed. So does one
   with a copy of the data, which the old revision may open only in a rollback.
 - It also gets the operator's latest rollout command, if that promotes or aborts. Other commands
@@ -22,7 +22,7 @@ from collections.abc import Container, Iterable, Iterator, Mapping
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from edge.documents import Assignment, schemas
+from edge.documents import Assignment, PlanSlot, schemas
 from edge.model import ReplicaPlace, ReplicaStatus
 from edge.names import Slot, deployment_of
 from edge.rollout.waves import wave_of
@@ -168,7 +168,7 @@ def _rollbacks_with_data(sources: HealthReportSources, status: DeviceStatus) -> 
 
 
 def _standby_rollouts(sources: HealthReportSources, status: DeviceStatus) -> list[str]:
-    """Return the deployments whose new revision a device does not run, but may take over."""
+    """Return the deployments whose new revision a device needs reports to take over."""
     plan = sources.ledger.plans.get(status.site)
     if plan is None or not sources.rollouts:
         return []
@@ -176,12 +176,14 @@ def _standby_rollouts(sources: HealthReportSources, status: DeviceStatus) -> lis
     # A device drops the reports about a deployment that it has not received yet.
     held = {each.stream for each in status.held}
     running = {(each.deployment, each.version) for each in status.replicas}
-    for slot in (each.slot for each in plan.slots if each.device != status.device):
+    for entry in (each for each in plan.slots if each.device != status.device):
+        slot = entry.slot
         state = sources.rollouts.get(name := deployment_of(slot))
         if state is None or name in names or state.is_rollback:
             continue
         newest = state.spec.newest
-        if newest.stream in held and (name, newest.version) not in running:
+        is_needed = (name, newest.version) not in running or _is_unreported(sources, entry)
+        if newest.stream in held and is_needed:
             spec = moves.find_replica_spec({name: newest}, Slot(slot))
             if (
                 spec
@@ -192,14 +194,24 @@ def _standby_rollouts(sources: HealthReportSources, status: DeviceStatus) -> lis
     return sorted(names)
 
 
+def _is_unreported(sources: HealthReportSources, entry: PlanSlot) -> bool:
+    """Return whether a replica is so new that its owner may not have announced its revision."""
+    latest = sources.reports.get(entry.device)
+    return latest is None or all(each.slot != entry.slot for each in latest.report.replicas)
+
+
 def _standby_proofs(
     sources: HealthReportSources, names: Iterable[str], status: DeviceStatus
 ) -> Iterator[SignedHealthReport]:
     """Yield the reports that open a standby device's waves, up to `STANDBY_REPORT_BYTES_MAX`."""
     room = STANDBY_REPORT_BYTES_MAX
     for name in names:
-        wave = wave_of(name, sources.rollouts[name].spec.rollout, status.name, status.site)
-        proofs = sources.evidence[name].waves.get(wave, ())
+        rollout = sources.rollouts[name].spec.rollout
+        planned = sources.ledger.plans[status.site].slots
+        new = (e for e in planned if deployment_of(e.slot) == name and _is_unreported(sources, e))
+        nodes = {status.name, *(each.node for each in new)}
+        waves = sorted({wave_of(name, rollout, node, status.site) for node in nodes})
+        proofs = [each for wave in waves for each in sources.evidence[name].waves.get(wave, ())]
         room -= sum(len(each.envelope) for each in _documents(sources, proofs))
         if room < 0:
             return

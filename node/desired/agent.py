@@ -7,7 +7,7 @@ except a stop or deletion that cannot be written (`node.desired.pending_stops`).
 status report.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Unpack
@@ -36,7 +36,7 @@ from node.device.problems import DeviceProblems
 from node.rollout.bake_time import BakeResults, HealthSample
 from node.rollout.limits import AssignedReplicas, DeviceStatus, PlacementRules
 from node.rollout.manager import RolloutManager
-from node.rollout.revision_choice import refused_takeovers
+from node.rollout.revision_choice import first_revision, refused_takeovers
 from node.rollout.rollback import RollbackPolicy, apply_only_rollbacks, rollback_targets
 
 
@@ -211,7 +211,8 @@ class Agent:
             ReplicaPlace(
                 slot=slot, deployment=name, workload=workload_of(slot), version=version, term=1
             )
-            for slot, version in (*ownership.recorded.items(), *ownership.writers.items())
+            for versions in (ownership.recorded, ownership.admitted, ownership.writers)
+            for slot, version in versions.items()
             if is_superseded(version, self.ledger.deployments.get(name := deployment_of(slot)))
         ]
 
@@ -346,6 +347,20 @@ class Agent:
         rules = self._rollback_policy().limits
         futile = assigned.futile_takeovers(others, self.ledger.assigned_replicas, rules)
         return futile | refused_takeovers(others, rules)
+
+    def first_revisions(self, announced: Container[str]) -> dict[str, int]:
+        """Return the revisions at which a rollout admits the site's unannounced new replicas."""
+        updated = [
+            entry
+            for entry in self.ledger.plan_slots
+            if entry.slot not in announced and entry.slot not in self.assigned
+            if (newest := self.ledger.deployments.get(deployment_of(entry.slot)))
+            if 0 < newest.fallback < entry.version
+        ]
+        if not updated:
+            return {}
+        rules = self._rollback_policy().limits
+        return {e.slot: version for e in updated if (version := first_revision(e, rules))}
 
     def has_image_for_replica(self, slot: str) -> bool:
         """Return whether a replica has its image and could be started."""

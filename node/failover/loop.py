@@ -481,6 +481,7 @@ class FailoverLoop:
             versions={str(slot): each for slot, each in outcome.versions.items()},
             superseded=self._superseded_announcements(),
             recorded=self.revisions.revisions,
+            admitted=self.revisions.admitted(),
             rolled_back=self.revisions.rolled_back(),
             writers=self.revisions.without_rolled_back(data.writers),
             others=frozenset(slot for slot, each in owners if each.device not in {"", me}),
@@ -524,7 +525,9 @@ class FailoverLoop:
             return
         self._apply_to_agent(new)
         # Every device records each update at its site, which is not worth a report from each.
-        if replace(new, ownership=replace(new.ownership, recorded=old.ownership.recorded)) != old:
+        known = old.ownership
+        ownership = replace(new.ownership, recorded=known.recorded, admitted=known.admitted)
+        if replace(new, ownership=ownership) != old:
             self.request_report()
 
     def _apply_to_agent(self, decision: FailoverDecision) -> None:

@@ -59,11 +59,12 @@ class RevisionExchange(Struct):
         owners = self.failover.ownership.owner_device_ids()
         is_starting = now < self.failover.started_at + MISSED_UPDATE_WAIT
         dormant = set(self.failover.ownership.dormant)
-        local = (agent.assigned, agent.observed.images)
+        first = agent.first_revisions({slot for slot, each in self.records.items() if each.term})
+        local = (agent.assigned, agent.observed.images, first)
         source = (agent.ledger.revision, local, owners, dormant, view.gossip, is_starting)
         if source != self._source or self.waits:
             self._source = source
-            self._update(view, is_starting=is_starting)
+            self._update(view, first, is_starting=is_starting)
         if self.records != self._saved and self._writes.take(now):
             with suppress(StoreError):  # a full disk must not stop failover; a later step retries
                 self.disk.save(RECORDS_FILE, self.records or None)
@@ -78,6 +79,10 @@ class RevisionExchange(Struct):
             for member, _ in colocation.colocated_replicas(replica.placement_request, slot)
         }
 
+    def admitted(self) -> dict[str, int]:
+        """Return the value of `ReplicaOwnership.admitted`."""
+        return {slot: each.revision for slot, each in self.records.items() if not each.term}
+
     def rolled_back(self) -> frozenset[tuple[str, int]]:
         """Return the value of `ReplicaOwnership.rolled_back`."""
         records = self.records.items()
@@ -88,7 +93,7 @@ class RevisionExchange(Struct):
         failed = {slot: each.failed for slot, each in self.records.items()}
         return {slot: each for slot, each in writers.items() if each > failed.get(slot, 0)}
 
-    def _update(self, view: MeshView, *, is_starting: bool) -> None:
+    def _update(self, view: MeshView, first: Mapping[str, int], *, is_starting: bool) -> None:
         agent = self.agent
         planned = agent.device_status().planned if len(agent.ledger.plan_members) > 1 else {}
         heard = {device: revision_records.decode_gossip(e) for device, e in view.gossip.items()}
@@ -101,6 +106,8 @@ class RevisionExchange(Struct):
         for slot, entry in planned.items():
             key = replica_hash(slot)
             announced = [each[key] for each in heard.values() if key in each]
+            if slot in first:
+                announced.append(revision_records.confirmed(RevisionRecord(0, first[slot]), entry))
             stored = [self.records[slot]] if slot in self.records else []
             newest = revision_records.newest_record([*stored, *announced], entry)
             pinned = max((each.pinned for each in (*stored, *announced)), default=0)
@@ -119,7 +126,7 @@ class RevisionExchange(Struct):
             elif newest:
                 records[slot] = relayed[slot] = newest
         self.records = records
-        others = {slot: e.revision for slot, e in records.items() if slot not in agent.assigned}
+        others = {s: e.revision for s, e in records.items() if e.term and s not in agent.assigned}
         self.revisions = others | missed if is_relied_on else {}
         self.waits = {
             slot: f"waiting for revision {revision}, which it ran on another device"
@@ -158,7 +165,8 @@ class RevisionExchange(Struct):
     ) -> RevisionRecord | None:
         """Return the owner's record, or derive it from its claim if it is late or did not fit."""
         owner = self.failover.ownership.owner_device_id(Slot(entry.slot)) or entry.device
-        if record := heard.get(owner, {}).get(replica_hash(entry.slot)):
+        record = heard.get(owner, {}).get(replica_hash(entry.slot))
+        if record and record.term:
             return record
         claim = read_claim(view, owner, entry.slot)
         if claim and claim.state == "running":

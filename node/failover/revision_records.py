@@ -13,6 +13,9 @@ revision, and never starts a revision older than the one that last wrote the rep
    stored. The highest term wins, and within a term the highest revision.
 5. Gossip can be lost, so each sync also names the revision that wrote its data (`Marks.writer`).
    That limit holds at every site, whatever the hub signs.
+6. A new replica, as after a rename, may lose its owner before the first announcement. So each
+   device that finds the owner's wave open records that revision in term 0. This record only admits
+   the revision, and outlasts later deploys.
 
 The operator's orders do not wait for a failed owner: a rollback lifts that limit, and a revision
 without a rollout replaces all earlier revisions at once.

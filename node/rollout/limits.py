@@ -36,6 +36,8 @@ class ReplicaOwnership(Struct, frozen=True, kw_only=True):
     """The superseded revisions that the owners themselves announced; never from the hub."""
     recorded: Mapping[str, int] = field(default_factory=dict)
     """The revisions that other devices have recorded as owners; never from the hub."""
+    admitted: Mapping[str, int] = field(default_factory=dict)
+    """The recorded first revisions of new replicas that no owner has announced yet."""
     rolled_back: frozenset[tuple[str, int]] = frozenset()
     """(Deployment, revision) of each revision that an owner has recorded as failed."""
     writers: Mapping[str, int] = field(default_factory=dict)

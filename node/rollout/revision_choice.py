@@ -12,6 +12,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge import substitution
+from edge.documents import PlanSlot
 from edge.model import ReplicaPlace
 from edge.names import deployment_of, workload_of
 from edge.placement import colocation
@@ -121,7 +122,8 @@ def assigned_candidates(
         if is_outdated and not rules.device.rollout_gates.has_revision_failed(newest):
             return (current_candidate(current),)  # the hub has yet to learn of the takeover
         return (candidate,)
-    if place.version == recorded_revision(place.slot, rules) and _may_continue(place, rules):
+    recorded = (recorded_revision(place.slot, rules), _admitted_revision(place.slot, rules))
+    if place.version in recorded and _may_continue(place, rules):
         return (replace(candidate, is_admitted=True),)
     return candidate, *_arrival_fallbacks(place, rules)
 
@@ -208,30 +210,34 @@ def _continuations(place: ReplicaPlace, rules: PlacementRules) -> Candidates:
     recorded = replace(place, version=recorded_revision(place.slot, rules))
     if _may_continue(recorded, rules):
         return (Candidate(recorded, "takeover", is_admitted=True),)
-    announced = replace(place, version=device.ownership.superseded.get(place.slot, 0))
-    if _may_continue(announced, rules) and rules.allows(announced):
-        return (Candidate(announced, "takeover", is_admitted=True),)
-    if _is_added_in_open_wave(place, rules):
-        return (Candidate(place, "takeover", is_admitted=True),)
+    announced = device.ownership.superseded.get(place.slot, 0)
+    for version in (announced, _admitted_revision(place.slot, rules)):
+        known = replace(place, version=version)
+        if _may_continue(known, rules) and rules.allows(known):
+            return (Candidate(known, "takeover", is_admitted=True),)
     return inferred_revisions.takeover_candidates(place, rules)
 
 
-def _is_added_in_open_wave(place: ReplicaPlace, rules: PlacementRules) -> bool:
-    """Return whether a replica has no older revision, and its failed owner's wave is open.
+def _admitted_revision(slot: str, rules: PlacementRules) -> int:
+    """Return a new replica's first revision, unless its data is newer; otherwise 0."""
+    version = rules.device.ownership.admitted.get(slot, 0)
+    return version if version >= data_revision(slot, rules) else 0
 
-    After a rename, the replica's predecessor is gone, so waiting for this device's own wave would
-    cause an outage.
+
+def first_revision(planned: PlanSlot, rules: PlacementRules) -> int:
+    """Return the newest revision if a replica has no older one and its owner's wave is open, or 0.
+
+    After a rename, the replica's predecessor is gone, so waiting for any other wave would cause an
+    outage.
     """
-    newest = rules.deployments[place.deployment]
-    planned = rules.device.planned.get(place.slot)
-    if planned is None or planned.node not in rules.device.site_members:
-        return False
-    fits_data = newest.fallback >= data_revision(place.slot, rules)
-    has_fallback = fits_data and replica_spec(place.slot, newest.fallback, rules.revisions)
-    if has_fallback or planned.version <= newest.fallback:
-        return False
+    newest = rules.deployments[deployment_of(planned.slot)]
+    fits_data = newest.fallback >= data_revision(planned.slot, rules)
+    has_fallback = fits_data and replica_spec(planned.slot, newest.fallback, rules.revisions)
+    if has_fallback or planned.node not in rules.device.site_members:
+        return 0
     gates = rules.device.rollout_gates
-    return revision_rules.check_update(newest, gates, planned.node, is_running=False) is None
+    obstacle = revision_rules.check_update(newest, gates, planned.node, is_running=False)
+    return newest.version if obstacle is None and replica_spec(planned.slot, 0, {}, newest) else 0
 
 
 def _may_continue(place: ReplicaPlace, rules: PlacementRules) -> bool:
