@@ -119,8 +119,8 @@ def _find_waiting(
         awaited |= _predecessor_leases(desired, current, owners, slot, node) if is_new else {}
         for former, lease in awaited.items():
             owner = owners[former]
-            is_lost = fencing.is_lost_neighbour(fences, owner.node, node)
-            if is_lost and _stays_strict(desired, slot, current.statuses[owner.node]):
+            is_local = fencing.is_within_upgraded_site(fences, owner.node, node)
+            if is_local and _stays_strict(desired, current, slot, current.statuses[owner.node]):
                 continue
             if why := fencing.fencing_wait_reason(
                 fences, former, owner.node, node, term=owner.term
@@ -142,9 +142,15 @@ def _find_waiting(
     return waiting, lease_ends
 
 
-def _stays_strict(desired: DesiredPlacement, slot: Slot, holder: DeviceStatus) -> bool:
-    """Return whether a replica needs its lease in every revision that either device may run."""
-    reported = [each.version for each in holder.replicas if each.slot == slot]
+def _stays_strict(
+    desired: DesiredPlacement, current: CurrentPlacement, slot: Slot, holder: DeviceStatus
+) -> bool:
+    """Return whether a replica needs its site's lease in every revision that a device may run."""
+    devices = (each for each in current.statuses.values() if each is holder or not each.is_revoked)
+    copies = [(device, e.version) for device in devices for e in device.replicas if e.slot == slot]
+    if any(device.site != holder.site for device, _ in copies):
+        return False
+    reported = [version for _, version in copies]
     if not reported or not all(_stored_spec(desired, slot, each) for each in reported):
         return False
     stored = (each.document.version for each in desired.history.revisions(deployment_of(slot)))

@@ -1,7 +1,9 @@
 """Fencing: when an at-most-once (``strict``) replica may move without a split brain.
 
 A site's voters (its lease quorum members) prevent two copies within the site, but only the hub can
-prevent copies at two sites. So a moving ``strict`` replica stays unassigned until:
+prevent copies at two sites. A replica that was and stays ``strict`` therefore moves within an
+upgraded site in one decision, and the site finishes the move without the hub. In any other move, a
+``strict`` replica stays unassigned until:
 
 - the previous device has confirmed the assignment that removes it, and no device but the next one
   reports it in any state other than waiting;
@@ -15,7 +17,6 @@ waits as long for a replaced device, and for one that the voters have lost.
 
 Nor does a move within a site wait for an unreachable device that has lost the replica in a
 failover. Its last report is out of date, and it cannot run the replica without the site's lease.
-The same holds for a device that most voters have lost, if the replica was and stays ``strict``.
 A lease at one site excludes nothing at another, so a move between sites does wait for it.
 """
 
@@ -115,12 +116,12 @@ def _unconfirmed_devices(inputs: FencingInput, site: str) -> Iterator[DeviceStat
     yield from (each for each in members if each and not device_has_document(each, plan))
 
 
-def is_lost_neighbour(inputs: FencingInput, before: NodeName, after: NodeName) -> bool:
-    """Return whether a replica leaves a failed device within an upgraded site, as in a failover."""
+def is_within_upgraded_site(inputs: FencingInput, before: NodeName, after: NodeName) -> bool:
+    """Return whether the same voters grant a replica's leases before and after a move."""
     holder = inputs.statuses.get(before)
     if holder is None or holder.site != inputs.statuses[after].site:
         return False
-    return has_transitions(inputs.plans.get(holder.site)) and _is_lost(inputs, holder)
+    return has_transitions(inputs.plans.get(holder.site))
 
 
 def _is_lost(inputs: FencingInput, device: DeviceStatus) -> bool:
