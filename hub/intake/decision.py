@@ -319,6 +319,7 @@ def _schedule(
         plans=ledger.plans,
         voters=ledger.voters,
         handed_over=drains.replicas_drained_by_peers(drain_input, now),
+        drain_targets=drains.targets_of_removed_replicas(drain_input, placed.places),
     )
     desired = DesiredPlacement(
         deployments=targets.deployments,

@@ -11,7 +11,7 @@
 - A replica moves only for a cause, whatever placement prefers. A drained device keeps an
   ``available`` replica during the hand-over (`hub.placement.moves`), and those that its neighbours
   will take over themselves (`hub.placement.drains`).
-- An at-most-once (``strict``) replica is unassigned while it moves between devices
+- An at-most-once (``strict``) replica is unassigned during a move that no lease orders
   (`hub.placement.fenced_moves`), and is never assigned beside its successor.
 - An assignment that equals the last signed one is not signed again.
 """
@@ -224,7 +224,7 @@ def _revert_causeless_moves(
             elif spec and slot not in places:
                 removed.append((slot, spec, node))
     for slot, spec, node in removed:
-        if device := kept_revisions.device_with_group(spec, slot, node, places, current):
+        if device := kept_revisions.device_after_drain(spec, slot, node, places, current):
             places[slot] = device
     return _colocated(desired, previous, owners, places)
 

@@ -6,6 +6,7 @@
 - The hub moves the replica itself if no online neighbour that holds the site failover plan passes
   the placement filters, or if the hand-over times out.
 - A replica whose device moves its data is left to the scheduler (`edge.placement.data_moves`).
+- The scheduler does not know a replica that a rollout removes, so its neighbour is chosen here.
 """
 
 from collections.abc import Iterator, Mapping
@@ -15,7 +16,7 @@ from msgspec import Struct, field
 from edge import placement
 from edge.documents import Deployment, Plan, schemas
 from edge.names import NodeName, Slot, deployment_of, workload_of
-from edge.placement import Load, colocation, data_moves, volumes
+from edge.placement import Ask, Load, colocation, data_moves, volumes
 from edge.placement.replica_revisions import RevisionsByKey, replica_spec
 from hub.fleet import devices
 from hub.fleet.devices import DeviceStatus
@@ -48,7 +49,7 @@ def replicas_drained_by_peers(inputs: DrainInput, now: float) -> frozenset[Slot]
     draining = {name for name, each in inputs.statuses.items() if _is_draining(inputs, each, now)}
     if not draining:
         return frozenset()
-    loads = _loads(inputs)
+    loads = _loads(inputs, inputs.holders)
     slots = {slot: name for slot, name in inputs.holders.items() if name in draining}
     taken = {s for s in slots if _has_successor(inputs, loads, s, inputs.statuses[slots[s]])}
     # A job waits until it is known which neighbour has its service.
@@ -62,6 +63,45 @@ def replicas_drained_by_peers(inputs: DrainInput, now: float) -> frozenset[Slot]
             else:
                 taken.discard(slot)
     return frozenset(taken)
+
+
+def targets_of_removed_replicas(
+    inputs: DrainInput, places: Mapping[Slot, NodeName]
+) -> dict[Slot, NodeName]:
+    """Return a neighbour for each drained replica that only an outgoing revision has.
+
+    ``places`` are the scheduler's devices for all other replicas.
+    """
+    drained = {name for name, each in inputs.statuses.items() if each.scheduling == "drained"}
+    if not (drained and inputs.outgoing):
+        return {}
+    loads = _loads(inputs, places)
+    removed = list(_removed_replicas(inputs))
+    for slot, spec, holder in removed:
+        loads.setdefault(holder.name, Load()).add(slot, spec[1])
+    targets: dict[Slot, NodeName] = {}
+    for slot, spec, holder in removed:
+        if holder.name not in drained or slot in targets or "@" in slot:
+            continue
+        needs = schemas.required_schema(spec[0])
+        ask = placement.ask(*spec, needs, colocation.replica_number(slot))
+        if target := min(_suitable_neighbours(inputs, loads, ask, holder), default=None):
+            for member, request in colocation.colocated_replicas(ask, slot):
+                targets[member] = target
+                loads.setdefault(target, Load()).add(member, request.workload)
+    return targets
+
+
+def _removed_replicas(
+    inputs: DrainInput,
+) -> Iterator[tuple[Slot, moves.WorkloadSpec, DeviceStatus]]:
+    for slot, name in sorted(inputs.holders.items()):
+        holder = inputs.statuses.get(name)
+        if holder is None or moves.find_replica_spec(inputs.deployments, slot):
+            continue
+        version = next((each.version for each in holder.replicas if each.slot == slot), 0)
+        if spec := replica_spec(slot, version, inputs.outgoing):
+            yield slot, spec, holder
 
 
 def _is_draining(inputs: DrainInput, status: DeviceStatus, now: float) -> bool:
@@ -99,12 +139,17 @@ def _has_successor(
     has_data = any(volumes.data_on_node(source, each, e.workload) for each, e in members)
     if has_data and data_moves.is_moved_by_device(source, colocation.colocated_workloads(*spec)):
         return False
+    return any(_suitable_neighbours(inputs, loads, ask, holder))
+
+
+def _suitable_neighbours(
+    inputs: DrainInput, loads: Mapping[NodeName, Load], ask: Ask, holder: DeviceStatus
+) -> Iterator[NodeName]:
     for neighbour in _neighbours(inputs, holder):
         secrets = inputs.sealed.get(neighbour.device, frozenset())
         view = devices.to_scheduler_node(neighbour, secrets, lapsed=inputs.lapsed)
         if placement.reason(ask, view, loads.get(neighbour.name, Load())) is None:
-            return True
-    return False
+            yield neighbour.name
 
 
 def _neighbours(inputs: DrainInput, holder: DeviceStatus) -> Iterator[DeviceStatus]:
@@ -118,9 +163,9 @@ def _neighbours(inputs: DrainInput, holder: DeviceStatus) -> Iterator[DeviceStat
             yield other
 
 
-def _loads(inputs: DrainInput) -> dict[NodeName, Load]:
+def _loads(inputs: DrainInput, places: Mapping[Slot, NodeName]) -> dict[NodeName, Load]:
     loads: dict[NodeName, Load] = {}
-    for slot, name in inputs.holders.items():
+    for slot, name in places.items():
         spec = moves.find_replica_spec(inputs.deployments, slot)
         if spec is not None:
             loads.setdefault(name, Load()).add(slot, spec[1])

@@ -83,6 +83,8 @@ class CurrentPlacement(Struct, frozen=True, kw_only=True):
     """The quorum members of each site, which grant the leases for at-most-once replicas."""
     handed_over: frozenset[Slot] = frozenset()
     """Replicas of drained devices that their neighbours will take over."""
+    drain_targets: Mapping[Slot, NodeName] = field(default_factory=dict)
+    """A suitable neighbour for each replica of a drained device that a rollout removes."""
     reports: Iterable[Report] = ()
     """The last report of each device, including revoked and replaced ones."""
     backups: BackupsByDevice = field(default_factory=dict)

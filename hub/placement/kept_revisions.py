@@ -61,27 +61,33 @@ def device_with_data(
     return holder.name if has_data else None
 
 
-def device_with_group(
+def device_after_drain(
     spec: WorkloadSpec,
     slot: Slot,
     holder: DeviceStatus,
     places: Mapping[Slot, NodeName],
     current: CurrentPlacement,
 ) -> NodeName | None:
-    """Return the neighbour to which a drain has moved the group of a member that is being removed.
+    """Return where a drained replica without data runs until a rollout removes it.
 
-    A ``strict`` member only stops, because it keeps no revision while it is unassigned.
+    It follows its group, or else moves to a suitable neighbour. An ``available`` replica needs no
+    target, because it runs until a neighbour has taken it over.
     """
     is_drained = holder.scheduling == "drained" and "@" not in slot
     is_upgraded = site_features.has_transitions(current.plans.get(holder.site))
-    if not (is_drained and is_upgraded) or spec[1].failover == "strict":
+    if not (is_drained and is_upgraded):
         return None
     if volumes.writable_mount_sources(spec[1]):
         return None  # `device_with_data` decides
     ask = colocation.ask(*spec, copy=colocation.replica_number(slot))
-    for member, _ in colocation.colocated_replicas(ask, slot):
-        target = current.statuses.get(places.get(member, holder.name), holder)
+    members = [each for each, _ in colocation.colocated_replicas(ask, slot) if each in places]
+    for member in members:
+        target = current.statuses.get(places[member], holder)
         is_neighbour = target.name != holder.name and target.site == holder.site
         if is_neighbour and moves.workload_matches_device(spec, target):
             return target.name
-    return None
+    if spec[1].failover == "available" or holder.is_revoked:
+        return None
+    if members:
+        return holder.name if all(places[each] == holder.name for each in members) else None
+    return current.drain_targets.get(slot)

@@ -263,6 +263,7 @@ def _movable(inputs: FailoverPlanInput) -> dict[str, list[_Movable]]:
         version = next((e.version for e in holder.replicas if e.slot == slot), place.version)
         running = inputs.targets.spec_for_replica(slot, version) or spec
         is_shared = moves.can_fail_over(spec[1], slot) or is_forwarded_by_peers(spec[1])
+        is_shared = is_shared or _needs_record(inputs, place, holder.site)
         if not (
             is_shared or slot in moving or moves.is_data_sent_to_neighbours(spec, slot, holder)
         ):
@@ -276,6 +277,15 @@ def _movable(inputs: FailoverPlanInput) -> dict[str, list[_Movable]]:
             _Movable(slot=entry, workload=spec[1], running=running[1])
         )
     return sites
+
+
+def _needs_record(inputs: FailoverPlanInput, place: ReplicaPlace, site: str) -> bool:
+    """Return whether a drain can move a replica only if the neighbours record its revision."""
+    targets = inputs.targets
+    if "@" in place.slot or (place.deployment, place.version) not in targets.superseded:
+        return False
+    is_removed = moves.find_replica_spec(targets.deployments, Slot(place.slot)) is None
+    return is_removed and site_features.has_transitions(inputs.last.get(site))
 
 
 def _group_key(spec: WorkloadSpec, slot: str) -> str:

@@ -220,6 +220,34 @@ def test_drain_moves_a_replica_that_the_promotion_will_remove(world, together) -
     assert {e.slot for e in world.run_for(20).container_runs if e.is_running} == {"shop/web.1"}
 
 
+@pytest.mark.parametrize("together", [True, False])
+@pytest.mark.parametrize("failover", ["strict", "none"])
+@pytest.mark.parametrize("is_superseded", [False, True])
+def test_drain_moves_a_replica_that_a_paused_rollout_removes(
+    world, failover, together, is_superseded
+) -> None:
+    service = SERVICE | {"failover": failover}
+    both = {"db": service, "web": service}
+    settings = {"together": together, "rollout": {"healthy_for": "100s"}}
+    if is_superseded:
+        assert deploy(world, {"web": service}, together=together) == ExitCode.OK
+        begin_deploy(world, both, **settings)
+    else:
+        assert deploy(world, both, together=together) == ExitCode.OK
+    begin_deploy(world.run_for(15), {"web": service | {"env": {"BUILD": "2"}}}, **settings)
+    assert run(world.run_for(10), "rollout pause shop") == ExitCode.OK
+    (first,) = (each for each in world.container_runs if each.slot == "shop/db.1")
+    assert first.is_running
+    assert run(world, f"node drain {first.node} --wait --timeout 60s") == ExitCode.OK
+    running = {e.slot: e for e in world.run_for(20).container_runs if e.is_running}
+    assert running["shop/db.1"].node != first.node
+    assert running["shop/db.1"].started_in == first.started_in
+    assert not together or running["shop/db.1"].node == running["shop/web.1"].node
+    assert run(world, "rollout resume shop") == ExitCode.OK
+    assert {e.slot for e in world.run_for(120).container_runs if e.is_running} == {"shop/web.1"}
+    assert not runner.check_safety(world)
+
+
 def test_drain_of_an_offline_device_waits_for_the_replacements(world) -> None:
     assert deploy(world, {"db": SERVICE | {"failover": "none"}}) == ExitCode.OK
     world.nodes["n1"].cut_power()
