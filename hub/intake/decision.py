@@ -181,6 +181,8 @@ def apply_scheduling_decision(
     state.slot_owners.update(decision.plan.slot_owners)
     if decision.plan.finished_runs is not None:
         state.finished_runs = decision.plan.finished_runs
+    if decision.plan.fenced_terms is not None:
+        state.fenced_terms = decision.plan.fenced_terms
     state.placed = dict(decision.deployments)
     state.rollout_records.update(decision.rollout_records)
     if decision.rolled_back is not None:
@@ -307,6 +309,7 @@ def _schedule(
         last=state.assignments,
         slot_owners=state.slot_owners,
         finished_runs=state.finished_runs,
+        fenced_terms=state.fenced_terms,
         lease_ends=state.lease_ends,
         in_transit=state.in_transit,
         now=now,

@@ -72,6 +72,8 @@ class AssignmentChanges(Struct, frozen=True, kw_only=True):
     lease_ends: Mapping[Slot, float] = field(default_factory=dict)
     """The next `CurrentPlacement.lease_ends`."""
     in_transit: frozenset[Slot] = frozenset()
+    fenced_terms: Mapping[Slot, int] | None = None
+    """The next `CurrentPlacement.fenced_terms`, if it changed and must be stored."""
     wake_at: float | None = None
     is_handing_over: bool = False
     """Whether any replica's move is waiting for a status report from a device."""
@@ -111,6 +113,7 @@ def compute_assignment_changes(
         waiting=fenced.waiting,
         lease_ends=fenced.lease_ends,
         in_transit=fenced.in_transit,
+        fenced_terms=None if fenced.terms == current.fenced_terms else fenced.terms,
         wake_at=fenced.wake_at,
         deferred=deferred,
         finished_runs=None if finished_runs == current.finished_runs else finished_runs,

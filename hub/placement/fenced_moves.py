@@ -1,8 +1,9 @@
 """Finds the ``strict`` replicas that stay unassigned while they move (`hub.placement.fencing`)."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from edge.names import NodeName, Slot, deployment_of, parts_of
 from edge.placement.renames import outline_revision
@@ -25,6 +26,8 @@ class FencedPlacement(Struct, frozen=True, kw_only=True):
     waiting: Mapping[Slot, tuple[NodeName, str]]
     lease_ends: Mapping[Slot, float]
     in_transit: frozenset[Slot]
+    terms: Mapping[Slot, int]
+    """The next `CurrentPlacement.fenced_terms`."""
     wake_at: float | None
 
 
@@ -37,16 +40,68 @@ def fence_replicas(
 ) -> FencedPlacement:
     """Remove the replicas that could run beside their old copy, predecessor or successor."""
     places = _drop_predecessors(desired, current, previous, places)
+    current = replace(current, fenced_terms=_still_fenced(current, previous, owners, places))
     to_fence = {
         s: node for s, node in places.items() if not _follows_data(desired, current, s, node)
     }
     waiting, lease_ends = _find_waiting(desired, current, previous, owners, to_fence)
+    arrived = {s: node for s, node in to_fence.items() if s not in waiting and s not in previous}
+    ended = _ended_predecessors(desired, current, owners, arrived)
     return FencedPlacement(
         places={slot: node for slot, node in places.items() if slot not in waiting},
         waiting=waiting,
         lease_ends={slot: at for slot, at in lease_ends.items() if slot in waiting},
         in_transit=frozenset(e for e in waiting if e in previous or e in current.in_transit),
+        terms={**current.fenced_terms, **{e: owners[e].term for e in ended if e not in places}},
         wake_at=min((at for at in lease_ends.values() if at > current.now), default=None),
+    )
+
+
+def _still_fenced(
+    current: CurrentPlacement,
+    previous: PreviousPlacements,
+    owners: ReplicaOwners,
+    places: Mapping[Slot, NodeName],
+) -> dict[Slot, int]:
+    """Forget the end of each predecessor that returns, or has returned under an older hub."""
+    if not current.fenced_terms:
+        return {}
+    devices = (each for each in current.statuses.values() if not each.is_revoked)
+    running = {e.slot for device in devices for e in device.replicas if e.state != "waiting"}
+    return {
+        slot: term
+        for slot, term in current.fenced_terms.items()
+        if slot in owners and owners[slot].term == term
+        if not (slot in places or slot in previous or slot in running)
+    }
+
+
+def _ended_predecessors(
+    desired: DesiredPlacement,
+    current: CurrentPlacement,
+    owners: ReplicaOwners,
+    arrived: Mapping[Slot, NodeName],
+) -> Iterator[Slot]:
+    """Yield the predecessors at other sites that the newly assigned replicas have outlasted."""
+    fences = _fencing_input(current)
+    for slot, node in arrived.items():
+        for former in _predecessor_leases(desired, current, owners, slot, node):
+            owner = owners[former]
+            has_waited = slot not in current.in_transit
+            if has_waited or not (
+                fencing.fencing_wait_reason(fences, former, owner.node, node, term=owner.term)
+                or fencing.may_have_unreported_copy(fences, former, owner.node, node)
+            ):
+                yield former
+
+
+def _fencing_input(current: CurrentPlacement) -> fencing.FencingInput:
+    return fencing.FencingInput(
+        statuses=current.statuses,
+        last=current.last,
+        plans=current.plans,
+        voters=current.voters,
+        reports=current.reports,
     )
 
 
@@ -102,13 +157,7 @@ def _find_waiting(
     """Return `AssignmentChanges.waiting`, and the ends of revoked devices' leases."""
     lease_ends = {}
     waiting: dict[Slot, tuple[NodeName, str]] = {}
-    fences = fencing.FencingInput(
-        statuses=current.statuses,
-        last=current.last,
-        plans=current.plans,
-        voters=current.voters,
-        reports=current.reports,
-    )
+    fences = _fencing_input(current)
     for slot, node in places.items():
         if "@" in slot or (node in previous.get(slot, ()) and not _is_moving(owners, slot, node)):
             continue
@@ -189,7 +238,7 @@ def _predecessor_leases(
     slot: Slot,
     node: NodeName,
 ) -> dict[Slot, float]:
-    """Return the lease lengths of a replica's predecessors at other sites."""
+    """Return the lease lengths of a replica's predecessors that other sites may still run."""
     leases: dict[Slot, float] = {}
     spec = target_spec(desired, slot)
     if spec is None or spec[1].failover != "strict" or parts_of(slot)[1] != ".":
@@ -198,7 +247,7 @@ def _predecessor_leases(
     if slot not in owners:
         devices = (each for each in current.statuses.values() if each.site in current.voters)
         predecessors |= successors.pruned_predecessors(slot, spec, desired.history, devices)
-    for former in sorted(predecessors.keys() & owners.keys()):
+    for former in sorted((predecessors.keys() & owners.keys()) - current.fenced_terms.keys()):
         holder = current.statuses.get(owners[former].node)
         if holder and holder.site != current.statuses[node].site:
             leases[former] = predecessors[former]

@@ -96,6 +96,8 @@ class CurrentPlacement(Struct, frozen=True, kw_only=True):
     """When the lease of a revoked device has surely ended, for each replica that waits for it."""
     in_transit: frozenset[Slot] = frozenset()
     """The waiting replicas that were assigned until their move began."""
+    fenced_terms: Mapping[Slot, int] = field(default_factory=dict)
+    """The last term of each renamed ``strict`` replica whose site has confirmed its end."""
     now: float = 0.0
 
 

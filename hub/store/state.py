@@ -54,6 +54,7 @@ FLEET_NAME_META_KEY = "fleet"
 TRUST_ANCHOR_META_KEY = "anchor"  # the fingerprint of the fleet's root key
 LEADER_TERM_META_KEY = "term"  # the leader hub's election term
 LEADER_SINCE_META_KEY = "leads-since"  # the time of its election
+FENCED_TERMS_META_KEY = "fenced-terms"
 FINISHED_RUNS_META_KEY = "finished-runs"
 LEADER_TERM_MAX = VERSION_JUMP_MAX
 """The cap on the leader election term, because a newly enrolled device rejects higher values.
@@ -138,6 +139,8 @@ class HubState(Struct, kw_only=True):
     """The IDs of each device's recent daemon runs, by device ID."""
     assignments: dict[str, Assignment] = field(default_factory=dict)
     """The latest signed list of replicas for each device, by device ID."""
+    fenced_terms: Mapping[Slot, int] = field(default_factory=dict)
+    """See `CurrentPlacement.fenced_terms`."""
     finished_runs: Mapping[Slot, int] = field(default_factory=dict)
     """The last finished run of each at-most-once job that is moving."""
     slot_owners: dict[Slot, ReplicaOwner] = field(default_factory=dict)
@@ -426,6 +429,8 @@ def update_state_from_snapshot(state: HubState, snapshot: DatabaseSnapshot) -> H
             state.backups[row.device] = backups or ()
     state.losses = lost_volumes.load_log(snapshot.meta, state.ledger)
     state.slot_owners = dict(snapshot.slot_owners)
+    fenced_terms = snapshot.meta.get(FENCED_TERMS_META_KEY, "")
+    state.fenced_terms = decoding.try_decode(fenced_terms, dict[Slot, int]) or {}
     finished_runs = snapshot.meta.get(FINISHED_RUNS_META_KEY, "")
     state.finished_runs = decoding.try_decode(finished_runs, dict[Slot, int]) or {}
     state.rollout_records = {name: _reset_timers(each) for name, each in snapshot.rollouts.items()}

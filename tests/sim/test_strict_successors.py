@@ -269,3 +269,29 @@ def test_rename_onto_the_name_of_another_workload_needs_a_stop(world):
     assert run(world, "stop shop/db --yes") == ExitCode.OK
     assert deploy(world, {"web": STRICT}, {}) == ExitCode.OK
     assert [each.slot for each in world.container_runs if each.is_running] == ["shop/web.1"]
+
+
+@pytest.mark.parametrize("world", [{"a": 3, "b": 3}], indirect=True)
+@pytest.mark.parametrize("sites", ["b", "ab"])
+def test_stopped_successor_starts_without_the_old_site(world, sites):
+    assert deploy(world, {"db": STRICT | {"sites": ["a"]}}, {}) == ExitCode.OK
+    for site in sites:
+        assert deploy(world, {"new": STRICT | {"sites": [site]}}, {}) == ExitCode.OK
+    assert run(world, "stop shop --yes") == ExitCode.OK
+    cut(world, ["n1", "n2", "n3"], [network.BROKER], 1000)
+    on(world, "n1")  # the old site cannot confirm its new plan
+    world.hub.restart()
+    assert run(world.run_for(10), "start shop --yes --timeout 20s") == ExitCode.OK
+    assert_one_at_a_time(world, "new.1")
+
+
+@pytest.mark.parametrize("world", [{"a": 3, "b": 3}], indirect=True)
+def test_successor_waits_again_for_a_predecessor_that_has_returned(world):
+    old = {"db": STRICT | {"sites": ["a"]}}
+    new = {"new": STRICT | {"sites": ["b"]}}
+    for workloads in (old, new, old):
+        assert deploy(world, workloads, {}) == ExitCode.OK
+    cut(world, ["n1", "n2", "n3"], [network.BROKER], 40)
+    deploy(world, new, {}, timeout=20)
+    assert_one_at_a_time(world, "db.1")
+    assert_one_at_a_time(world.run_for(60), "new.1")
