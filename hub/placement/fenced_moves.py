@@ -156,7 +156,7 @@ def _find_waiting(
 ) -> tuple[dict[Slot, tuple[NodeName, str]], dict[Slot, float]]:
     """Return `AssignmentChanges.waiting`, and the ends of revoked devices' leases."""
     lease_ends = {}
-    waiting: dict[Slot, tuple[NodeName, str]] = {}
+    waiting = _leaving_strict(desired, current, previous, places)
     fences = _fencing_input(current)
     for slot, node in places.items():
         if "@" in slot or (node in previous.get(slot, ()) and not _is_moving(owners, slot, node)):
@@ -189,6 +189,25 @@ def _find_waiting(
     arriving = {s: node for s, node in places.items() if s not in owners or owners[s].node != node}
     waiting = colocation.include_colocated_in_fencing(desired.deployments, arriving, waiting)
     return waiting, lease_ends
+
+
+def _leaving_strict(
+    desired: DesiredPlacement,
+    current: CurrentPlacement,
+    previous: PreviousPlacements,
+    places: Mapping[Slot, NodeName],
+) -> dict[Slot, tuple[NodeName, str]]:
+    """Return the waits of replicas that stop being ``strict`` while only a lease orders a move."""
+    waiting = {}
+    for name, replica in fencing.former_owners(_fencing_input(current), places):
+        slot = Slot(replica.slot)
+        versions = (replica.version, *(each.version for each in previous.get(slot, {}).values()))
+        specs = (_stored_spec(desired, slot, each) for each in versions)
+        was_strict = all(each and each[1].failover == "strict" for each in specs)
+        target = target_spec(desired, slot)
+        if was_strict and target and target[1].failover != "strict":
+            waiting[slot] = (places[slot], f"waits until {name} stops its copy of the replica")
+    return waiting
 
 
 def _stays_strict(

@@ -25,12 +25,14 @@ from collections.abc import Iterable, Iterator, Mapping
 from msgspec import Struct
 
 from edge.documents import Assignment, Document, Plan, Report, Voters
+from edge.model import ReplicaStatus
 from edge.names import NodeName, Slot
 from edge.site_features import has_transitions
 from hub.fleet.devices import DeviceStatus
 
 EXTENDED_LEASE_WAIT = 62.0
 """Seconds that outlast `node.lease.protocol.EXTENDED_LEASE_MAX`."""
+FormerOwner = tuple[NodeName, ReplicaStatus]
 
 
 class FencingInput(Struct, frozen=True, kw_only=True):
@@ -122,6 +124,21 @@ def is_within_upgraded_site(inputs: FencingInput, before: NodeName, after: NodeN
     if holder is None or holder.site != inputs.statuses[after].site:
         return False
     return has_transitions(inputs.plans.get(holder.site))
+
+
+def former_owners(inputs: FencingInput, places: Mapping[Slot, NodeName]) -> Iterator[FormerOwner]:
+    """Yield the working devices that still run a replica for which its new device is waiting."""
+    for device in inputs.statuses.values():
+        if device.is_revoked or device.site not in inputs.voters:
+            continue
+        for replica in device.replicas:
+            node = places.get(Slot(replica.slot), device.name)
+            if node == device.name or replica.state == "waiting" or _is_lost(inputs, device):
+                continue
+            states = {e.state for e in inputs.statuses[node].replicas if e.slot == replica.slot}
+            is_local = is_within_upgraded_site(inputs, device.name, node)
+            if is_local and states <= {"waiting", "pulling"}:
+                yield device.name, replica
 
 
 def _is_lost(inputs: FencingInput, device: DeviceStatus) -> bool:
