@@ -383,6 +383,7 @@ class FailoverStateMachine:
         before = self.ownership.owner_device_id(slot)
         term = self.ownership.take_over(slot, self.me, now)
         self._orphans.pop(slot, None)
+        self._unclaimed_since.pop(slot, None)  # the next owner gets the full time
         return takeover_event(inputs, slot, before, term, now)
 
     def _step_leases(
