@@ -344,7 +344,9 @@ def test_renamed_replica_is_taken_over_only_from_a_neighbour_in_an_open_wave(
     device = replace(signed.device, planned={SLOT: entry}, site_members=frozenset({neighbour}))
     old = a.deployment(version=2, workloads=(replace(NEWEST.workloads[0], name="old"),))
     signed = replace(signed, device=device, revisions={("web", 2): old})
-    assert takeover_revision(SLOT, signed) == version
+    admitted = {SLOT: revision_choice.first_revision(entry, signed)}
+    device = replace(device, ownership=replace(device.ownership, admitted=admitted))
+    assert takeover_revision(SLOT, replace(signed, device=device)) == version
 
 
 @pytest.mark.parametrize("writer", [0, 2])
