@@ -12,7 +12,7 @@ from edge.model import Workload
 from edge.model.replication import Replicate
 from edge.names import deployment_of, parts_of, workload_of
 from edge.sim.device.runtime import IMAGE_PULL_SECONDS, SLOW_STOP_SECONDS, ContainerRun
-from edge.sim.network import BROKER, HUB, links_of_host
+from edge.sim.network import BROKER, links_of_host
 from tests.sim.combined import convergence
 from tests.sim.combined.convergence import Cause
 from tests.sim.combined.facts import Facts, is_within_hours, signed_at
@@ -30,6 +30,8 @@ RECENT_SECONDS = 30.0
 """A change that is this much older than an outage may have caused it."""
 FIRST_SYNC_SECONDS = 10.0
 """From the stop on the source of a move until the target has synced; less than any ``max_lag``."""
+DOCUMENT_SYNC_SECONDS = 90.0
+"""For a device to notice the loss of its uplink, and fetch the site's plan from a neighbour."""
 LASTING_SECONDS = 120.0
 BOOT_WAIT_SECONDS = 300.0
 VOTER_WAIT_SECONDS = 62.0
@@ -184,12 +186,7 @@ class DowntimeMonitor:
             return True
         if not (run.is_strict and request.revision.together) or facts.revision(run).together:
             return False
-        # The group may fail over to this device, but only the hub can end the move.
-        links = ((HUB, BROKER), (run.node, BROKER))
-        has_hub = all(facts.simulation.network.is_connected(*each) for each in links)
-        since = facts.now if has_hub else signed_at(request.revision)
-        runs = facts.runs(request.revision.name)
-        others = (each for each in runs if each.ended_at is None or each.ended_at > since)
+        others = (each for each in facts.runs(request.revision.name) if each.ended_at is None)
         suffix = parts_of(request.slot)[2]
         return any(e.node != run.node and parts_of(e.slot)[2] == suffix for e in others)
 
@@ -213,11 +210,29 @@ class DowntimeMonitor:
             yield Limit.BOOT_WAIT
         disturbed = facts.disturbed_since(facts.now)
         is_interrupted = disturbed and replica.run.was_stopped and self._is_moving(replica)
-        if is_interrupted and not self._must_survive_move(replica.run, request):
+        needs_help = is_interrupted and not self._must_move_without_hub(replica)
+        if needs_help and not self._must_survive_move(replica.run, request):
             yield Limit.MOVING
         if self._awaits_dependency(request, alive):
             yield Limit.DEPENDENCY
         yield from convergence.find_causes(facts, request.revision, request.slot, workload)
+
+    def _must_move_without_hub(self, replica: _Replica) -> bool:
+        """Return whether an edit moves a ``strict`` replica within a site whose devices work."""
+        facts = self._facts
+        run = replica.run
+        site = facts.site_of(run.node)
+        requests = self._find_requests(replica)
+        if site & self._silent or any(each.workload.failover != "strict" for each in requests):
+            return False
+        plans = [facts.simulation.nodes[each].daemon.agent.ledger.plan for each in site]
+        is_syncing = any(each != plans[0] for each in plans)
+        if is_syncing and facts.now < replica.served_at + DOCUMENT_SYNC_SECONDS:
+            return False
+        moving = [each for each in requests if self._must_leave(run, each)]
+        return bool(moving) and all(
+            convergence.suitable_devices(facts, each.revision, each.slot) <= site for each in moving
+        )
 
     def _must_survive_move(self, source: ContainerRun, request: _Request) -> bool:
         """Return whether a move of replicated data must survive the loss of one device."""
