@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from edge import control_labels
 from edge.api.nodes import NodeRow, ReplicaRow
+from edge.conditions import FAILING_STATES
 from edge.ctl.fleet import device_rows
 from edge.ctl.output.exits import ExitCode
 from edge.ctl.rollout import drain_status
@@ -28,6 +29,8 @@ STRANDED_HINT = "keep the device, and see `edgectl volumes`"
 OFFLINE_HINT = "is offline, and may run replicas until it learns of the drain"
 START_TIMEOUT = 30.0
 """Seconds to wait for a replica without data to start elsewhere. It only causes a warning."""
+AWAITED_STATES = frozenset({"waiting", "pulling", "starting", "unknown"})
+"""A replica is ``unknown`` if its next device has failed too; it may still fail over from there."""
 
 
 class Drain(Operation[FleetRows], kw_only=True):
@@ -67,7 +70,7 @@ class Drain(Operation[FleetRows], kw_only=True):
         waited = elapsed - max(self._moved_at, self.hub_missed_at)
         if (self._unmoved or self._lacks_receipt) and waited < REPORT_TIMEOUT:
             return Progress("running", overtime=DEFAULT_TIMEOUT)
-        starting = list(self._starting_successors(rows.replicas))
+        starting = list(self._unhealthy_successors(rows.replicas, AWAITED_STATES))
         if starting and waited < START_TIMEOUT:
             return Progress("running", lines=starting, overtime=DEFAULT_TIMEOUT)
         names = self.tracker.requests
@@ -75,6 +78,8 @@ class Drain(Operation[FleetRows], kw_only=True):
         warnings = [f"warning: {e.slot} is not running anywhere: {e.reason}" for e in unscheduled]
         warnings += [f"warning: {volume.summary}" for volume in left]
         warnings += [f"warning: not started yet: {each}" for each in starting]
+        failing = self._unhealthy_successors(rows.replicas, FAILING_STATES)
+        warnings += [f"warning: failing after the move: {each}" for each in failing]
         warnings += self._removal_warnings(rows.replicas)
         warnings += dict.fromkeys(self._copy_warnings(rows.nodes))
         offline = sorted(device_rows.unavailable_devices(rows.nodes) & names.keys())
@@ -105,14 +110,16 @@ class Drain(Operation[FleetRows], kw_only=True):
             if row.held.get(f"node/{row.id}", 0) < self.tracker.requests.get(row.name, 0):
                 yield f"waiting for {row.name} to confirm the drain"
 
-    def _starting_successors(self, replicas: Iterable[ReplicaRow]) -> Iterator[str]:
-        """Describe the services that may have run, and have yet to start on their next device."""
+    def _unhealthy_successors(
+        self, replicas: Iterable[ReplicaRow], states: Collection[str]
+    ) -> Iterator[str]:
+        """Describe the services that may have run, and have such a state on their next device."""
         drained = self.tracker.requests
         services = (each for each in self.before if each.node in drained and not each.job)
         evicted = {each.slot for each in services if each.healthy or each.state == "unknown"}
         for row in replicas:
             is_successor = row.slot in evicted and row.wanted and row.node not in {"", *drained}
-            if is_successor and row.state in {"waiting", "pulling", "starting"} and not row.healthy:
+            if is_successor and row.state in states and not row.healthy:
                 yield f"{row.deployment}/{drain_status.format_replica(row)}"
 
     def _superseded_reason(self, nodes: Iterable[NodeRow], *, is_finished: bool) -> str:
