@@ -235,12 +235,17 @@ def _revert_causeless_moves(
 def _needs_taken_port(
     desired: DesiredPlacement, place: ReplicaPlace, local: Iterable[ReplicaPlace]
 ) -> bool:
-    """Return whether an update needs a host port that another deployment has on the device."""
+    """Return whether an update needs a host port that a sibling or another deployment gets."""
     spec = moves.find_replica_spec(desired.deployments, Slot(place.slot))
     if spec is None or spec[0].version <= place.version or place.slot not in desired.places:
         return False
     ports = tuple(port for each in colocated_workloads(*spec) for port in each.ports)
-    others = (Slot(each.slot) for each in local if each.deployment != place.deployment)
+    others = (
+        Slot(each.slot)
+        for each in local
+        if each.deployment != place.deployment or each.workload == place.workload
+        if each.slot != place.slot
+    )
     specs = (moves.find_replica_spec(desired.deployments, slot) for slot in others)
     return bool(ports) and any(each and any_conflict(ports, each[1].ports) for each in specs)
 

@@ -27,6 +27,7 @@ from edge.placement.colocation import colocated_workloads
 from edge.placement.ports import any_conflict
 from edge.placement.renames import strict_predecessors
 from edge.placement.replica_revisions import RevisionsByKey, replica_spec
+from edge.placement.slot_kinds import workload_has_replica
 from edge.rollout.shapes import Rollout
 from edge.rollout.waves import finder, is_pair
 from hub.fleet.devices import DeviceStatus
@@ -126,14 +127,14 @@ def collect_rollout_replicas(
     pinned: dict[Slot, int] = {}
     leaving: dict[str, dict[Slot, moves.WorkloadSpec]] = {}
     wave_of = finder(newest.name, spec.rollout)
-    awaiting_data = set(_awaiting_data(spec, snapshot))
+    excluded = {*_awaiting_data(spec, snapshot), *_lacking_port(spec, snapshot, places)}
     for slot, node in sorted(places.items()):
         status = snapshot.statuses.get(node)
         workload = moves.find_replica_spec(deployments, slot)
         if status is None:
             continue
         is_allowed = workload is not None and moves.workload_matches_device(workload, status)
-        if is_allowed and slot not in awaiting_data:
+        if is_allowed and slot not in excluded:
             unit = _unit(spec, snapshot, slot, status, wave_of(node, status.site))
             units.append(_with_canary_exemption(spec, unit))
         else:
@@ -168,6 +169,20 @@ def collect_rollout_replicas(
     )
     scope = with_moved_canaries(scope, newest, snapshot.statuses)
     return DeploymentRolloutReplicas(scope=scope, pinned=pinned)
+
+
+def _lacking_port(
+    spec: RolloutSpec, snapshot: FleetSnapshot, places: Mapping[Slot, NodeName]
+) -> Iterator[Slot]:
+    """Yield the unschedulable replicas whose new host port goes to a sibling on their device."""
+    unplaced = {each.slot for each in snapshot.unplaced if each.slot in places}
+    if not unplaced:
+        return
+    placed = {(workload_of(slot), node) for slot, node in places.items() if slot not in unplaced}
+    for slot in unplaced:
+        new = moves.find_replica_spec({spec.newest.name: spec.newest}, slot)
+        if new and new[1].ports and (new[1].name, places[slot]) in placed:
+            yield slot
 
 
 def _awaiting_data(spec: RolloutSpec, snapshot: FleetSnapshot) -> Iterator[Slot]:
@@ -302,6 +317,7 @@ def _with_replaced(
         for slot, (revision, old) in leaving.items()
         if old.name in strict_predecessors(revision, newest).get(new.name, ())
         or any_conflict(new.ports, old.ports)
+        or (new.ports and old.name == new.name and workload_has_replica(new, slot))
     )
     return replace(unit, replaces=tuple(replaced))
 
