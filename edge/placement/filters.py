@@ -161,7 +161,10 @@ def _required_labels(workload: Workload) -> Iterable[tuple[str, str]]:
 
 def _has_values(ask: Ask, node: NodeView) -> str | None:
     if ask.workload.value_tables and (key := substitution.missing_value(ask.workload, node)):
-        return substitution.describe_missing_value(key, node.site)
+        problem = substitution.describe_missing_value(key, node.site)
+        if ask.workload.held_program(node.site):  # a held site keeps its values
+            return f"{problem} after you end the site's hold, or give the device that label"
+        return problem
     return None
 
 

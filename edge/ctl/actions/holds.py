@@ -73,6 +73,9 @@ def _fetch_settled(fleet: Fleet, name: str, problem: str) -> CurrentRevision:
         )
     current = current_revision.fetch_current(fleet, newest)
     phase = current.rollout.phase if current.rollout else "done"
+    if phase == "going-back":
+        state = f"revision {newest.version} is still being rolled back"
+        raise ConfigError(f"{problem}: {state}; wait with `edgectl rollout watch {name}`")
     if phase not in {"done", *rollout_status.ROLLED_BACK_PHASES}:
         advice = f"wait with `edgectl rollout watch {name}`, or run `edgectl rollout abort {name}`"
         raise ConfigError(f"{problem}: revision {newest.version} is still rolling out; {advice}")
