@@ -1,6 +1,6 @@
 """Draws holds and stops between the steps of a seed, and ends them once the fleet has settled."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 from copy import deepcopy
 from random import Random
 from typing import TYPE_CHECKING
@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from edge.documents import Deployment
 from edge.sim.device.runtime import FAULT_VARIABLE
 from tests.sim.combined.facts import Facts, is_bad
-from tests.sim.combined.manifests import Table
+from tests.sim.combined.manifests import Table, without_obstacles
 from tests.sim.combined.operator import TIMEOUT, Operator, deploy_command
 from tests.sim.combined.script import Command, Wait
 
@@ -20,6 +20,8 @@ FIRST_SEED = 8_100_000
 SEED_SHARE = 0.5
 STEP_SHARE = 0.5
 """The chance, in those seeds, that a step is preceded by a command for one site."""
+RELEASE_ATTEMPTS = 8
+"""They are at least 10 s apart, and so outlast a rollback's deadline of a minute."""
 
 
 class ExceptionOperator:
@@ -73,8 +75,16 @@ def _command(line: str, site: str) -> Command:
     return Command(line=f"{line} --site {site} --yes {TIMEOUT}")
 
 
-def end_exceptions(facts: Facts, operator: Operator, settle: Callable[[], None]) -> None:
-    """Start every stopped site and end every hold, one at a time, so that they must catch up."""
+def end_exceptions(
+    facts: Facts,
+    operator: Operator,
+    settle: Callable[[], None],
+    without_values: Container[str] = (),
+) -> None:
+    """Start every stopped site and end every hold, one at a time, so that they must catch up.
+
+    The deployments ``without_values`` then get the missing ones, which a held site would not take.
+    """
     for period in [e for e in facts.stops.current() if e.stop.name in facts.newest]:
         operator.execute(_command(f"start {period.stop.name}", period.stop.site))
         settle()
@@ -82,12 +92,31 @@ def end_exceptions(facts: Facts, operator: Operator, settle: Callable[[], None])
         if any(map(is_bad, facts.newest[name].workloads)):  # or the site could not catch up
             operator.execute(deploy_command(_without_faults(operator.manifests[name])))
             settle()
-        operator.execute(_command(f"rollout hold {name} --off", site))
-        if operator.processes[-1].exit_code:  # a halted rollout is in the way
+        if not _end_hold(operator, name, site, settle):  # a halted rollout is in the way
             operator.execute(Command(line=f"rollout abort {name}"))
             settle()
-            operator.execute(_command(f"rollout hold {name} --off", site))
+            _end_hold(operator, name, site, settle)
+        if name in without_values:
+            operator.execute(deploy_command(_with_values(operator.manifests[name])))
         settle()
+
+
+def _end_hold(operator: Operator, name: str, site: str, settle: Callable[[], None]) -> bool:
+    """Return whether the command was accepted. It waits for a rollback, as the error advises."""
+    for _ in range(RELEASE_ATTEMPTS):
+        operator.execute(_command(f"rollout hold {name} --off", site))
+        process = operator.processes[-1]
+        if "being rolled back" not in process.error:
+            break
+        settle()
+    return not process.exit_code
+
+
+def _with_values(table: Table) -> Table:
+    """Correct only what another held site allows."""
+    corrected = without_obstacles(table)
+    changes = {key: corrected[key] for key in ("values", "rollout") if key in corrected}
+    return _without_faults(table) | changes
 
 
 def _without_faults(table: Table) -> Table:

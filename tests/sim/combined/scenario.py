@@ -226,7 +226,9 @@ class CombinedRun:
         names = sorted({deployment_of(each.subject) for each in self._gaps})
         self.operator.uncordon_devices()
         # An obstacle may have kept a hold from ending, and the hold would refuse the correction.
-        exception_operator.end_exceptions(self.facts, self.operator, self._settle)
+        incomplete = {deployment_of(e.subject) for e in self._gaps if Cause.NO_VALUE in e.causes}
+        for _ in range(2):  # an abort in the first round may restore another site's hold
+            exception_operator.end_exceptions(self.facts, self.operator, self._settle, incomplete)
         self.operator.correct(names)
         self._settle(is_corrected=True)
 
