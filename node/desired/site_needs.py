@@ -40,6 +40,8 @@ class NeedState(Struct, frozen=True, kw_only=True):
     """Whether this device has just booted, and still gives the dependency time to start."""
     is_resuming: bool = False
     """The same if the dependency was stopped at this site."""
+    resuming_dependants: frozenset[str] = frozenset()
+    """The workloads that give a job that time, because they were stopped themselves."""
     is_skipped: bool = False
     """Whether the dependency is optional, and no device that is up has a replica of it."""
     used_in: int = 0
@@ -78,7 +80,8 @@ class SiteReadiness(Struct, frozen=True):
 
         def is_met(needed: Workload, state: NeedState) -> bool:
             if needed.run:
-                return not state.is_resuming or state.reached >= deployment.version
+                is_resuming = state.is_resuming or workload.name in state.resuming_dependants
+                return not is_resuming or state.reached >= deployment.version
             must_be_up = workload.run or state.is_booting or state.is_resuming
             return state.is_ready or not must_be_up
 

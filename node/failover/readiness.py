@@ -35,7 +35,7 @@ READINESS_FILE = StateFile(
 )
 """Site → need → `NeedState.reached`. If the file is damaged, the neighbours' gossip restores it."""
 RESUMING_FILE = StateFile("site-resuming.json", tuple[str, ...], on_damage="ignore")
-"""The needs with `NeedState.is_resuming`. Their wait begins again when the daemon starts."""
+"""The waits after a stop that are in progress. They begin again when the daemon starts."""
 
 
 class ReadinessEntry(Struct, frozen=True, array_like=True):
@@ -62,6 +62,12 @@ class _SiteNeed(Struct, frozen=True):
         return self.deployment.workloads_by_name[self.dependency.workload].run is not None
 
     @property
+    def job_dependants(self) -> list[str]:
+        """Return the workloads that have the need, if it is for a job."""
+        workloads = self.deployment.workloads if self.is_job else ()
+        return [e.name for e in workloads if self.dependency in dependencies.direct_dependencies(e)]
+
+    @property
     def boot_wait(self) -> float:
         """Return the seconds to wait after a boot, which include any wait for a takeover."""
         workloads = self.deployment.workloads_by_name
@@ -84,7 +90,7 @@ class ReadinessExchange:
         self._failed_at: dict[str, float] = {}
         self._ready_since_boot: set[str] = set()
         self._stopped_at: dict[str, float] = {}
-        """Need → when its workload was last stopped at this site; kept until it is met again."""
+        """`_wait_key` → when that workload was last stopped here; kept until the wait ends."""
         self._last_newest: dict[str, int] = {}
         """Need → the newest revision that met it in the last step."""
 
@@ -99,7 +105,7 @@ class ReadinessExchange:
         states = {key: self._state(key, need, entries[key], now) for key, need in needs.items()}
         self._ready_since_boot &= needs.keys()
         self._reached = {site: {key: each.reached for key, each in states.items()}}
-        self._resuming = tuple(sorted(key for key, each in states.items() if each.is_resuming))
+        self._resuming = tuple(sorted(self._stopped_at))
         with suppress(StoreError):  # the next step tries again
             self._agent.device.store.state.save_if_changed(READINESS_FILE, self._reached)
             self._agent.device.store.state.save_if_changed(RESUMING_FILE, self._resuming)
@@ -214,12 +220,15 @@ class ReadinessExchange:
         self._stopped_at = {}
         newest = {key: max(each.newest for each in entries[key]) for key in needs}
         for key, need in needs.items():
-            own = (each for each in stops if each.name == need.deployment.name)
-            if any(each.includes(need.dependency.workload) for each in own):
-                self._stopped_at[key] = now
-            elif key in earlier and newest[key] in {0, self._last_newest.get(key)}:
-                # A result from before the start, such as an old job's, does not end the wait.
-                self._stopped_at[key] = earlier[key]
+            own = [each for each in stops if each.name == need.deployment.name]
+            # A result from before the start, such as an old job's, does not end the wait.
+            is_met = newest[key] not in {0, self._last_newest.get(key)}
+            for name in (need.dependency.workload, *need.job_dependants):
+                wait = _wait_key(key, name)
+                if any(each.includes(name) for each in own):
+                    self._stopped_at[wait] = now
+                elif wait in earlier and not is_met and now < earlier[wait] + need.boot_wait:
+                    self._stopped_at[wait] = earlier[wait]
         self._last_newest = newest
 
     def _state(
@@ -241,7 +250,10 @@ class ReadinessExchange:
             # The cap keeps false gossip from marking future revisions as ready.
             reached=min(max(met, *(each.reached for each in entries)), need.deployment.version),
             is_booting=key not in self._ready_since_boot and now < self._booted_at + need.boot_wait,
-            is_resuming=key in self._stopped_at and now < self._stopped_at[key] + need.boot_wait,
+            is_resuming=_wait_key(key, need.dependency.workload) in self._stopped_at,
+            resuming_dependants=frozenset(
+                each for each in need.job_dependants if _wait_key(key, each) in self._stopped_at
+            ),
             is_skipped=need.dependency.outcome == "optional" and is_missing,
         )
 
@@ -259,6 +271,11 @@ def _peer_entries(view: MeshView, key: str) -> Iterator[ReadinessEntry]:
         body = view.gossip_body(device, key)
         if body and (entry := decoding.try_decode(body, ReadinessEntry, codec=decoding.MSGPACK)):
             yield entry if peer.is_reachable else ReadinessEntry(reached=entry.reached)
+
+
+def _wait_key(need: str, stopped: str) -> str:
+    """Name the wait for a need that follows the stop of one workload."""
+    return f"{need} {stopped}"
 
 
 def _gossip_key(site: str, need: str) -> str:
