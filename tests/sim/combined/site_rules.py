@@ -34,8 +34,24 @@ def _check_start(facts: Facts, run: ContainerRun) -> Iterator[str]:
         needed = revision.workloads_by_name[name]
         is_stopped = not (needed.every or needed.replicas)
         is_stopped |= may_have_paused(facts, needed, signed_at(revision), run.began_at)
+        is_stopped |= any(_is_paused_by(facts, each, name, run) for each in later)
         if not is_stopped and not any(_was_ready(facts, each, name, run) for each in later):
             yield f"started before {name} was ready at its site"
+
+
+def _is_paused_by(facts: Facts, revision: Deployment, name: str, dependant: ContainerRun) -> bool:
+    """Return whether the hours of a revision that is being rolled back still stop a dependency.
+
+    Its dependants roll back first, and start without it (guides/deploy.md#operating-hours).
+    """
+    needed = revision.workloads_by_name.get(name)
+    at = dependant.began_at
+    if needed is None or signed_at(revision) > at or not may_have_paused(facts, needed, at, at):
+        return False
+    site = facts.site_of(dependant.node)
+    runs = (e for e in facts.runs(revision.name) if workload_of(e.slot) == name and e.node in site)
+    has_resumed = any(signed_at(revision) < each.began_at < at for each in runs)
+    return facts.has_failed(revision) and not has_resumed
 
 
 def _has_waited_after_stop(facts: Facts, run: ContainerRun) -> bool:
