@@ -71,6 +71,7 @@ def move(opts: GlobalOptions, name: str, target: str, timeout: float | None) -> 
         _warn_of_unreachable_copies(rows, unit, source)
         tracker = _running_move(rows, unit, target)
         if tracker is None and source == target:
+            _await_arrival(fleet, rows, unit, target, timeout)
             terminal.print_message(f"{subject}: already on {target}")
             return
         if tracker is None:
@@ -133,6 +134,22 @@ def _running_move(rows: FleetStatus, unit: Sequence[Slot], target: str) -> MoveT
         problem = f"cannot move {unit[0]}: a move of {moving} is in progress"
         raise CommandExit(ExitCode.FAILURE, f"{problem}; try again when it has finished")
     return None
+
+
+def _await_arrival(
+    fleet: Fleet, rows: FleetStatus, unit: Sequence[Slot], target: str, timeout: float | None
+) -> None:
+    """Wait for the services that a drain or a failover is still starting on the target."""
+    arriving = {
+        row.slot
+        for row in rows.replicas
+        if row.slot in unit and row.node == target and row.job is None and not row.restarts
+        if row.state in {"pulling", "starting"} or (row.state == "waiting" and not row.revision)
+    }
+    if arriving:
+        tracker = MoveTracker(requests={}, moving=arriving, target=target)
+        name = f"the start of {join_truncated(sorted(arriving))} on {target}"
+        watch.wait_for_move(fleet.hub, Move(name=name, tracker=tracker), timeout)
 
 
 def _check_move(fleet: PlacementSnapshot, unit: Sequence[Slot], target: str) -> None:
