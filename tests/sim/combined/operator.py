@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable, Iterator
 from copy import deepcopy
 from pathlib import Path
 
+from edge.control_labels import drain_leaves_data
 from edge.ctl.output import toml
 from edge.documents import Deployment
 from edge.names import deployment_of
@@ -244,9 +245,12 @@ class Operator:
         facts = self._facts
         facts.move_asked_at[deployment_of(slot)] = facts.now
         sources = [e for e in effects.sole_services(facts) if e.slot == slot and e.node != target]
+        leaves_data = any(drain_leaves_data(facts.devices[each.node].labels) for each in sources)
 
         def check(process: Process) -> Iterator[str]:
             yield from effects.check_moved(facts, slot, target, process.began_at)
+            if leaves_data and "already on" in process.output:
+                return  # `drain --leave-data` has moved it, and has warned of the data
             # A move that signs nothing repeats the last reports, which a fault may have outdated.
             devices = {target, *(each.node for each in sources)}
             if process.documents or not devices <= facts.disturbed_since(process.began_at):
