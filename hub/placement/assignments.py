@@ -235,15 +235,16 @@ def _revert_causeless_moves(
 def _needs_taken_port(
     desired: DesiredPlacement, place: ReplicaPlace, local: Iterable[ReplicaPlace]
 ) -> bool:
-    """Return whether an update needs a host port that a sibling or another deployment gets."""
+    """Return whether an update needs a host port that another replica on its device gets."""
     spec = moves.find_replica_spec(desired.deployments, Slot(place.slot))
     if spec is None or spec[0].version <= place.version or place.slot not in desired.places:
         return False
     ports = tuple(port for each in colocated_workloads(*spec) for port in each.ports)
+    group = {each.name for each in colocated_workloads(*spec)} - {place.workload}
     others = (
         Slot(each.slot)
         for each in local
-        if each.deployment != place.deployment or each.workload == place.workload
+        if each.deployment != place.deployment or each.workload not in group
         if each.slot != place.slot
     )
     specs = (moves.find_replica_spec(desired.deployments, slot) for slot in others)

@@ -274,6 +274,8 @@ def _add_replicas(
             hold = hold or update_order.dependency_hold(
                 before, chosen, revisions, inputs.observed, inputs.site.readiness
             )
+        else:
+            hold = update_order.port_hold(before, chosen, revisions)
         hold = hold or _secret_hold(before, place, inputs)
         if slot in inputs.site.data.in_handover and place.version > before.version:
             hold = hold or HANDOVER_HOLD

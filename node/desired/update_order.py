@@ -56,9 +56,8 @@ def dependency_hold(
     if own is None or previous is None or dependencies.is_run_once_job(own.name, workloads):
         return None
     local = {each.workload for each in places.values() if each.deployment == new.name}
-    if holder := _port_holder(own, old, new, local):
-        reason = f"revision {place.version} needs a host port that {holder} keeps"
-        return Hold("needs", "blocks update", reason)
+    if hold := port_hold(before, places, revisions):
+        return hold
     if dependencies.is_port_wanted_by_dependency(previous.ports, own.name, workloads, local):
         return None
     needs = _local_needs(own, workloads)
@@ -68,6 +67,25 @@ def dependency_hold(
         awaited = site.awaited_by_update(new, own) if site else own.site_needs[0]
     reason = f"revision {place.version} is waiting for {awaited}"
     return Hold("needs", "blocks update", reason) if awaited else None
+
+
+def port_hold(
+    before: ReplicaPlace, places: AssignedReplicas, revisions: DeploymentsByRevision
+) -> Hold | None:
+    """Return the hold on an update that adds a host port which another local workload keeps."""
+    old = revisions.get((before.deployment, before.version))
+    new = revisions.get((before.deployment, places[before.slot].version))
+    if old is None or new is None or old.version >= new.version:
+        return None
+    own = new.workloads_by_name.get(before.workload)
+    if own is None or workload_of_replica(before, old) is None:
+        return None
+    if dependencies.is_run_once_job(own.name, new.workloads_by_name):
+        return None
+    local = {each.workload for each in places.values() if each.deployment == new.name}
+    holder = _port_holder(own, old, new, local)
+    reason = f"revision {new.version} needs a host port that {holder} keeps"
+    return Hold("needs", "blocks update", reason) if holder else None
 
 
 def _port_holder(own: Workload, old: Deployment, new: Deployment, local: Container[str]) -> str:
