@@ -193,3 +193,18 @@ def test_plan_states_the_condition_of_strict_failover_instead_of_a_promise(world
     assert run(world, "plan shop.toml") == ExitCode.OK
     assert "never" not in last_output(world)
     assert "lease" in last_output(world)
+
+
+@pytest.mark.parametrize(
+    ("world", "has_point"), [({"a": 1}, True), ({"a": 2}, False)], indirect=["world"]
+)
+def test_an_update_warns_only_if_it_gets_no_restore_point(world, has_point) -> None:
+    database = SERVICE | {"volumes": ["data:/data"], "replicate": {"every": "10s"}}
+    assert deploy(world, {"db": database}) == ExitCode.OK
+    primary = world.run_for(20).container_runs[-1].node
+    for name in world.nodes.keys() - {primary}:
+        world.nodes[name].cut_power()
+    world.run_for(40)
+    assert deploy(world, {"db": database | {"env": {"BUILD": "2"}}}) == ExitCode.OK
+    assert bool(world.nodes[primary].storage.points) == has_point
+    assert ("volumes backup" in last_output(world)) != has_point

@@ -109,6 +109,7 @@ def _missing_restore_points(
         for node in (inputs.nodes[NodeName(name)] for name in hosts)
         for data in node.data or ()
         if data.role == "primary" and all(each.node in inputs.unavailable for each in data.copies)
+        if not data.has_local_copy or data.is_behind
         if any(deployment_of(e) == inputs.after.name and workload_of(e) in unit for e in data.slots)
     }
     if sites:
