@@ -39,9 +39,13 @@ class UnitSpec(Struct, frozen=True, kw_only=True):
 
     @property
     def anchors(self) -> tuple[str, ...]:
-        """Return the replicas that decide where the unit is: its services, or else its jobs."""
+        """Return the replicas that decide where the unit is: its services, or else its jobs.
+
+        A stopped member is assigned nowhere, so its data follows the others.
+        """
         services = tuple(slot for slot, each in self.workloads.items() if each.run is None)
-        return services or self.unit.slots
+        active = tuple(slot for slot in services if slot_kinds.is_active(self.workloads[slot]))
+        return active or services or self.unit.slots
 
     @property
     def backup_slot(self) -> str:
