@@ -501,7 +501,7 @@ def _devices_with_busy_port(facts: Facts, revision: Deployment, slot: str) -> se
         name
         for newest in facts.newest.values()
         for each in (newest, facts.fallback(newest) or newest)
-        for name, workload in facts.slots(each)
+        for name, workload in facts.signed_slots(each)  # a stopped replica keeps its place
         if workload.ports and name != slot and not (revision.together and each is revision)
     }
     last_runs = {each.slot: each for each in facts.simulation.container_runs}
