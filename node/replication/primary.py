@@ -319,12 +319,12 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         return RecordChange(with_highest_generation(inputs, record))
 
     def _has_arrived(self, inputs: UnitInput, record: UnitRecord) -> bool:
-        """Return whether the move to this device has succeeded."""
-        return (
-            bool(record.peer)
-            and not self.move
-            and (inputs.local.is_healthy or not record.may_return)
-        )
+        """Return whether the move to this device has succeeded, or cannot be undone.
+
+        A source that is now drained with ``--leave-data`` would keep the data without the replicas.
+        """
+        may_return = record.may_return and record.peer not in inputs.leaving_data
+        return bool(record.peer) and not self.move and (inputs.local.is_healthy or not may_return)
 
     def _goal(self, inputs: UnitInput, record: UnitRecord) -> MoveGoal | None:
         local = inputs.local
