@@ -134,6 +134,12 @@ def copy_result_to_group_members(
         local = inputs.local_state(slot)
         version = local.version or claim.version
         claims[slot] = replace(claim, slot=slot, version=version, ended=local.ended)
+        # A joining member's last owner may still have its lease. It would outbid a claim to run the
+        # member, and then keep it as if it had taken it over.
+        needs_lease = inputs.movable[slot].is_strict and slot in inputs.planned
+        is_joining = needs_lease and slot not in outcome.leases and not local.is_running
+        if is_joining and claim.state == "running":
+            claims[slot] = replace(claims[slot], state="prepared")
     return replace(
         outcome,
         owned=places,

@@ -253,7 +253,8 @@ class FailoverStateMachine:
             is_higher = (term, device) > (owner.term, self.me) and device != self.me
             claim = self._claim_of(inputs, slot, device)
             is_lost = (is_higher and claim) or self._is_reclaimed(inputs, slot, device, now)
-            if claim and is_lost and slot not in leased:
+            is_split = slot in leased and self._runs_rest_of_group(inputs, slot, missing, device)
+            if is_split or (claim and is_lost and slot not in leased):
                 self.ownership.follow_lease(slot, device, max(term, inputs.hub_term(slot)))
                 text = f"{inputs.peer_name(device)} holds the lease"
                 events.append(FailoverEvent(kind="yielded", subject=slot, text=text))
@@ -269,6 +270,17 @@ class FailoverStateMachine:
             leased=leased,
         )
         return events + resolver.resolve()
+
+    def _runs_rest_of_group(
+        self, inputs: FailoverInput, slot: Slot, missing: list[Slot], device: str
+    ) -> bool:
+        """Return whether a new group's planned owner runs a member whose lease is missing here.
+
+        Each device would otherwise keep its own lease, and wait for the other one for ever.
+        """
+        peer_claims = (self._claim_of(inputs, each, device) for each in missing)
+        is_planned = inputs.planned.get(slot, ("", 0))[0] == device
+        return is_planned and any(each and each.state == "running" for each in peer_claims)
 
     def _is_reclaimed(self, inputs: FailoverInput, slot: Slot, device: str, now: float) -> bool:
         """Return whether a peer has claimed a local at-most-once replica long enough to get it.
