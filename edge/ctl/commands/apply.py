@@ -45,7 +45,7 @@ from edge.util.text_utils import join_truncated, pluralise
 
 def _check_folder(_ctx: click.Context, _param: click.Parameter, path: Path) -> Path:
     """Reject a file, and name `edgectl import` if it is one for `kubectl apply`."""
-    if path.is_dir():
+    if not path.is_file():
         return path
     try:
         manifests.refuse_kubernetes(path)
