@@ -42,13 +42,15 @@ def answer(site, *states, detail=""):
 
     def report():
         document = network(site)
-        digest = site.ledger.head(document.stream).digest
-        held = Held(stream=document.stream, version=document.version, digest=digest)
+        held = tuple(
+            Held(stream=e.stream, version=e.version, digest=site.ledger.head(e.stream).digest)
+            for e in (document, *site.ledger.nodes.values())
+        )
         for number, state in enumerate(states, 1):
             site.features = (
                 [encode_status(AddressStatus(document.address, state, detail))] if state else []
             )
-            site.report(f"n{number}", held=(held,))
+            site.report(f"n{number}", held=held)
 
     site.steps.append(report)
 
@@ -159,6 +161,7 @@ def test_a_failure_timeout_does_not_erase_an_address_that_the_hub_has_lost(site,
 
 def test_a_drain_waits_for_the_handover(site):
     set_first(site)
+    answer(site, "standby", "holding")
     assert site.run("node drain n2 --wait --timeout 10s") == 7
     answer(site, "holding", "standby")
     assert site.run("node drain n2 --wait") == 0
