@@ -83,7 +83,7 @@ class OriginalTracker(Struct, kw_only=True):
         return True
 
     def can_replace_target(self, inputs: UnitInput) -> bool:
-        """Return whether the data that this device released may stand in for its lost target."""
+        """Return whether the data that this device released may replace its lost target."""
         if inputs.record is None or not lost_target.has_lost_peer(inputs, inputs.record):
             return False
         if inputs.is_part:
