@@ -20,7 +20,7 @@ from edge.util.units import format_duration, format_size
 
 ARCHITECTURES = ("amd64", "arm64")
 LEASE_EXTENSION_SCHEMA = 12
-SYNC_GATE_VERSION = "0.5.0.dev0"
+SYNC_GATE_VERSION = "0.5.0"
 LIMITED_ROLLBACK_CAUSES = {
     "detected": "the firmware cannot count boot attempts",
     "possible": "if the firmware is U-Boot before 2025.07, it cannot count boot attempts",
