@@ -78,3 +78,10 @@ def test_site_serves_again_if_the_dependency_of_a_job_fails_after_a_start() -> N
     with scenario.started(script.load_stored("dependency-of-job-fails-after-start")) as run:
         run.simulation.run_for(30)
         assert [each.started_in for each in run.facts.running()] == [1, 1, 1]
+
+
+@pytest.mark.long
+def test_drain_succeeds_if_it_sends_back_data_that_has_just_arrived() -> None:
+    with scenario.started(script.load_stored("drain-reverses-a-move")) as run:
+        run.simulation.run_for(40)
+        assert run.operator.processes[-1].exit_code == 0

@@ -194,7 +194,7 @@ def drain(
                 old_failures=moves.failed_moves(node_rows, names),
                 receipts=receipts.Receipts(
                     sources={row.slot: row.node for row in moving if row.wanted},
-                    earlier=receipts.ended_handovers(node_rows),
+                    earlier=receipts.ended_handovers(node_rows, names),
                 ),
             )
             operation = Drain(

@@ -1,6 +1,6 @@
 """Checks the devices' records for proof that data has arrived (`edge.model.handovers`)."""
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from msgspec import Struct
 
@@ -45,14 +45,21 @@ class Receipts(Struct, kw_only=True):
         return [e for e in row.handovers or () if slot in e.slots and e.sync not in self.earlier]
 
 
-def ended_handovers(nodes: Iterable[NodeRow]) -> frozenset[str]:
-    """Return the value of `Receipts.earlier`. A command may join a handover that is in progress."""
+def ended_handovers(nodes: Sequence[NodeRow], drained: Collection[str] = ()) -> frozenset[str]:
+    """Return the value of `Receipts.earlier`. A command may join a handover that is in progress.
+
+    A handover that brings data to the ``drained`` devices precedes the drain. It would otherwise
+    close the chain of receipts into a loop if the drain sends the data back.
+    """
+    sources = {row.id for row in nodes if row.name in drained}
     known = set()
     running = set()
     for row in nodes:
         leaving = {slot for each in row.data or () if each.hand_to for slot in each.slots}
         for entry in row.handovers or ():
             known.add(entry.sync)
+            if entry.target in sources and entry.source not in sources:
+                continue
             is_leaving = entry.state == "completed" and leaving.intersection(entry.slots)
             if entry.state == "released" or is_leaving:
                 running.add(entry.sync)
