@@ -74,6 +74,7 @@ def move(opts: GlobalOptions, name: str, target: str, timeout: float | None) -> 
             _await_arrival(fleet, rows, unit, target, timeout)
             terminal.print_message(f"{subject}: already on {target}")
             return
+        revision = 0
         if tracker is None:
             _check_move(snapshot, unit, target)
             if not move_checks.has_data(snapshot, unit):
@@ -82,12 +83,15 @@ def move(opts: GlobalOptions, name: str, target: str, timeout: float | None) -> 
                 terminal.print_message(f"{subject}: moved to {target}")
                 return
             tracker = _request_data_move(fleet, rows, unit, source, target)
+            revision = tracker.requests[source]
         tracker.jobs = [slot for slot in unit if snapshot.current[slot].workload.run]
         tracker.receipts = receipts.Receipts(
             sources={slot: node for slot in unit for node in tracker.requests},
             earlier=receipts.ended_handovers(rows.nodes),
         )
-        operation = Move(name=f"the move of {subject} to {target}", tracker=tracker)
+        operation = Move(
+            name=f"the move of {subject} to {target}", tracker=tracker, revision=revision
+        )
         watch.wait_for_move(fleet.hub, operation, timeout)
     terminal.print_message(f"{subject}: moved to {target} with its data")
 

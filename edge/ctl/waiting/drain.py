@@ -39,7 +39,7 @@ class Drain(Operation[FleetRows], kw_only=True):
     tracker: MoveTracker
     ledger: Ledger
     before: Sequence[ReplicaRow] = ()
-    """The replicas before the drain."""
+    """The replicas before the drain, and those that the drained devices have reported since."""
     retried: Collection[str] = ()
     """The devices that were drained already."""
     leaves_data: bool = False
@@ -52,6 +52,7 @@ class Drain(Operation[FleetRows], kw_only=True):
     def progress(self, rows: FleetRows, elapsed: float, /) -> Progress:
         if self._diverged is None:
             self._diverged = diverged_volumes(rows.nodes)
+        self._add_late_replicas(rows.replicas)
         moves = self.tracker.follow(rows, elapsed)
         if self._moved_at is None:
             pending = [*pending_handovers(rows.nodes, self.tracker.requests)]
@@ -59,15 +60,19 @@ class Drain(Operation[FleetRows], kw_only=True):
                 pending += self._pending_confirmations(rows.nodes)
             is_finished = moves.is_finished and not pending
             if why := self._superseded_reason(rows.nodes, is_finished=is_finished):
-                problem = f"cannot finish {self.subject}: {why}"
-                return Progress("superseded", problem, exit_code=ExitCode.ROLLOUT_FAILED)
+                return self._superseded(why)
             if not is_finished:
                 lines = (*moves.lines, *pending)
                 return Progress("running", lines=lines, is_active=moves.is_active)
             self._moved_at = elapsed
             self._staying = moves.problems
+        elif why := self._refilled_reason(rows):
+            return self._superseded(why)
+        return self._review_outcome(rows, elapsed - max(self._moved_at, self.hub_missed_at))
+
+    def _review_outcome(self, rows: FleetRows, waited: float) -> Progress:
+        """Check the evicted replicas and their data, ``waited`` seconds after they left."""
         left = [] if self.leaves_data else self._review_volumes(rows)
-        waited = elapsed - max(self._moved_at, self.hub_missed_at)
         if (self._unmoved or self._lacks_receipt) and waited < REPORT_TIMEOUT:
             return Progress("running", overtime=DEFAULT_TIMEOUT)
         starting = list(self._unhealthy_successors(rows.replicas, AWAITED_STATES))
@@ -103,6 +108,12 @@ class Drain(Operation[FleetRows], kw_only=True):
     def _lacks_receipt(self) -> bool:
         return not self.leaves_data and bool({*self.tracker.unreceipted} - self._staying.keys())
 
+    def _add_late_replicas(self, replicas: Iterable[ReplicaRow]) -> None:
+        """Record the takeovers and assignments that the hub did not list before the drain."""
+        known = {(row.slot, row.node) for row in self.before}
+        local = (row for row in replicas if row.node in self.tracker.requests)
+        self.before = (*self.before, *(row for row in local if (row.slot, row.node) not in known))
+
     def _pending_confirmations(self, nodes: Sequence[NodeRow]) -> Iterator[str]:
         """Describe the online devices whose report predates the drain, and may lack a takeover."""
         offline = device_rows.unavailable_devices(nodes)
@@ -113,14 +124,27 @@ class Drain(Operation[FleetRows], kw_only=True):
     def _unhealthy_successors(
         self, replicas: Iterable[ReplicaRow], states: Collection[str]
     ) -> Iterator[str]:
-        """Describe the services that may have run, and have such a state on their next device."""
+        """Describe the evicted services that have such a state on their next device.
+
+        Their earlier state does not matter: they may have been starting, or being updated.
+        """
         drained = self.tracker.requests
-        services = (each for each in self.before if each.node in drained and not each.job)
-        evicted = {each.slot for each in services if each.healthy or each.state == "unknown"}
+        evicted = {each.slot for each in self.before if each.node in drained and not each.job}
+        evicted.difference_update(self.tracker.jobs)
         for row in replicas:
             is_successor = row.slot in evicted and row.wanted and row.node not in {"", *drained}
             if is_successor and row.state in states and not row.healthy:
                 yield f"{row.deployment}/{drain_status.format_replica(row)}"
+
+    def _superseded(self, why: str) -> Progress:
+        problem = f"cannot finish {self.subject}: {why}"
+        return Progress("superseded", problem, exit_code=ExitCode.ROLLOUT_FAILED)
+
+    def _refilled_reason(self, rows: FleetRows) -> str:
+        """Return why a device has replicas again while the drain waits for the evicted ones."""
+        in_use = {row.node for row in rows.replicas if row.wanted}
+        refilled = (row for row in rows.nodes if row.name in in_use and row.scheduling != "drained")
+        return self._superseded_reason(refilled, is_finished=False)
 
     def _superseded_reason(self, nodes: Iterable[NodeRow], *, is_finished: bool) -> str:
         """Return how a later command has cancelled or changed the drain, or ""."""

@@ -166,12 +166,22 @@ class Move(Operation[FleetRows], kw_only=True):
 
     name: str
     tracker: MoveTracker
+    revision: int = 0
+    """The revision that asks for the move, if this command has signed one."""
     _moved_at: float | None = None
+    _requested_at: float = 0.0
+    """When the move was last seen to be requested or running."""
 
     def progress(self, rows: FleetRows, elapsed: float, /) -> Progress:
         moves = self.tracker.follow(rows, elapsed)
         if not moves.is_finished:
             self._moved_at = None
+            later = self._later_revision(rows.replicas)
+            if moves.is_active or not later:
+                self._requested_at = elapsed
+            elif elapsed >= max(self._requested_at, self.hub_missed_at) + REPORT_TIMEOUT:
+                why = f"revision {later} has cancelled it; repeat the command"
+                return Progress("failed", f"cannot finish {self.name}: {why}")
             return Progress("running", lines=moves.lines, is_active=moves.is_active)
         if moves.problems:
             why = "; ".join(sorted(set(moves.problems.values())))
@@ -187,6 +197,14 @@ class Move(Operation[FleetRows], kw_only=True):
     @property
     def subject(self) -> str:
         return self.name
+
+    def _later_revision(self, replicas: Iterable[ReplicaRow]) -> int:
+        """Return the revision that has replaced the request on its online source, or 0."""
+        tracker = self.tracker
+        unmoved = (e for e in replicas if e.slot in tracker.moving and e.node in tracker.requests)
+        reported = (each.revision for each in unmoved if each.wanted and each.state != "unknown")
+        revision = min(reported, default=0)
+        return revision if 0 < self.revision < revision else 0
 
 
 def is_in_progress(status: DataStatus) -> bool:

@@ -194,3 +194,26 @@ def test_first_report_of_a_source_that_was_lost_with_the_data_does_not_finish_a_
     assert state(node("n1", status("copying"), reporting=False), 0.0) == "running"
     assert state(node("n1"), 1.0) == "running"
     assert state(node("n1"), 60.0) == "done"
+
+
+@pytest.mark.parametrize(
+    ("revision", "step", "state"),
+    [(5, "", "running"), (6, "copying", "running"), (6, "", "failed")],
+)
+def test_a_move_fails_once_a_later_revision_has_withdrawn_it(revision, step, state):
+    move = Move(name="the move", tracker=drain(target="n2"), revision=5)
+    replica = replace(row(DB), revision=revision, wanted=revision)
+    rows = FleetRows(replicas=[replica], nodes=[node("n1", status(step))])
+    assert [move.progress(rows, each).state for each in (0.0, 30.0)] == ["running", state]
+
+
+@pytest.mark.parametrize(("new", "state"), [([], "done"), ([row(OTHER)], "superseded")])
+def test_a_drain_awaits_a_late_replica_unless_the_device_is_in_use_again(new, state):
+    operation = Drain(tracker=drain(moving=set()), ledger=a.empty_ledger())
+    drained = node("n1", scheduling="drained", node_version=5)
+    for device in ("n1", "n2"):
+        starting = replace(row(DB, device, healthy=False), state="starting")
+        rows = FleetRows(replicas=[starting], nodes=[drained])
+        assert operation.progress(rows, 1.0).state == "running"
+    rows = FleetRows(replicas=[row(DB, "n2"), *new], nodes=[node("n1", node_version=6)])
+    assert operation.progress(rows, 2.0).state == state
