@@ -28,6 +28,8 @@ class PeerData(Struct, frozen=True, kw_only=True):
     """The seconds for which the neighbour was already lost, but not yet declared dead."""
     side: Side = Side.UNKNOWN
     """The neighbour's side of a network split, from its claim to the replicas if it has one."""
+    has_lost: bool = False
+    """Whether failover has kept the replicas here since the neighbour was last out of contact."""
 
 
 class RevisionInfo(Struct, frozen=True, kw_only=True):
@@ -141,6 +143,8 @@ class UnitInput(Struct, frozen=True, kw_only=True):
     """None if the unit is not replicated, or its deployment is gone."""
     exists: bool = True
     """Whether the newest revision still has the unit's workloads."""
+    mounted: frozenset[str] = frozenset()
+    """The named volumes that those workloads mount."""
     failover: Failover = "none"
     owner: str = ""
     """The device that the replicas belong to, or "" if that is unknown."""

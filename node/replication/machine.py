@@ -26,6 +26,7 @@ from node.replication.orders import (
 )
 from node.replication.primary import PrimaryRules
 from node.replication.records import MoveFailure, UnitRecord
+from node.replication.sides import SplitOutcome
 from node.replication.standby import StandbyRules
 from node.replication.standbys import UNREACHABLE
 from node.replication.states import NoData, Released, Transition, UnitState
@@ -43,6 +44,8 @@ class UnitMachine(Struct, kw_only=True):
     state: UnitState = field(default_factory=NoData)
     updates: UpdateGate = field(default_factory=UpdateGate)
     owner: OwnerWatch = field(default_factory=OwnerWatch)
+    outcome: SplitOutcome = field(default_factory=SplitOutcome)
+    """Kept here, because a stop can rename the unit, which replaces its state."""
     order: Order | None = None
     """The order in progress."""
     decision: UnitDecision = field(default_factory=UnitDecision)
@@ -113,6 +116,10 @@ class UnitMachine(Struct, kw_only=True):
             self.state = state
             self.problem = ""
             self._retry_at = 0.0
+        if isinstance(state, PrimaryRules):
+            state.outcome = self.outcome
+        else:
+            self.outcome.forget()
         is_unchecked = isinstance(state, PrimaryRules) and not state.has_begun
         self.is_boot &= is_unchecked or isinstance(state, Released)
         if not (isinstance(state, PrimaryRules) and state.is_boot_pending):
@@ -140,12 +147,14 @@ class UnitMachine(Struct, kw_only=True):
             state=state,
             updates=replace(self.updates),
             owner=replace(self.owner),
+            outcome=replace(self.outcome),
             is_boot=self.is_boot,
         )
 
     def restart(self) -> None:
         """Forget what was known about the data, because its record was replaced."""
         self.state = NoData()
+        self.outcome.forget()
 
     def hold_unsaved(self, inputs: UnitInput, *, is_disk_unchanged: bool) -> None:
         """Decide about a unit whose new record cannot be saved."""

@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from edge.names import Counter
 from edge.util import decoding
 from netmesh.wire import GOSSIP_BODY_MAX
+from node.failover.claims import Side
 from node.replication.lineage import Position, Takeover
 from node.replication.models import Unit
 
@@ -71,6 +72,8 @@ class Notice(Struct, frozen=True, array_like=True):
     """The `device_hash` and term of the replicas' owner, while that owner is unreachable."""
     repeats_jobs: bool = False
     """Whether the data comes from a backup that may lack the work of the run-once jobs."""
+    side: Side = Side.UNKNOWN
+    """From a primary whose replicas have stopped in a split, and may have no claim."""
 
     @property
     def rank(self) -> tuple[int, int, int]:

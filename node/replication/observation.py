@@ -78,6 +78,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             record=record,
             settings=spec.settings,
             exists=bool(spec.workloads),
+            mounted=frozenset(volumes.all_named_volumes(spec.workloads.values())),
             failover=anchor.workload.failover if anchor else "none",
             owner=owner,
             local=self._local(spec),
@@ -195,13 +196,16 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         is_broken = node is not None and bool(node.trouble) and not notice.is_running
         is_present = device in reachable and not is_broken
         claim = read_claim(self.failover.view, device, spec.anchors[0])
+        peer = self.failover.view.peers[device]
+        _, kept_at = self.rules.ownership.raised.get(Slot(spec.anchors[0]), (0, peer.lost_at))
         return PeerData(
             device=device,
             notice=notice,
             is_present=is_present,
             details=announcement.details,
-            tolerated_for=self.failover.view.peers[device].tolerated_for,
-            side=claim.side if claim else Side.UNKNOWN,
+            tolerated_for=peer.tolerated_for,
+            side=(claim.side if claim else Side.UNKNOWN) or notice.side,
+            has_lost=kept_at > peer.lost_at,
         )
 
     def _in_contact(self, reachable: Collection[str], seconds: float) -> frozenset[str]:

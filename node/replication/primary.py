@@ -22,7 +22,7 @@ from node.replication.inputs import PeerData, RecordChange, UnitDecision, UnitIn
 from node.replication.lineage import Lineage
 from node.replication.local_copy import LocalCopyPlan, LocalCopyRules
 from node.replication.lost_target import OwnerWatch
-from node.replication.models import Marks, Snapshot, SyncMode
+from node.replication.models import Marks, Snapshot, SyncMode, Unit
 from node.replication.moves import Move, MoveGoal
 from node.replication.orders import (
     CheckOrder,
@@ -36,7 +36,7 @@ from node.replication.orders import (
 )
 from node.replication.problem_codes import NO_POINT
 from node.replication.records import UNKNOWN_DIVERGENCE, MoveFailure, UnitRecord
-from node.replication.sides import SideTracker
+from node.replication.sides import SideTracker, SplitOutcome
 from node.replication.standbys import StandbySchedule
 from node.replication.sync_health import TRIAL_SYNC_INTERVAL
 from node.replication.updates import UpdateGate, is_update_waiting
@@ -77,6 +77,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     start_condition: UnitDecision | None = None
     """What keeps the replicas from starting, whether or not the record can be saved."""
     forks: ForkDetector = field(default_factory=ForkDetector)
+    outcome: SplitOutcome = field(default_factory=SplitOutcome)
     _is_cleaned: bool = False
     _check: DiskCheck | None = None
     _check_at: float = 0.0
@@ -88,6 +89,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     _reserved: int = -1
     _resend_at: float = 0.0
     _rival_since: float | None = None
+    _narrowed_at: float | None = None
     _needed_at: float = 0.0
     _absent_holders: frozenset[str] = frozenset()
     _created: dict[str, str] | None = None
@@ -110,6 +112,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     ) -> RecordChange | UnitDecision:
         """Decide about a unit whose role is ``primary``."""
         self._sides.observe(inputs, self.schedule.newest_sync_at(self.schedule.states))
+        self.outcome.observe(inputs, self.side(inputs))
         local = inputs.local
         # A container may have run and ended while the daemon was paused.
         if local.is_running or local.has_container or local.problem or local.has_running_job:
@@ -273,6 +276,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
             inputs, self.side(inputs), record.lineage.generation, is_boot=is_boot
         )
         if device and inputs.local.is_running:
+            self.outcome.forget()
             return UnitDecision(stop=f"{inputs.name(device)} has newer data")
         return None
 
@@ -283,7 +287,8 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         if rival and is_outranked and not rival.notice.is_checking:
             if rival.notice.is_chosen and rival.device in inputs.receivers:
                 return divergence.demote_replaced(inputs, record)
-            if self._is_updating_after_win(inputs, rival):
+            has_won = not is_running and self.outcome.has_won(rival)
+            if has_won or self._is_updating_after_win(inputs, rival):
                 return self._declare_newest(inputs, record)
             if not is_running:
                 return self._give_up(inputs, record, rival)
@@ -310,6 +315,13 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     ) -> RecordChange | None:
         if not (winner.details.covers(record.unit) or winner.device in inputs.heard):
             return None  # its notices about the other volumes may still arrive (`regrouping`)
+        if self.outcome.stopped_side and not (winner.side or winner.device in inputs.in_contact):
+            return None  # its side may still arrive
+        if (replaced := _replaced_part(inputs, record.unit)) != record.unit:
+            self._narrowed_at = inputs.now
+            return RecordChange(replace(record, unit=replaced))
+        if self._narrowed_at == inputs.now:
+            return None  # this step's orders would still apply to all the volumes
         if self.unused_copy and inputs.settings and inputs.local.is_stopped:
             return divergence.demote_unused(record, self.unused_copy, winner)
         return divergence.demote_loser(inputs, record, winner)
@@ -554,6 +566,13 @@ def _is_outranked(inputs: UnitInput, record: UnitRecord) -> bool:
     if is_held and rival.notice.is_running and not inputs.local.is_running:
         return True
     return rival.notice.rank[:2] > (lineage.generation, lineage.epoch)
+
+
+def _replaced_part(inputs: UnitInput, unit: Unit) -> Unit:
+    """Return what a winner replaces. Without replication, it does not have unmounted volumes."""
+    if inputs.settings or inputs.local.is_assigned or inputs.mounted.isdisjoint(unit.volumes):
+        return unit
+    return unit.limited_to(inputs.mounted)
 
 
 def _describe_new_hold(old: UnitRecord, new: UnitRecord, condition: UnitDecision | None) -> str:

@@ -58,6 +58,7 @@ def build_notice(machine: UnitMachine, inputs: UnitInput) -> Notice | None:
         is_checking=decision.is_checking,
         is_chosen=record.history.is_chosen,
         revision=record.history.marks.applied,
+        side=machine.outcome.stopped_side,
     )
 
 

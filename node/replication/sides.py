@@ -9,7 +9,7 @@ from msgspec import Struct, field
 
 from node.failover.boot_wait import BOOT_WAIT
 from node.failover.claims import Side
-from node.replication.inputs import UnitInput
+from node.replication.inputs import PeerData, UnitInput
 
 SETTLE_TIME = 10.0
 """Seconds with a majority and without another original, after which a split is over.
@@ -75,6 +75,42 @@ class SideTracker(Struct):
 
     def _add(self, side: Side, seconds: float) -> None:
         self._seconds[side] = self._seconds.get(side, 0.0) + seconds
+
+
+class SplitOutcome(Struct):
+    """Remembers an original's result in a split, which failover forgets when the replicas stop."""
+
+    stopped_side: Side = Side.UNKNOWN
+    """The side of a split on which the replicas ran before they stopped."""
+    _side: Side = Side.UNKNOWN
+    _loser: str = ""
+
+    def observe(self, inputs: UnitInput, side: Side) -> None:
+        rival = inputs.primary
+        local = inputs.local
+        is_available = inputs.failover == "available"
+        is_in_use = local.is_assigned and local.is_running
+        has_yielded = inputs.failover != "none" and inputs.owner != inputs.me
+        if has_yielded or (is_in_use and not is_available):
+            self.forget()
+        elif is_in_use:
+            # No side takes over from a majority, so a rival's writes would be the later ones.
+            self._side = side if Side.NOT_SERVING < side < Side.MAJORITY else Side.UNKNOWN
+            if local.is_healthy or side > Side.NOT_SERVING:
+                self._loser = rival.device if rival and rival.has_lost else ""
+        elif rival is None and inputs.names.keys() <= {inputs.me, *inputs.heard}:
+            self.forget()  # the split is over
+        if self._loser not in inputs.reachable:
+            self._loser = ""
+        self.stopped_side = Side.UNKNOWN if is_in_use else self._side
+
+    def forget(self) -> None:
+        self.stopped_side = self._side = Side.UNKNOWN
+        self._loser = ""
+
+    def has_won(self, rival: PeerData) -> bool:
+        """Return whether an original that is no longer in use takes precedence over a rival's."""
+        return rival.device == self._loser or self.stopped_side > rival.side > Side.NOT_SERVING
 
 
 def superseding_device(inputs: UnitInput, side: Side, generation: int, *, is_boot: bool) -> str:
