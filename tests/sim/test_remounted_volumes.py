@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from tests.sim.combined import scenario
+from tests.sim.combined import scenario, script
 from tests.sim.combined.script import Fault, Script, Step, Wait
 from tests.sim.enumeration.transitions import DATA, OLD, PINNED, ROLLING, VOLUME, deploy
 
@@ -50,3 +50,10 @@ def test_standby_gets_the_data_when_the_original_returns(settings: dict, outage:
         rows = simulation.nodes["n2"].storage.volumes["shop", "data"].files.rows
         assert set(rows) == set(range(len(simulation.oracle.writes)))
         assert [each.version for each in simulation.container_runs if each.is_running] == [3]
+
+
+@pytest.mark.parametrize("when", ["after", "soon-after"])
+def test_deploy_is_refused_until_the_other_volume_has_moved(when: str) -> None:
+    with scenario.started(script.load_stored(f"remount-{when}-a-failover-with-other-data")) as run:
+        assert not run.finish().problems
+        assert [each.exit_code for each in run.operator.processes] == [0, 0, 1, 0, 0]

@@ -13,7 +13,7 @@ from edge.ctl.deploy.fitting import host_labels, steps
 from edge.ctl.deploy.loading.images import ManifestImages
 from edge.ctl.deploy.loading.request import DeployNotice, DeployRequest, resolve_request
 from edge.ctl.deploy.planning import planner, secret_changes, site_exceptions
-from edge.ctl.deploy.previews import builder, manifest_warnings, seed_plan
+from edge.ctl.deploy.previews import builder, manifest_warnings, remounts, seed_plan
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.deploy.revisions import reused_names, site_checks
 from edge.ctl.fleet.fleet import Fleet
@@ -23,6 +23,7 @@ from edge.ctl.secrets import approval_prompt
 from edge.documents import Node
 from edge.errors import ConfigError
 from edge.manifest import Manifest
+from edge.placement import volumes
 
 
 def prepare_from_manifest(  # noqa: PLR0913 - three are flags
@@ -96,6 +97,9 @@ def prepare_deploy(
         return draft
     site_exceptions.check_stops(fleet, draft.running, draft.deployment)
     problem = _reused_name_problem(fleet, draft)
+    if not problem and (is_manifest or _mounts_other_volumes(draft)):
+        inputs = replace(draft.impact_input, before=draft.running)
+        problem = remounts.separated_volume_problem(inputs, draft.plan.changes)
     # An old device that has joined since the deploy must not block a stop, a move or an undo.
     was_checked = not is_manifest and site_checks.needs_upgraded_sites(draft.before)
     adds_hold = draft.before and draft.deployment.held_sites.keys() - draft.before.held_sites.keys()
@@ -109,6 +113,11 @@ def prepare_deploy(
     if not request.is_dry:
         raise ConfigError(problem)
     return replace(draft, plan=replace(draft.plan, warnings=(problem, *draft.plan.warnings)))
+
+
+def _mounts_other_volumes(draft: PreparedDeploy) -> bool:
+    before = volumes.all_named_volumes(draft.before.workloads if draft.before else ())
+    return before != volumes.all_named_volumes(draft.deployment.workloads)
 
 
 def _reused_name_problem(fleet: Fleet, draft: PreparedDeploy) -> str:

@@ -1,0 +1,63 @@
+"""Finds a volume that a deploy mounts again, but that is apart from its replica's other data.
+
+On either device, the replica or its group would start with an empty or an outdated volume.
+"""
+
+from collections.abc import Collection, Iterator
+
+from edge.ctl.deploy.previews.impact import ImpactInput
+from edge.ctl.deploy.previews.plan import ReplicaChange
+from edge.names import NodeName, Slot, replica_of
+from edge.placement import colocation, locality, replicated, slot_kinds, volumes
+
+
+def separated_volume_problem(inputs: ImpactInput, changes: Collection[ReplicaChange]) -> str:
+    """Return why a single replica or a group cannot get all of its volumes, or ""."""
+    units: dict[str, list[ReplicaChange]] = {}
+    for change in changes:
+        workload = inputs.new_workloads.get(change.workload)
+        if not (change.node and workload) or slot_kinds.is_per_device(workload):
+            continue
+        if inputs.after.together:
+            units.setdefault(colocation.colocation_group_key(change.slot), []).append(change)
+        elif slot_kinds.max_replicas(workload) <= 1:
+            units[change.slot] = [change]
+    index = locality.VolumeIndex(inputs.nodes, {}, {inputs.after.name: inputs.new_workloads})
+    running = filter(None, map(inputs.running_workload, changes))
+    mounted = volumes.all_named_volumes(running)
+    return next((e for unit in units.values() for e in _problems(inputs, index, unit, mounted)), "")
+
+
+def _problems(
+    inputs: ImpactInput,
+    index: locality.VolumeIndex,
+    unit: list[ReplicaChange],
+    mounted: Collection[str],
+) -> Iterator[str]:
+    workloads = inputs.new_workloads
+    users = {name: e for e in unit for name in sorted(volumes.named_volumes(workloads[e.workload]))}
+    is_replicated = any(workloads[each.workload].replication for each in unit)
+    for added in sorted(users.keys() - mounted):
+        slot = users[added].slot
+        if (source := index.volume_location(slot, added)) is None:
+            continue
+        for kept in sorted(users.keys() & mounted):
+            user = users[kept]
+            home = NodeName(user.before) or index.volume_location(user.slot, kept)
+            if not home or home == source or user.node not in {home, source}:
+                continue
+            # Replication brings volumes together only if each one has a history.
+            can_move = is_replicated and _has_history(inputs, source, slot, added)
+            if _has_history(inputs, home, user.slot, kept if can_move else added):
+                continue
+            name = f"{inputs.after.name}/{added}@{source}"
+            yield (
+                f"{replica_of(slot)} mounts {name} again, but volume {kept} is now on {home}."
+                f" To keep both, first run `edgectl move {user.slot} --to {source}`."
+                f" To start empty, rename the volume, or run `edgectl volumes remove {name}`"
+            )
+
+
+def _has_history(inputs: ImpactInput, name: NodeName, slot: Slot, volume: str) -> bool:
+    reports = inputs.nodes[name].data if name in inputs.nodes else None
+    return any(replicated.describes(each, slot, [volume]) for each in reports or ())
