@@ -278,23 +278,7 @@ class Facts:
                 continue
             if self._has_left_data or not all(map(_stays_with_data, group)):
                 return False
-        return not self._has_other_data_elsewhere(run)
-
-    def _has_other_data_elsewhere(self, run: ContainerRun) -> bool:
-        """Return whether a replica has left its unmounted volumes together with unreplicated ones.
-
-        Only a replica without other data returns to them (guides/volumes.md#placement).
-        """
-        for each in reversed(self.runs(deployment_of(run.slot))):
-            if each.node != run.node and {*each.volumes} & {*run.volumes}:
-                break
-            revision = self.revision(each)
-            is_member = each.node == run.node and (revision.together or each.slot == run.slot)
-            has_other_data = each.volumes and {*each.volumes}.isdisjoint(run.volumes)
-            is_replicated = any(e.replicate for e in revision.workloads)
-            if is_member and has_other_data and not is_replicated:
-                return each.term > 1 and not _stays_with_data(self.workload(each))
-        return False
+        return True
 
     def _sample(self) -> None:
         simulation = self.simulation

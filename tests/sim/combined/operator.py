@@ -20,7 +20,7 @@ from tests.sim.combined.script import Command
 
 EffectCheck = Callable[[Process], Iterable[str]]
 TIMEOUT = "--timeout 60s"
-UNFINISHED_RENAME = "Finish the rename first"
+POSTPONING_ADVICE = ("Finish the rename first", "To keep both, first run")
 
 
 def deploy_command(table: Table) -> Command:
@@ -60,7 +60,8 @@ class Operator:
         process.resume()
         if process.exit_code and not process.documents:  # a refused command sets no secret
             facts.secret_values = earlier_values
-            if UNFINISHED_RENAME in process.error or site_exceptions.is_refused_for_a_site(process):
+            is_postponed = any(each in process.error for each in POSTPONING_ADVICE)
+            if is_postponed or site_exceptions.is_refused_for_a_site(process):
                 self.manifests.update(earlier_manifests)  # the operator takes the advice
 
     def continue_rollouts(self) -> None:
