@@ -69,9 +69,10 @@ def move(opts: GlobalOptions, name: str, target: str, timeout: float | None) -> 
         source = snapshot.current[unit[0]].node
         subject = join_truncated(unit)
         _warn_of_unreachable_copies(rows, unit, source)
+        jobs = {slot for slot in unit if snapshot.current[slot].workload.run}
         tracker = _running_move(rows, unit, target)
         if tracker is None and source == target:
-            _await_arrival(fleet, rows, unit, target, timeout)
+            _await_arrival(fleet, rows, {*unit} - jobs, target, timeout)
             terminal.print_message(f"{subject}: already on {target}")
             return
         revision = 0
@@ -84,7 +85,7 @@ def move(opts: GlobalOptions, name: str, target: str, timeout: float | None) -> 
                 return
             tracker = _request_data_move(fleet, rows, unit, source, target)
             revision = tracker.requests[source]
-        tracker.jobs = [slot for slot in unit if snapshot.current[slot].workload.run]
+        tracker.jobs = jobs
         tracker.receipts = receipts.Receipts(
             sources={slot: node for slot in unit for node in tracker.requests},
             earlier=receipts.ended_handovers(rows.nodes),
@@ -141,14 +142,14 @@ def _running_move(rows: FleetStatus, unit: Sequence[Slot], target: str) -> MoveT
 
 
 def _await_arrival(
-    fleet: Fleet, rows: FleetStatus, unit: Sequence[Slot], target: str, timeout: float | None
+    fleet: Fleet, rows: FleetStatus, services: set[Slot], target: str, timeout: float | None
 ) -> None:
-    """Wait for the services that a drain or a failover is still starting on the target."""
+    """Wait for the services that a move, a drain or a failover is still starting on the target."""
     arriving = {
         row.slot
         for row in rows.replicas
-        if row.slot in unit and row.node == target and row.job is None and not row.restarts
-        if row.state in {"pulling", "starting"} or (row.state == "waiting" and not row.revision)
+        if row.slot in services and row.node == target and not row.restarts
+        if row.state in {"waiting", "pulling", "starting"}
     }
     if arriving:
         tracker = MoveTracker(requests={}, moving=arriving, target=target)
