@@ -370,6 +370,8 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
             return RecordChange(replace(record, return_reason=f"{inputs.name(inputs.me)}: {why}"))
         if cause == "request" and inputs.request and inputs.request.blocker:
             move.problem = inputs.request.blocker
+        elif cause == "return" and move.goal.target in inputs.leaving_data:
+            move.problem = f"{inputs.name(move.goal.target)}: is drained with --leave-data"
         elif not (inputs.is_busy or move.problem or move.snapshot):
             mode = move.step(inputs, _targets(inputs, record, move.goal))
         if mode and cause != "request" and _lacks_points(inputs, record, move.target):

@@ -85,3 +85,10 @@ def test_drain_succeeds_if_it_sends_back_data_that_has_just_arrived() -> None:
     with scenario.started(script.load_stored("drain-reverses-a-move")) as run:
         run.simulation.run_for(40)
         assert run.operator.processes[-1].exit_code == 0
+
+
+@pytest.mark.long
+def test_leave_data_cancels_the_return_of_a_failed_move() -> None:
+    with scenario.started(script.load_stored("leave-data-while-data-returns")) as run:
+        last = list(run.facts.runs("shop"))[-1]
+        assert (last.node, last.term) == ("n2", 2)
