@@ -393,6 +393,7 @@ class StateWriter:
         self.state.alarms = before.alarms
         self.state.relay = before.relay
         self.state.active_relay_ports = before.active_relay_ports
+        self.state.lost_relay_ports = before.lost_relay_ports
         self.state.recovery = before.recovery
         self.state.heartbeats = before.heartbeats
         self._meta = dict(stored.meta)

@@ -52,10 +52,10 @@ async def _run_process(writer: StateWriter) -> None:
         async with worker, asyncio.TaskGroup() as group:
             sender = group.create_task(_send_ports(writer, worker.stdin))
             while line := await worker.stdout.readline():
-                _record_active_ports(writer, msgspec.json.decode(line, type=frozenset[int]))
+                record_active_ports(writer, msgspec.json.decode(line, type=frozenset[int]))
             sender.cancel()
     finally:
-        _record_active_ports(writer, frozenset())
+        record_active_ports(writer, frozenset())
 
 
 async def _send_ports(writer: StateWriter, stdin: asyncio.StreamWriter) -> None:
@@ -72,11 +72,18 @@ async def _send_ports(writer: StateWriter, stdin: asyncio.StreamWriter) -> None:
         await latest.wait()
 
 
-def _record_active_ports(writer: StateWriter, active: frozenset[int]) -> None:
-    """Store the active ports, and emit an event for each change."""
+def record_active_ports(writer: StateWriter, active: frozenset[int]) -> None:
+    """Store the active ports and those lost in an upgrade, and emit an event for each change."""
     state = writer.state
     for text, parts in tunnel_state_events(state.ledger, state.active_relay_ports, active):
         writer.emit_event("path", parts["site"], text, **parts)
+    lost = {port: target for port, target in state.lost_relay_ports.items() if port not in active}
+    progress = state.upgrade_plan.progress
+    if progress.phase in {"running", "paused", "halted"}:
+        lost |= dict.fromkeys(state.active_relay_ports - active, progress.target)
+    if lost != state.lost_relay_ports:
+        state.lost_relay_ports = lost
+        writer.queue.decision_due.set()
     if state.active_relay_ports != active:
         state.active_relay_ports = active
         writer.changes.notify()

@@ -157,6 +157,8 @@ class HubState(Struct, kw_only=True):
     """The address of the UDP relay between sites; None if it is off."""
     active_relay_ports: frozenset[int] = frozenset()
     """The ports of the UDP relay that currently carry two-way traffic between sites."""
+    lost_relay_ports: Mapping[int, int] = field(default_factory=dict)
+    """Inactive relay port → the upgrade during which its traffic stopped. It is not stored."""
     recovery: LostDocumentTracker = field(default_factory=LostDocumentTracker)
     """The requests for documents that were lost by restoring an old backup."""
     placed: dict[str, Deployment] = field(default_factory=dict)
@@ -294,6 +296,9 @@ class HubState(Struct, kw_only=True):
         liveness = self.device_liveness_data
         fleet = upgrade_inputs.take_snapshot(
             self.ledger, statuses, self.assignments, liveness, self.cache.history
+        )
+        fleet = upgrade_inputs.with_lost_tunnels(
+            fleet, self.ledger, self.active_relay_ports, self.lost_relay_ports
         )
         return planner.plan_upgrade(fleet, now)
 

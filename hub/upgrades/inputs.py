@@ -3,6 +3,8 @@
 from collections import Counter
 from collections.abc import Mapping
 
+from msgspec.structs import replace
+
 from edge.documents import Assignment, Plan, Report, schemas
 from edge.documents.upgrades import UpgradeStatus
 from edge.names import NodeName
@@ -75,6 +77,26 @@ def take_snapshot(
         online=frozenset(each.name for each in members.values() if each.is_reporting),
         known_at=devices.liveness_known_at(ledger, liveness),
     )
+
+
+def with_lost_tunnels(
+    fleet: UpgradeFleet, ledger: Ledger, active: frozenset[int], lost: Mapping[int, int]
+) -> UpgradeFleet:
+    """Add `UpgradeFleet.lost_tunnels`, given the relay's ports as `HubState` has them."""
+    if not (lost and fleet.upgrade):
+        return fleet
+    links = [link for plan in ledger.plans.values() for link in plan.doors]
+    working = {link.by for link in links if link.port in active}
+    tunnels: dict[str, tuple[str, ...]] = {}
+    for link in links:
+        if lost.get(link.port) != fleet.upgrade.target or link.by in working:
+            continue
+        local = ledger.members.get(link.by)
+        remote = ledger.members.get(link.device)
+        if local and remote:
+            name = local.member.name
+            tunnels[name] = (*tunnels.get(name, ()), remote.member.name)
+    return replace(fleet, lost_tunnels=tunnels)
 
 
 def has_short_lease(report: Report, history: RevisionHistory) -> bool:

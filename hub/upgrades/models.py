@@ -44,6 +44,8 @@ class UpgradeFleet(Struct, frozen=True, kw_only=True):
     """The names of each site's voters."""
     online: frozenset[str] = frozenset()
     """The names of all online devices, with or without an updater."""
+    lost_tunnels: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """Gateway without a working tunnel → the remote gateways that it lost during this upgrade."""
     known_at: float = 0.0
     """When a restarted hub will know which devices are online."""
 

@@ -1,7 +1,8 @@
 """Decides which devices may prepare an upgrade, and which may switch to it now.
 
-docs/concepts/upgrades.md states the rules. The result depends only on signed documents and on which
-devices are online, so a restarted hub or a new leader continues where the last one stopped.
+docs/concepts/upgrades.md states the rules. Apart from lost tunnels, the result depends only on
+signed documents and on which devices are online, so a restarted hub or a new leader continues where
+the last one stopped.
 """
 
 from collections import Counter, defaultdict
@@ -104,6 +105,8 @@ class _Planner:
     def plan(self) -> UpgradePlan:
         self._apply_site_rules()
         self._block_unextended_restarts()
+        has_broken_gateway = self._block_broken_gateways()
+        self.may_advance &= not has_broken_gateway
         wave = self._open_wave()
         witnesses = self._permit_preparation(wave)
         down = [each for each in self.entries if _is_down(each)]
@@ -112,7 +115,8 @@ class _Planner:
         images = (e.device for e in down if e.device.status.system != releases.PACKAGE_SYSTEM)
         return UpgradePlan(
             progress=self._progress(
-                self._reached_wave() if self.is_revert else wave, is_busy=bool(down)
+                self._reached_wave() if self.is_revert else wave,
+                is_busy=bool(down) or has_broken_gateway,
             ),
             permits={each.device.name: each.permit for each in self.entries if each.permit},
             witnesses=witnesses,
@@ -192,6 +196,29 @@ class _Planner:
                 risk = "a slow restart would stop its strict replicas; resuming accepts that"
                 entry.hold = f"voter {join_truncated(missing)} is offline: {entry.hold or risk}"
                 entry.is_blocked = True
+
+    def _block_broken_gateways(self) -> bool:
+        """Mark the upgraded gateways that have lost their tunnels; return whether there are any.
+
+        A device hands its gateway over before it reboots, so its trial cannot test these tunnels.
+        """
+        if self.is_revert or not self.fleet.lost_tunnels:
+            return False
+        available = self.fleet.online - {e.device.name for e in self.entries if e.attempt}
+        has_broken = False
+        for entry in self.entries:
+            name = entry.device.name
+            is_upgraded = entry.has_tried and entry.state == UpgradeState.COMMITTED
+            if not is_upgraded or entry.is_skipped or name not in available:
+                continue
+            if peers := [e for e in self.fleet.lost_tunnels.get(name, ()) if e in available]:
+                entry.hold = (
+                    f"it is upgraded, but its tunnel to {join_truncated(peers)} is down;"
+                    " if that lasts, run `edgectl upgrade abort`"
+                )
+                entry.is_blocked = True
+                has_broken = True
+        return has_broken
 
     def _is_awaited(self, entry: _Entry) -> bool:
         """Return whether the rollout cannot end without an unfinished device."""
@@ -302,7 +329,8 @@ class _Planner:
         device = entry.device
         state = entry.state
         reason = device.status.reason if device.status.state == state else ""
-        if state in {UpgradeState.PENDING, UpgradeState.READY} and not entry.attempt:
+        is_queued = state in {UpgradeState.PENDING, UpgradeState.READY} and not entry.attempt
+        if is_queued or entry.is_blocked:
             reason = entry.hold or reason
         if self.is_revert and entry.is_finished and state not in FINAL_STATES:
             state = UpgradeState.REVERTED

@@ -21,6 +21,7 @@ from hub.api import rows
 from hub.broker.publisher import Publisher
 from hub.intake import bundles
 from hub.intake.writer import StateWriter
+from hub.relay import supervisor
 from tests.support import builders, offline_hub
 from tests.support.builders import NOW, Device, signed
 
@@ -178,6 +179,38 @@ async def test_gateway_moves_before_its_device_may_reboot(
         assert writer.state.assignments[N1.id].upgrade == UpgradePermit(1)
         await report_plans(remote)
         assert writer.state.upgrade_plan.permits["n1"].attempt == 1
+
+
+@pytest.mark.parametrize("has_worked", [True, False])
+async def test_tunnel_that_an_upgraded_gateway_loses_holds_the_next_device(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, has_worked: bool
+) -> None:
+    clock = offline_hub.Clock()
+    db = builders.workload(
+        "db", serves=(Serve(port=80),), accepts=("web/web",), reach="fleet", sites=("home",)
+    )
+    web = builders.workload("web", calls=("db/db",), sites=("away",))
+    offline_hub.init_hub(tmp_path)
+    async with offline_hub.open_writer(tmp_path, clock) as writer:
+        monkeypatch.setattr(type(writer.blobs), "has_image", lambda *_: True)
+        await offline_hub.adopt_and_enrol(writer, N1, N2)
+        await offline_hub.post(writer, signed(builders.node(N2, site="away")))
+        for device in (N1, N2):
+            report(writer, device, "")
+        deployments = [builders.deployment(e.name, workloads=(e,)) for e in (db, web)]
+        for document in (*deployments, builders.upgrade()):
+            await offline_hub.post(writer, signed(document))
+        clock.now += 60
+        await writer.run_scheduler()
+        ports = frozenset(supervisor.gateway_keys_by_port(writer.state.ledger))
+        if has_worked:
+            supervisor.record_active_ports(writer, ports)
+        report(writer, N1, "committed", release=RELEASE_ID, attempts=1)
+        report(writer, N2, "ready")
+        supervisor.record_active_ports(writer, frozenset())
+        assert ((await published(writer, N2))[Assignment].upgrade is None) == has_worked
+        supervisor.record_active_ports(writer, ports)
+        assert (await published(writer, N2))[Assignment].upgrade.attempt == 1
 
 
 async def test_restored_hub_recovers_the_upgrade_from_a_device(tmp_path: Path) -> None:

@@ -121,3 +121,25 @@ def test_restart_that_cannot_extend_a_lease_is_blocked_until_the_operator_resume
         replace(fleet, devices=(device("n1", "ready", site="a"),)),
     ):
         assert granted(planner.plan_upgrade(changed, NOW)) == {"n1"}
+
+
+def test_upgraded_gateway_without_tunnels_holds_the_upgrade_unless_its_peer_is_away() -> None:
+    devices = device("n1", "committed"), device("n2", "ready")
+    fleet = UpgradeFleet(
+        upgrade=builders.upgrade(),
+        devices=devices,
+        online=frozenset({"n1", "n2", "r1"}),
+        lost_tunnels={"n1": ("r1",)},
+    )
+    held = planner.plan_upgrade(fleet, NOW)
+    assert (held.progress.devices[0].state, granted(held)) == ("blocked", set())
+    last = planner.plan_upgrade(replace(fleet, devices=devices[:1]), NOW)
+    assert last.progress.phase == "running"
+    aborted = planner.plan_upgrade(replace(fleet, upgrade=builders.upgrade(action="abort")), NOW)
+    assert aborted.permits["n1"].is_revert
+    for changed in (
+        replace(fleet, upgrade=orders.apply_action(builders.upgrade(), held.progress, "resume")),
+        replace(fleet, online=fleet.online - {"r1"}),
+        replace(fleet, lost_tunnels={"n2": ("r1",)}),
+    ):
+        assert granted(planner.plan_upgrade(changed, NOW)) == {"n2"}
