@@ -159,6 +159,8 @@ class DataCoordinator(Struct, kw_only=True):
         decided = [self._step_unit(site, spec) for _, spec in sorted(specs.items())]
         self.backups.follow(decided, self.reserved)
         self._expire_handovers(now)
+        for inputs in self.inputs.values():
+            self._syncs.observe_peers(inputs)
         self._announce()
         self.decision = constraints.limit_replicas(
             decided, loop.agent.assigned, loop.agent.replicas()
@@ -180,6 +182,11 @@ class DataCoordinator(Struct, kw_only=True):
         self._syncs.finish(unit.id, result, inputs.now)
         for note in result.notes:
             self._emit_event(unit, note)
+        self.loop.wakeup.set()
+
+    def note_progress(self, unit: Unit) -> None:
+        """Record that a unit's sync is still reading or writing files, and announce that."""
+        self._syncs.note_progress(unit.id, self.loop.clock())
         self.loop.wakeup.set()
 
     def accept(self, sender: str, offer: SyncOffer, connection: object) -> None:
@@ -546,6 +553,7 @@ class DataCoordinator(Struct, kw_only=True):
             if inputs.unit.is_per_device:
                 continue
             if notice := reporting.build_notice(self.machines[name], inputs):
+                notice = replace(notice, sync_progress=self._syncs.progress_count(inputs.unit.id))
                 details = reporting.build_details(self.machines[name], inputs)
                 bodies |= notices.encode_entries(inputs.unit, notice, details)
         for key, body in bodies.items():  # announce first, so a renamed unit is never missing

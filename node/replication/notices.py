@@ -74,6 +74,8 @@ class Notice(Struct, frozen=True, array_like=True):
     """Whether the data comes from a backup that may lack the work of the run-once jobs."""
     side: Side = Side.UNKNOWN
     """From a primary whose replicas have stopped in a split, and may have no claim."""
+    sync_progress: int | None = None
+    """A number that changes while a long sync uses the disk. None from releases before 0.5.0."""
 
     @property
     def rank(self) -> tuple[int, int, int]:

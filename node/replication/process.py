@@ -11,12 +11,12 @@ import msgspec
 from edge.util import workers
 from edge.util.workers import SocketWorker
 from node.replication.engine import jobs
-from node.replication.engine.jobs import JobRequest, JobResult, PauseNotice
+from node.replication.engine.jobs import JobRequest, JobResult, PauseNotice, ProgressNotice
 
 UNIT_SOCKET = "/run/tutti-replication.sock"
 """The socket of `edge-replication.socket`."""
 COMMAND = workers.python_command("node.replication.engine.main")
-_REPLY_DECODER = msgspec.msgpack.Decoder(PauseNotice | JobResult)
+_REPLY_DECODER = msgspec.msgpack.Decoder(PauseNotice | ProgressNotice | JobResult)
 
 
 class ReplicationProcess:
@@ -40,6 +40,7 @@ class ReplicationProcess:
         connection: socket.socket | None = None,
         on_pause: Callable[[bool], None] = lambda _: None,
         on_start: Callable[[socket.socket], None] = lambda _: None,
+        on_progress: Callable[[], None] = lambda: None,
     ) -> JobResult:
         """Run a job. ``on_start`` gets a socket; shutting it down for writing cancels the job."""
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
@@ -53,7 +54,7 @@ class ReplicationProcess:
                     descriptors = [each.fileno() for each in sockets]
                     self._worker.send(msgspec.msgpack.encode(request), descriptors)
                 on_start(ours)
-                result = await self._read_replies(ours, on_pause)
+                result = await self._read_replies(ours, on_pause, on_progress)
                 self.failure = ""
                 return result
         except OSError as error:
@@ -93,12 +94,17 @@ class ReplicationProcess:
             self._worker.connect()
 
     @staticmethod
-    async def _read_replies(replies: socket.socket, on_pause: Callable[[bool], None]) -> JobResult:
+    async def _read_replies(
+        replies: socket.socket, on_pause: Callable[[bool], None], on_progress: Callable[[], None]
+    ) -> JobResult:
         loop = asyncio.get_running_loop()
         while message := await loop.sock_recv(replies, jobs.MESSAGE_MAX_BYTES):
             reply = _REPLY_DECODER.decode(message)
             if isinstance(reply, JobResult):
                 return reply
-            on_pause(reply.is_paused)
+            if isinstance(reply, ProgressNotice):
+                on_progress()
+            else:
+                on_pause(reply.is_paused)
         on_pause(False)  # noqa: FBT003 - the callback's only argument
         raise ConnectionError("it ended unexpectedly")

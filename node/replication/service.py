@@ -34,6 +34,7 @@ from node.replication.point_monitor import PointMonitor
 from node.replication.problem_codes import CodedError
 from node.replication.process import ReplicationProcess
 from node.replication.role_changes import RoleChanger, staging_folder
+from node.replication.sync_health import PROGRESS_INTERVAL
 from node.replication.tail_pruner import TailPruner
 from node.runs import clock
 from node.settings import Settings
@@ -482,10 +483,18 @@ class ReplicationService(OptionalService):
         return result
 
     async def _run_job(self, unit: Unit, job: Job, connection: socket.socket) -> JobResult:
-        request = JobRequest(store=str(await self.volumes.store_folder()), name=unit.key, job=job)
-        on_start = self._sockets[unit.id].append
+        request = JobRequest(
+            store=str(await self.volumes.store_folder()),
+            name=unit.key,
+            job=job,
+            progress_interval=PROGRESS_INTERVAL,
+        )
         return await self._process.run(
-            request, connection, partial(self._note_pause, self._users(unit)), on_start
+            request,
+            connection,
+            on_pause=partial(self._note_pause, self._users(unit)),
+            on_start=self._sockets[unit.id].append,
+            on_progress=partial(self.coordinator.note_progress, unit),
         )
 
     def _note_pause(self, slots: Iterable[str], is_paused: bool) -> None:

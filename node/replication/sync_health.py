@@ -12,6 +12,9 @@ TRIAL_SYNC_INTERVAL = 20.0
 """The most seconds between syncs to a standby in a downtime, as its upgrade trial may await one."""
 LONG_SYNC = 60.0
 """Seconds after which a running sync may count as working: a large volume can outlast a trial."""
+PROGRESS_INTERVAL = LONG_SYNC / 4
+PROGRESS_COUNTS = 128
+"""The count wraps around, so that it takes one byte of a notice."""
 
 
 class SyncHealth(Struct):
@@ -23,11 +26,32 @@ class SyncHealth(Struct):
     _succeeded_at: dict[str, float] = field(default_factory=dict)
     _failed_late: set[str] = field(default_factory=set)
     """The units with a long sync that has failed since their last success."""
+    _progressed_at: dict[str, float] = field(default_factory=dict)
+    """When either end last used its disk. One end can wait for minutes while the other reads."""
+    _counts: dict[str, int] = field(default_factory=dict)
+    _peer_counts: dict[str, dict[str, int | None]] = field(default_factory=dict)
 
     def begin(self, unit_id: str, order: Order, now: float) -> None:
         if isinstance(order, ReceiveOrder) or (isinstance(order, SendOrder) and not order.local):
             self._began_at.setdefault(unit_id, now)
             self._running.add(unit_id)
+
+    def note_progress(self, unit_id: str, now: float) -> None:
+        self._progressed_at[unit_id] = now
+        self._counts[unit_id] = (self.progress_count(unit_id) + 1) % PROGRESS_COUNTS
+
+    def progress_count(self, unit_id: str) -> int:
+        """Return this device's `Notice.sync_progress`."""
+        return self._counts.get(unit_id, 0)
+
+    def observe_peers(self, inputs: UnitInput) -> None:
+        """Record the progress that the neighbours announce."""
+        unit_id = inputs.unit.id
+        before = self._peer_counts.get(unit_id, {})
+        counts = {e.device: e.notice.sync_progress for e in inputs.peers if e.is_present}
+        if any(count != before.get(device, count) for device, count in counts.items()):
+            self._progressed_at[unit_id] = inputs.now
+        self._peer_counts[unit_id] = counts
 
     def finish(self, unit_id: str, result: OrderResult, now: float) -> None:
         if unit_id not in self._running:
@@ -52,7 +76,13 @@ class SyncHealth(Struct):
             return True
         if unit_id in self._failed_late or (can_wait and unit_id not in self._succeeded_at):
             return False
-        return now - self._began_at.get(unit_id, now) >= LONG_SYNC
+        duration = now - self._began_at.get(unit_id, now)
+        if duration < LONG_SYNC:
+            return False
+        if None in self._peer_counts.get(unit_id, {}).values():
+            return True  # an older neighbour may be reading its data, and cannot announce that
+        # A fixed limit would have to allow for the slowest card's flush.
+        return now - self._progressed_at.get(unit_id, -math.inf) < duration / 2
 
 
 def expects_sync(inputs: UnitInput, *, may_have_old_primary: bool) -> bool:

@@ -40,6 +40,16 @@ for number in itertools.count():
         os.pwrite(file, b"%20d" % number, 0)
     time.sleep(0.0002)
 """
+SLOW_JOB = """
+import time
+from node.replication.engine import main
+def recover(_):
+    until = time.monotonic() + 1
+    while time.monotonic() < until:
+        {step}
+main.CopyStore.recover = recover
+main.main()
+"""
 HANG_IN_THE_PAUSE = """
 import os, sys, time
 from node.replication.engine import freezer, main, snapshots
@@ -313,3 +323,18 @@ def test_a_sender_whose_disk_fills_up_under_its_index_recovers(tmp_path):
         assert "full" in pair.start_sync().problems[0]
         assert tree(pair.receiver.copy) == before
         assert pair.sync().sent.changed_bytes
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("step", ["time.sleep(0.01)", "pass", "open(main.__file__).read()"])
+async def test_only_a_job_that_uses_files_reports_progress(tmp_path, monkeypatch, step):
+    monkeypatch.setattr(process, "COMMAND", (sys.executable, "-Pc", SLOW_JOB.format(step=step)))
+    replication = ReplicationProcess(tmp_path / "replication", is_unit=False)
+    request = JobRequest(
+        store=str(tmp_path), name=COPY_NAME, job=jobs.InspectJob(), progress_interval=0.05
+    )
+    notices = []
+    result = await replication.run(request, on_progress=lambda: notices.append(None))
+    replication.stop_if_idle()
+    assert not result.problem
+    assert (len(notices) > 3) == ("read" in step)

@@ -64,10 +64,17 @@ def test_a_downgrade_does_not_start_if_it_cannot_read_a_replicas_revision(copies
 
 
 @pytest.mark.parametrize(
-    ("seconds", "fails", "phase"),
-    [(100, True, "failed"), (100, False, "committed"), (1000, False, "committed")],
+    ("seconds", "fails", "busy", "phase"),
+    [
+        (100, True, "n1", "failed"),
+        (100, False, "n1", "committed"),
+        (1000, False, "n1", "committed"),
+        (1000, False, "n2", "committed"),
+        (1000, False, "", "failed"),
+    ],
 )
-def test_a_trial_waits_for_the_result_of_a_long_sync(monkeypatch, seconds, fails, phase):
+def test_a_trial_waits_for_the_result_of_a_long_sync(monkeypatch, seconds, fails, busy, phase):
+    """``busy`` is the device that keeps using its disk; without one, the sync hangs."""
     new = release("package")
     workloads = database(every=500.0).workloads
     scenario = Scenario(seed=1, sites={"a": 2}, deployments={"db": workloads}, duration=0)
@@ -76,7 +83,14 @@ def test_a_trial_waits_for_the_result_of_a_long_sync(monkeypatch, seconds, fails
     upgrade = builders.upgrade(fleet=fleet.FLEET_NAME, rollout=rollout, releases=(new,))
     start = SimDriver.start
 
+    coordinators = {}
+
     def start_slowly(driver, unit, order):
+        coordinators[driver.coordinator.loop.agent.device.name] = driver.coordinator
+
+        def note_progress():
+            coordinators[busy or "n1"].note_progress(unit)
+
         def end():
             if node.updater.installer.running != new:
                 return
@@ -87,6 +101,8 @@ def test_a_trial_waits_for_the_result_of_a_long_sync(monkeypatch, seconds, fails
 
         if node.updater.installer.running == new and isinstance(order, SendOrder):
             simulation.kernel.after(seconds, end)
+            for delay in range(15, seconds, 15) if busy else [15]:
+                driver.later(delay, note_progress)
         else:
             start(driver, unit, order)
 

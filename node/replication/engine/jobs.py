@@ -189,6 +189,12 @@ class JobRequest(Struct, frozen=True, kw_only=True):
     store: str
     name: str
     job: Job
+    progress_interval: float = 0.0
+    """Seconds between the checks for a `ProgressNotice`; 0 asks for none."""
+
+
+class ProgressNotice(Struct, frozen=True, tag=True):
+    """The job has read or written files in the last `JobRequest.progress_interval`."""
 
 
 class PauseNotice(Struct, frozen=True, tag=True):

@@ -41,13 +41,14 @@ from node.replication.engine import (
     freezer,
     jobs,
     markers,
+    progress,
     regrouping,
     transfer,
 )
 from node.replication.engine.applier import Applier
 from node.replication.engine.copy_store import CopyStore, Growth
 from node.replication.engine.index import CopyIndex
-from node.replication.engine.jobs import JobRequest, JobResult, PauseNotice
+from node.replication.engine.jobs import JobRequest, JobResult, PauseNotice, ProgressNotice
 from node.replication.engine.operations import Operation
 from node.replication.engine.points import exporting, freezing, preparing
 from node.replication.engine.points.store import PointStore
@@ -87,6 +88,7 @@ class JobRunner:
         self, request: JobRequest, store: StoreState, sockets: list[socket.socket], notes: Path
     ) -> None:
         self._job = request.job
+        self._progress_interval = request.progress_interval
         self._store = store
         self._state = store.unit(request.name)
         self._sockets = sockets
@@ -99,7 +101,7 @@ class JobRunner:
             if not isinstance(self._job, jobs.PointsJob | jobs.SpareJob):
                 stack.enter_context(self._state.lock)
             try:
-                result = self._perform()
+                result = self._perform_with_progress()
             except (OSError, EdgeError, sqlite3.Error, OverflowError) as error:
                 result = JobResult(
                     problem=transfer.describe_error(error),
@@ -109,6 +111,12 @@ class JobRunner:
                 )
             self._reply(msgspec.structs.replace(result, snapshot=self._state.copy.store.snapshot))
         _release_free_memory()
+
+    def _perform_with_progress(self) -> JobResult:
+        if not self._progress_interval:
+            return self._perform()
+        with progress.reporting(self._progress_interval, lambda: self._reply(ProgressNotice())):
+            return self._perform()
 
     def _perform(self) -> JobResult:  # noqa: PLR0911 - one for each kind of job
         job = self._job
@@ -252,7 +260,7 @@ class JobRunner:
     def _notify_pause(self, is_paused: bool) -> None:
         self._reply(PauseNotice(is_paused))
 
-    def _reply(self, message: PauseNotice | JobResult) -> None:
+    def _reply(self, message: PauseNotice | ProgressNotice | JobResult) -> None:
         with suppress(OSError):  # the daemon has exited
             self._sockets[0].send(msgspec.msgpack.encode(message))
 
