@@ -160,3 +160,15 @@ def test_drain_moves_the_data_of_a_replica_that_a_later_wave_renames(world, work
     finish(world, ["oven"])
     (new,) = containers(world)
     assert rows <= set(world.nodes[new.node].storage.volumes["shop", "data"].files.rows)
+
+
+@pytest.mark.parametrize("source", ["data", "/srv/data"])
+def test_drain_keeps_a_renamed_replica_whose_data_cannot_move(world, source) -> None:
+    workload = PER_SITE | {"volumes": [f"{source}:/data"], "failover": "none"}
+    supersede(world, [{name: workload} for name in ("ctl", "ctl", "oven")])
+    (old,) = containers(world)
+    if source == "data":
+        for name in sorted({*NORTH} - {old.node}):
+            assert run(world, f"node cordon {name}") == ExitCode.OK
+    assert run(world, f"node drain {old.node} --wait --timeout 60s") == ExitCode.ROLLOUT_FAILED
+    assert containers(world.run_for(30)) == [old]
