@@ -208,17 +208,14 @@ class ConflictResolver(Struct, kw_only=True):
         is_planned = self.snapshot.planned.get(slot) == (owner.device, owner.term)
         changed_at = max(peers[device].since, peers[owner.device].since)
         is_settled = self.now - changed_at >= TAKEOVER_RACE_WINDOW
-        if device == owner.device or is_planned:
+        if device == owner.device or is_planned or not is_settled:
             return []
         if self.snapshot.movable[slot].is_strict:
-            is_gone = is_settled and not self._is_reachable(owner.device)
-            if not (is_gone or self._is_owner_stale(slot, owner.device)):
+            if self._is_reachable(owner.device) and not self._is_owner_stale(slot, owner.device):
                 return []
             self.ownership.follow_lease(slot, device, max(claim.term, self.snapshot.hub_term(slot)))
-        elif is_settled:
-            self.ownership.correct_owner(slot, device)
         else:
-            return []
+            self.ownership.correct_owner(slot, device)
         text = f"replica moved to {self.snapshot.peer_name(device)}, the only device that runs it"
         return [FailoverEvent(kind="moved", subject=slot, text=text)]
 

@@ -254,6 +254,16 @@ def test_stale_owner_of_a_strict_slot_is_replaced_by_the_claimant() -> None:
     assert machine.ownership.owners[SLOT] == ReplicaOwner(device=OTHER, term=2)
 
 
+def test_claim_from_before_a_split_does_not_lower_the_term() -> None:
+    machine = failover()
+    machine.ownership.update_owner(SLOT, HOLDER, 5)
+    seen = view("alive", "alive", gossiped={OTHER: claim(OTHER, 2, running_for=60.0)})
+    returned = replace(seen.peers[OTHER], since=100.0)
+    seen = replace(seen, peers={**seen.peers, OTHER: returned})
+    machine.step(strict(seen, assigned={}, planned={}), 100.1)
+    assert machine.ownership.owners[SLOT] == ReplicaOwner(device=HOLDER, term=5)
+
+
 def test_planned_owner_of_a_strict_slot_is_not_stale() -> None:
     machine = failover()
     machine.ownership.update_owner(SLOT, HOLDER, 5)
