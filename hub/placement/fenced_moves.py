@@ -171,9 +171,8 @@ def _find_waiting(
             is_local = fencing.is_within_upgraded_site(fences, owner.node, node)
             if is_local and _stays_strict(desired, current, slot, current.statuses[owner.node]):
                 continue
-            if why := fencing.fencing_wait_reason(
-                fences, former, owner.node, node, term=owner.term
-            ):
+            why = fencing.fencing_wait_reason(fences, former, owner.node, node, term=owner.term)
+            if why := why or _restored_copy_reason(desired, current, slot, owner.node, node):
                 waiting[slot] = (node, why if former == slot else f"replaces {former}, and {why}")
             elif fencing.may_have_unreported_copy(fences, former, owner.node, node):
                 leases.append(max(fencing.EXTENDED_LEASE_WAIT, lease))
@@ -189,6 +188,35 @@ def _find_waiting(
     arriving = {s: node for s, node in places.items() if s not in owners or owners[s].node != node}
     waiting = colocation.include_colocated_in_fencing(desired.deployments, arriving, waiting)
     return waiting, lease_ends
+
+
+def _restored_copy_reason(
+    desired: DesiredPlacement,
+    current: CurrentPlacement,
+    slot: Slot,
+    before: NodeName,
+    after: NodeName,
+) -> str:
+    """Return why a replica must wait for a site that has rolled a rename back by itself, or "".
+
+    `fencing.fencing_wait_reason` covers the devices that lack the site's newest plan.
+    """
+    holder = current.statuses.get(before)
+    plan = current.plans.get(holder.site) if holder else None
+    spec = target_spec(desired, slot)
+    if not (plan and spec) or plan.site == current.statuses[after].site:
+        return ""
+    names = {slot, *successors.stored_predecessors(slot, spec, desired.history)}
+    names.difference_update(each.slot for each in plan.slots)
+    reasons = (
+        f"waits until {device.name} stops {replica.slot}"
+        for device in current.statuses.values()
+        if device.site == plan.site and not device.is_revoked
+        if fencing.device_has_document(device, plan)
+        for replica in device.replicas
+        if replica.slot in names and replica.state != "waiting"
+    )
+    return min(reasons, default="")
 
 
 def _leaving_strict(

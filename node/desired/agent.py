@@ -60,6 +60,8 @@ class Agent:
     given_up: set[str] = field(default_factory=set)
     """Replicas that an operator removed here, and that the failover loop must still release."""
     image_ids: ImageIdCache = field(init=False)
+    has_uplink: bool = False
+    """Whether the broker is reachable, directly or through a neighbour."""
     is_wiped: bool = False
     """A wiped device ignores all documents, or it would fetch its secrets and replicas again."""
     _offered: frozenset[str] = frozenset()
@@ -270,6 +272,10 @@ class Agent:
             deployments=self.ledger.deployments, device=status, revisions=self.revisions
         )
         return RollbackPolicy(bake=self.rollouts.bake, controls=self.ledger.controls, limits=limits)
+
+    def placement_rules(self) -> PlacementRules:
+        """Return the signed limits, with the current state of failover and rollouts."""
+        return self._rollback_policy().limits
 
     def assigned_revision(self, slot: str) -> int:
         """Return the revision that a replica is assigned to run on this device, or 0."""

@@ -34,7 +34,7 @@ from edge.placement.ports import any_conflict
 from edge.placement.renames import strict_predecessors
 from edge.placement.replica_revisions import is_outgoing
 from edge.trust import Ledger, Refused
-from node.rollout import limits, revision_choice
+from node.rollout import limits, rename_rollback, revision_choice
 from node.rollout.limits import AssignedReplicas, DeviceStatus, PlacementRules, ReplicaOwnership
 from node.rollout.revision_rules import Candidates
 
@@ -81,9 +81,11 @@ def check_assignment(
     if status.is_revoked or not status.is_ready:
         return CheckedAssignment()
     current = {slot: each for slot, each in sorted(places.items()) if _is_still_valid(each, rules)}
+    predecessors = rename_rollback.restored_predecessors(current, status.ownership.reverted, rules)
+    restored = {each.slot: each for each in predecessors}
     if assignment is None:
         kept = {slot: e for slot, e in current.items() if not _is_obsolete_takeover(e, rules)}
-        return CheckedAssignment(current=current, kept=kept)
+        return CheckedAssignment(current=current, kept=kept | restored)
     if assignment.ahead:
         from node.rollout import offline  # noqa: PLC0415 - bundles are rare
 
@@ -99,7 +101,7 @@ def check_assignment(
         for slot, place in kept.items()
         if slot not in status.ownership.failover_replica_ids and not _is_autoscaled(place, rules)
     )
-    return CheckedAssignment(current=current, offers=offers, kept=kept, refused=refused)
+    return CheckedAssignment(current=current, offers=offers, kept=kept | restored, refused=refused)
 
 
 def _is_still_valid(place: ReplicaPlace, rules: PlacementRules) -> bool:

@@ -47,6 +47,7 @@ from node.failover.moving_data import MovingData
 from node.failover.owners import OwnershipTable, ReplicaOwner, SavedFailoverState
 from node.failover.pinning import PinnedReplicas
 from node.failover.power_cuts import PowerCutGuard
+from node.failover.rename_rollback import RenameRollback
 from node.failover.reporting import podman_faults, site_view, unsteady_link
 from node.failover.reporting.events import PeerEventTracker
 from node.failover.reporting.site_view import HeartbeatForwarder, IndirectPeerReportTimer
@@ -158,6 +159,7 @@ class FailoverLoop:
     _moving: MovingData = field(init=False)
     _forwarder: HeartbeatForwarder = field(init=False)
     _detours: IndirectPeerReportTimer = field(init=False)
+    _renames: RenameRollback = field(init=False)
     _successors: SuccessorTracker = field(init=False)
     _faults: GossipPublisher = field(init=False)
     _unsent: list[OutgoingLeaseMessage] = field(default_factory=list)
@@ -206,8 +208,10 @@ class FailoverLoop:
         self._detours = IndirectPeerReportTimer(interval=self.forward_interval)
         self.drained = DrainedReplicas(self.agent, GossipPublisher(self.mesh))
         self._faults = GossipPublisher(self.mesh)
-        leasing = self.failover.leasing
-        self._successors = SuccessorTracker(self.agent, leasing, lambda: self.mesh.view, self.clock)
+        self._renames = RenameRollback(self.agent)
+        self._successors = SuccessorTracker(
+            self.agent, self.failover.leasing, lambda: self.mesh.view, self.clock, self._renames
+        )
         self.agent.serving_predecessors = self._successors.serving_predecessors
         voter.restore_votes(self.store.read_lease_votes(), self.store.survey_ends_at, now)
         self._guarded = GuardedContainers(self.agent, self.leases, self.failover, self.clock)
@@ -302,6 +306,8 @@ class FailoverLoop:
         self._release_replicas(view)
         self._forget_outdated_announcements()
         self.revisions.step(view, now)
+        self._renames.step(self.outcome.leases, now)
+        self.failover.voter.restored = self._renames.admitted_predecessors(self.revisions.records)
         inputs = self._constrained_input(view, now)
         self.failover.ownership.keep_dormant_terms(inputs.movable, self._is_term_needed)
         self._successors.step(inputs.movable, self.on_desired_change)
@@ -353,6 +359,7 @@ class FailoverLoop:
             data_at,
             self._power_cuts.wake_at,
             self._pinned.wake_at,
+            self._renames.wake_at,
             now + IDLE_POLL_INTERVAL,
         )
         return min(each for each in times if each is not None)
@@ -484,6 +491,7 @@ class FailoverLoop:
             admitted=self.revisions.admitted(),
             rolled_back=self.revisions.rolled_back(),
             writers=self.revisions.without_rolled_back(data.writers),
+            reverted=self._renames.reverted,
             others=frozenset(slot for slot, each in owners if each.device not in {"", me}),
             handed_over=data.handed_over.union(
                 self.drained.superseded(self.mesh.view), replaced, self._dormant_duplicates()

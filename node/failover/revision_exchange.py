@@ -153,6 +153,8 @@ class RevisionExchange(Struct):
         gates = self.agent.rollouts.revision_change_conditions()
         if newest and place.version < newest.version and gates.has_revision_failed(newest):
             record = replace(record, failed=newest.version)
+        if place.slot in (self.agent.site_decision.ownership.reverted or ()):
+            record = replace(record, failed=place.version)
         is_update = newest is not None and newest.fallback and 0 < record.revision < place.version
         # The old container serves during the pull, and a standby may not get the image either.
         is_pulling = is_update and not self.agent.has_image_for_replica(place.slot)

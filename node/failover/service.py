@@ -253,6 +253,7 @@ class FailoverService:
 
     def set_uplink_state(self, *, is_connected: bool, is_passed_on: bool) -> None:
         """Record whether the broker is reachable; ``is_passed_on`` means through a proxy."""
+        self.agent.has_uplink = is_connected
         self.mesh.set_hub_connectivity(hub=is_connected, broker=is_connected)
         self._uplink_gossip.publish({USES_HUB_PROXY_GOSSIP_KEY: b"1" if is_passed_on else b""})
 

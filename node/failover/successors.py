@@ -20,6 +20,7 @@ from netmesh.view import MeshView
 from node.desired.agent import Agent
 from node.desired.site_config import MovableReplica
 from node.failover.claims import read_claim
+from node.failover.rename_rollback import RenameRollback
 from node.lease.manager import LeaseManager
 from node.lease.succession import Succession
 
@@ -31,6 +32,7 @@ class SuccessorTracker(Struct):
     leasing: LeaseManager
     view: Callable[[], MeshView]
     clock: Callable[[], float]
+    rollback: RenameRollback
     replaced: frozenset[Slot] = frozenset()
     """The replicas that must stop, or stay stopped, in favour of a successor or predecessor."""
     _withheld: frozenset[Slot] = frozenset()
@@ -43,7 +45,7 @@ class SuccessorTracker(Struct):
         agent = self.agent
         self._record_revisions(movable)
         self.leasing.voter.is_plan_ahead = agent.rollouts.is_ahead
-        self._withheld = frozenset(self._withheld_successors())
+        self._withheld = frozenset(self._withheld_successors()).union(self.rollback.reverted or ())
         local = [e for e in self._revisions if e in agent.assigned or e in self.leasing.holders]
         successors = {slot: [*self._successors(slot, agent.ledger.plan_slots)] for slot in local}
         self.replaced = self._withheld.union(
@@ -90,7 +92,7 @@ class SuccessorTracker(Struct):
         """
         rollouts = self.agent.rollouts
         if not rollouts.is_ahead:
-            return {}
+            return self.rollback.terms
         replicas = (self.agent.replica(each.slot) for each in rollouts.removed)
         return {each.slot: each.term for each in replicas if each and each.is_at_most_once}
 

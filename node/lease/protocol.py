@@ -201,6 +201,8 @@ class Voter(Struct, kw_only=True):
     voters: frozenset[str] = frozenset()
     planned: frozenset[str] | None = None
     """The replicas in the latest site failover plan; None if there is no plan."""
+    restored: frozenset[str] = frozenset()
+    """The predecessors of planned replicas that have failed (`node.failover.rename_rollback`)."""
     is_plan_ahead: bool = False
     """Whether the plan is from an offline bundle, and so omits replicas that a rollout keeps."""
     longest_lease: float = 0.0
@@ -438,6 +440,7 @@ class Voter(Struct, kw_only=True):
         if message.term < term or (message.term == term and last not in {"", device}):
             return "older-term"
         is_planned = self.planned is None or message.slot in self.planned
+        is_planned = is_planned or message.slot in self.restored
         may_continue = is_renewal or self.is_plan_ahead or message.outline is None
         if not is_planned and not (may_continue and (message.term, device) == (term, last)):
             return "not-planned"

@@ -109,6 +109,55 @@ def test_rollback_of_a_rename_runs_one_copy(world, fault):
     assert_one_at_a_time(world.run_for(20), "db.1")
 
 
+def fail_rename_offline(world, old: dict, seconds: float):
+    """Cut site a off as a broken successor starts there; return the old name's new container."""
+    assert deploy(world, {"db": old}, {}) == ExitCode.OK
+    broken = STRICT | NEW_IMAGE | {"env": {"SIM_FAULT": "unhealthy"}, "sites": ["a"]}
+    deploy(world, {"new": broken}, {"rollout": ROLLOUT}, timeout=1)
+    for _ in range(120):
+        if world.run_for(0.5).container_runs[-1].slot == "shop/new.1":
+            break
+    cut(world, ["n1", "n2", "n3"], [network.BROKER], seconds)
+    assert_one_at_a_time(world.run_for(60), "db.1")
+    return world.container_runs[-1]
+
+
+def test_failed_rename_rolls_back_without_the_hub(world):
+    restored = fail_rename_offline(world, STRICT, 90)
+    assert restored.term > world.container_runs[0].term
+    world.nodes[restored.node].restart_daemon()
+    assert_one_at_a_time(world.run_for(150), "db.1")
+    assert restored.is_running
+    assert deploy(world, {"new": STRICT}, {"rollout": ROLLOUT}) == ExitCode.OK
+    assert_one_at_a_time(world, "new.1")
+
+
+def test_successor_is_retried_if_no_hub_confirms_the_rollback(world):
+    restored = fail_rename_offline(world, STRICT, 70)
+    cut(world, [network.HUB], [network.BROKER], 150)
+    assert world.run_for(140).container_runs[-1].slot == "shop/new.1"
+    assert restored.was_stopped
+    assert_one_at_a_time(world.run_for(90), "db.1")
+
+
+def test_name_that_was_restored_without_the_hub_fails_over(world):
+    restored = fail_rename_offline(world, STRICT, 200)
+    cut(world, [restored.node], sorted(world.nodes.keys() - {restored.node}), 60)
+    for seconds in (55, 60, 120):
+        assert_one_at_a_time(world.run_for(seconds), "db.1")
+
+
+@pytest.mark.parametrize("world", [{"a": 3, "b": 3}], indirect=True)
+@pytest.mark.parametrize("name", ["new", "db", "third"])
+def test_other_site_waits_for_a_name_that_was_restored_without_the_hub(world, monkeypatch, name):
+    fail_rename_offline(world, STRICT | {"sites": ["a"]}, 70)
+    monkeypatch.setattr(runtime, "CONTAINER_STOP_SECONDS", (9.0, 9.0))
+    monkeypatch.setattr(runtime, "IMAGE_PULL_SECONDS", (0.1, 0.1))
+    deploy(world, {name: STRICT | {"sites": ["b"]}}, {})
+    assert_one_at_a_time(world.run_for(30), f"{name}.1")
+    assert world.container_runs[-1].node in {"n4", "n5", "n6"}
+
+
 @pytest.mark.parametrize("is_deleted", [True, False])
 def test_owner_that_misses_several_revisions_still_excludes_the_last(world, is_deleted):
     moved = STRICT | on(world, "n2")

@@ -1,0 +1,72 @@
+"""Finds the old name to which a failed rename of a ``strict`` service returns without the hub.
+
+The successor keeps its owner and its failover, but is stopped. That owner runs the predecessor as
+if it had taken it over, so the hub adopts it on its return. `node.failover.rename_rollback` decides
+when. Data and groups follow the site's plan, so their rollback still needs the hub.
+"""
+
+from collections.abc import Container
+
+from edge.model import ReplicaPlace
+from edge.names import deployment_of, parts_of
+from edge.placement.renames import strict_only_in
+from edge.placement.replica_revisions import replica_spec
+from node.rollout.limits import AssignedReplicas, PlacementRules
+
+FIRST_TAKEOVER_TERM = 2
+"""The voters' denials raise this term if the predecessor has had a higher one."""
+
+
+def find_predecessor(slot: str, rules: PlacementRules) -> ReplicaPlace | None:
+    """Return the replica that a rollback would put in the place of a planned one, or None."""
+    planned = rules.device.planned.get(slot)
+    newest = rules.deployments.get(deployment_of(slot))
+    if not (planned and newest and newest.rollout and planned.version == newest.version):
+        return None
+    target = rules.revisions.get((newest.name, newest.fallback))
+    if target is None or newest.rollout.on_failure != "rollback":
+        return None
+    added = strict_only_in(newest, target)
+    removed = strict_only_in(target, newest)
+    name, separator, suffix = parts_of(slot)
+    if [each.name for each in added] != [name] or len(removed) != 1:
+        return None
+    if newest.together or target.together or any(e.run or e.volumes for e in (*added, *removed)):
+        return None
+    former = f"{newest.name}/{removed[0].name}{separator}{suffix}"
+    if former in rules.device.planned or replica_spec(former, 0, {}, target) is None:
+        return None
+    return ReplicaPlace(
+        slot=former,
+        deployment=newest.name,
+        workload=removed[0].name,
+        version=target.version,
+        term=FIRST_TAKEOVER_TERM,
+    )
+
+
+def restorable_predecessors(
+    places: AssignedReplicas, rules: PlacementRules
+) -> dict[str, ReplicaPlace]:
+    """Map each local replica that has failed to its predecessor, if that may run here."""
+    gates = rules.device.rollout_gates
+    if gates.is_ahead:  # see `node.rollout.offline`
+        return {}
+    return {
+        slot: predecessor
+        for slot, place in places.items()
+        if (slot, place.version) in gates.failed_slots and slot not in rules.device.ownership.others
+        if (predecessor := find_predecessor(slot, rules)) and rules.allows(predecessor)
+        if place.version == rules.device.planned[slot].version
+    }
+
+
+def restored_predecessors(
+    places: AssignedReplicas, reverted: Container[str] | None, rules: PlacementRules
+) -> list[ReplicaPlace]:
+    """Return the predecessors to run; ``reverted`` is as in `ReplicaOwnership`."""
+    return [
+        places.get(each.slot, each)
+        for slot, each in restorable_predecessors(places, rules).items()
+        if (each.slot in places if reverted is None else slot in reverted)
+    ]
