@@ -14,7 +14,7 @@ from edge.sim import network
 from edge.sim.device import runtime
 from hub.intake import decision
 from hub.upgrades.inputs import has_short_lease
-from tests.sim.combined import diagnosis
+from tests.sim.combined import diagnosis, edgectl
 from tests.sim.test_commands import CRASH, ROLLOUT, SERVICE, run, world
 
 __all__ = ["world"]
@@ -344,3 +344,24 @@ def test_successor_waits_again_for_a_predecessor_that_has_returned(world):
     deploy(world, new, {}, timeout=20)
     assert_one_at_a_time(world, "db.1")
     assert_one_at_a_time(world.run_for(60), "new.1")
+
+
+@pytest.mark.parametrize(
+    "workloads",
+    [
+        {"store": STRICT | {"command": ["edited"]}, "db": STRICT | {"command": ["other"]}},
+        {"store": SERVICE | {"image": "registry.example/other:1"}},
+    ],
+    ids=["name-reused", "mode-and-image-changed"],
+)
+def test_rename_that_voters_cannot_order_deploys_with_a_warning(world, workloads):
+    assert deploy(world, {"db": STRICT}, {}) == ExitCode.OK
+    Path("shop.toml").write_text(toml.format_manifest({"name": "shop", "workload": workloads}))
+    for command in ("plan shop.toml", "deploy shop.toml --yes"):
+        process = edgectl.Process(world, command, lambda _: None)
+        process.start()
+        process.resume()
+        world.run_for(30)
+        assert process.exit_code == ExitCode.OK
+        lines = process.output.splitlines()
+        assert any(all(word in e for word in ("warning:", "rename", "store")) for e in lines)

@@ -1,10 +1,10 @@
 """Warns of the edits during which a ``strict`` workload may run twice."""
 
 from collections.abc import Iterator, Sequence
-from itertools import product
 
 from edge.ctl.deploy.previews.impact import ImpactInput
 from edge.ctl.deploy.previews.plan import ReplicaChange
+from edge.ctl.deploy.revisions import reused_names
 from edge.placement.renames import strict_predecessors
 from edge.placement.slot_kinds import replica_id_separator
 from edge.site_features import are_transitions_supported
@@ -15,6 +15,7 @@ def overlap_warnings(inputs: ImpactInput, changes: Sequence[ReplicaChange]) -> I
     yield from _mode_warnings(inputs, changes)
     yield from _rename_warnings(inputs, changes)
     yield from _combined_edit_warnings(inputs, changes)
+    yield from _reused_name_warnings(inputs, changes)
 
 
 def _mode_warnings(inputs: ImpactInput, changes: Sequence[ReplicaChange]) -> Iterator[str]:
@@ -43,13 +44,29 @@ def _combined_edit_warnings(inputs: ImpactInput, changes: Sequence[ReplicaChange
     after = {(e.name, replica_id_separator(e)): e for e in inputs.new_workloads.values()}
     running = {each.workload for each in changes if each.before}
     removed = (each for key, each in before.items() if key not in after and each.name in running)
-    added = (each for key, each in after.items() if key not in before)
-    for old, new in product(removed, added):
-        is_alike = old.image.reference == new.image.reference and bool(old.run) == bool(new.run)
-        if is_alike and (old.failover == "strict") != (new.failover == "strict"):
+    added = [each for key, each in after.items() if key not in before]
+    for old in removed:
+        candidates = [each for each in added if bool(each.run) == bool(old.run)]
+        alike = [each for each in candidates if each.image.reference == old.image.reference]
+        is_strict = old.failover == "strict"
+        unordered = (e.name for e in alike or candidates if (e.failover == "strict") != is_strict)
+        if names := join_truncated(sorted(unordered)):
             yield (
-                f"{new.name} may start while the old {old.name} still runs, because only one of"
-                " them is strict. To prevent that, change failover in a deploy of its own"
+                f"{names} may start while the old {old.name} still runs, because they are not both"
+                " strict. If this is a rename, change failover in a deploy of its own"
+            )
+
+
+def _reused_name_warnings(inputs: ImpactInput, changes: Sequence[ReplicaChange]) -> Iterator[str]:
+    if inputs.before is None:
+        return
+    running = {each.workload for each in changes if each.before}
+    for old, names in reused_names.possible_renames(inputs.before, inputs.after).items():
+        if old in running:
+            yield (
+                f"if this renames {old} to {join_truncated(names)}, it can run under both names,"
+                " because a name is reused. In that case, reuse the name in a later deploy, or"
+                f" first run `edgectl stop {inputs.after.name}/{old}`"
             )
 
 

@@ -24,7 +24,11 @@ def unordered_rename_problem(
     ending = (each for each in _changed_programs(newest, after) if each.name in running)
     for old, new in product(ending, _changed_programs(after, newest)):
         is_reused = old.name in after.workloads_by_name or new.name in newest.workloads_by_name
-        if is_reused and _is_same_program(old, replace(new, name=old.name)):
+        if (
+            is_reused
+            and old.failover == "strict"
+            and _is_same_program(old, replace(new, name=old.name))
+        ):
             reused = old.name if old.name in after.workloads_by_name else new.name
             return (
                 f"the strict workload {old.name} is renamed to {new.name} while the name {reused}"
@@ -34,13 +38,42 @@ def unordered_rename_problem(
     return ""
 
 
+def possible_renames(before: Deployment, after: Deployment) -> dict[str, list[str]]:
+    """Map each workload to the new names that it may have, where the deploy reuses a name.
+
+    An edited workload cannot be recognised with certainty, so this justifies only a warning. Two
+    workloads that both stay, or of which only one is strict, count if a setting has moved.
+    """
+    renames: dict[str, list[str]] = {}
+    for old, new in product(_changed_programs(before, after), _changed_programs(after, before)):
+        modes = {old.failover, new.failover}
+        if old.name == new.name or "strict" not in modes or bool(old.run) != bool(new.run):
+            continue
+        reused = (after.workloads_by_name.get(old.name), before.workloads_by_name.get(new.name))
+        namesakes = [each for each in reused if each]
+        passed_on = (_settings(old) & _settings(new)).difference(*map(_settings, namesakes))
+        if (namesakes and passed_on) or (len(namesakes) == 1 and modes == {"strict"}):
+            renames.setdefault(old.name, []).append(new.name)
+    return renames
+
+
+def _settings(workload: Workload) -> set[object]:
+    """Return the settings by which a program may be recognised under another name."""
+    return {
+        workload.image.reference,
+        *filter(None, [workload.command]),
+        *workload.env.items(),
+        *workload.volumes,
+        *workload.ports,
+    }
+
+
 def _changed_programs(revision: Deployment, other: Deployment) -> list[Workload]:
-    """Return the strict workloads that ``other`` lacks, or has with other container settings."""
+    """Return the workloads that ``other`` lacks, or has with other container settings."""
     namesakes = other.workloads_by_name
     return [
         each
         for each in revision.workloads
-        if each.failover == "strict"
         if each.name not in namesakes or not _is_same_program(each, namesakes[each.name])
     ]
 

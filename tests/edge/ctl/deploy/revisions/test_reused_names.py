@@ -56,3 +56,21 @@ def test_rename_and_reuse_in_one_deploy_are_refused_while_the_workload_runs(hist
 )
 def test_other_edits_are_accepted(history: str) -> None:
     assert not is_refused(history)
+
+
+@pytest.mark.parametrize(
+    ("history", "expected"),
+    [
+        ("a1, b3 a2", {"a": ["b"]}),
+        ("a1 b2, b3", {"a": ["b"]}),
+        ("a1 b2, a3 b1", {"a": ["b"]}),
+        ("a1 b2, a3 b4", {}),
+        ("a1, a1 b2", {}),
+        ("a1 b2, b2", {}),
+        ("a1, b2", {}),
+    ],
+)
+def test_edited_workload_may_be_renamed_if_a_name_is_reused(history: str, expected: dict) -> None:
+    texts = history.split(",")
+    assert reused_names.possible_renames(*(revision(e, "strict") for e in texts)) == expected
+    assert not reused_names.possible_renames(*(revision(e, "available") for e in texts))
