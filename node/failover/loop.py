@@ -26,13 +26,7 @@ from node.desired.agent import Agent
 from node.desired.decide import DataDecision, FailoverDecision
 from node.desired.site_config import SiteConfig
 from node.failover import colocation, restarts, takeover_order
-from node.failover.claims import (
-    OWNERSHIP_CLAIM_TOMBSTONE,
-    OwnershipClaim,
-    ReplicaOwnershipAnnouncer,
-    Side,
-    read_claim,
-)
+from node.failover.claims import OWNERSHIP_CLAIM_TOMBSTONE, ReplicaOwnershipAnnouncer, Side
 from node.failover.drains import DrainedReplicas
 from node.failover.guarded_containers import GuardedContainers, InspectContainerCallback
 from node.failover.history import NO_HISTORY
@@ -202,7 +196,7 @@ class FailoverLoop:
         permits = UpdatePermits(me=me, name=self.agent.device.name, started_at=now)
         self.permits = UpdatePermitExchange(agent=self.agent, mesh=self.mesh, permits=permits)
         self._power_cuts = PowerCutGuard(self.agent, self.mesh, self.store, self.failover)
-        self._pinned = PinnedReplicas(self.agent, self.failover)
+        self._pinned = PinnedReplicas(self.agent, self.failover, self.site_config, self.revisions)
         self._moving = MovingData(me=me, gossip=GossipPublisher(self.mesh))
         self._forwarder = HeartbeatForwarder(me=voter.me, interval=self.forward_interval)
         self._detours = IndirectPeerReportTimer(interval=self.forward_interval)
@@ -309,7 +303,7 @@ class FailoverLoop:
         self._renames.step(self.outcome.leases, now)
         self.failover.voter.restored = self._renames.admitted_predecessors(self.revisions.records)
         inputs = self._constrained_input(view, now)
-        self.failover.ownership.keep_dormant_terms(inputs.movable, self._is_term_needed)
+        self._pinned.keep_terms(inputs.movable)
         self._successors.step(inputs.movable, self.on_desired_change)
         outcome = colocation.run_grouped_failover(self.failover, inputs, now)
         self._pinned.step(inputs, now)
@@ -494,7 +488,9 @@ class FailoverLoop:
             reverted=self._renames.reverted,
             others=frozenset(slot for slot, each in owners if each.device not in {"", me}),
             handed_over=data.handed_over.union(
-                self.drained.superseded(self.mesh.view), replaced, self._dormant_duplicates()
+                self.drained.superseded(self.mesh.view),
+                replaced,
+                self._pinned.duplicates(self.mesh.view, outcome.leases),
             ),
         )
         waits = {str(slot): why for slot, why in outcome.waits.items()}
@@ -604,7 +600,8 @@ class FailoverLoop:
                 del self.failover.ownership.versions[Slot(slot)]
 
     def _release_replicas(self, view: MeshView) -> None:
-        takeovers = (*self._obsolete_takeovers(view), *self._unstartable_takeovers(view))
+        obsolete = self._pinned.obsolete_takeovers(view, self.outcome, self._local_replica)
+        takeovers = (*obsolete, *self._unstartable_takeovers(view))
         for slot in (*self.agent.given_up, *takeovers):
             self.failover.release_replica(Slot(slot))
 
@@ -623,56 +620,6 @@ class FailoverLoop:
             replica = agent.replica(slot)
             if replica and replica.waits_for:
                 yield from self.site_config.filter_movable_replicas([slot])
-
-    def _obsolete_takeovers(self, view: MeshView) -> list[Slot]:
-        """Return the replicas that wait for a lease here, but run on a peer without failover.
-
-        That peer no longer renews the lease, so this device would get it and start a second copy.
-        """
-        waiting = self.outcome.waits.keys() - self.outcome.leases.keys()
-        return [
-            slot
-            for slot in sorted(waiting)
-            for device in view.alive_devices
-            if (claim := read_claim(view, device, slot))
-            if self.site_config.has_lease_ended(slot, device, claim.version)
-            or claim.version == self.revisions.pinned.get(slot)
-            if slot not in self.agent.hub_assigned_replica_ids()
-            if not self._local_replica(slot).is_running
-        ]
-
-    def _is_term_needed(self, slot: Slot) -> bool:
-        return slot in self.agent.assigned or self.site_config.has_fixed_replica(slot)
-
-    def _dormant_claims(self) -> dict[Slot, OwnershipClaim]:
-        """Return claims to the local replicas for which an update has switched failover off.
-
-        A standby that missed the update would take over an unclaimed replica. The state
-        ``prepared`` prevents that without contesting the ownership.
-        """
-        return {
-            slot: OwnershipClaim(
-                slot=slot, device=self.failover.me, term=term, version=version, state="prepared"
-            )
-            for slot, term in self.failover.ownership.dormant.items()
-            if (version := self.agent.assigned_revision(slot))
-        }
-
-    def _dormant_duplicates(self) -> Iterator[Slot]:
-        """Yield the local replicas that belong to a neighbour now that failover is off.
-
-        No conflict rule applies to them any more, so the hub may remove them.
-        """
-        view = self.mesh.view
-        for slot, own in self._dormant_claims().items():
-            claims = (read_claim(view, device, slot) for device in view.alive_devices)
-            if any(each and each.term > own.term for each in claims):
-                yield slot
-        for slot in self.outcome.leases:
-            device, _ = self.site_config.planned.get(slot, ("", 0))
-            claim = read_claim(view, device, slot)
-            if claim and self.site_config.has_lease_ended(slot, device, claim.version):
-                yield slot
 
     def _local_replica(self, slot: Slot) -> LocalReplicaState:
         local = self.agent.observed
@@ -720,7 +667,7 @@ class FailoverLoop:
     def _announce(self, view: MeshView, outcome: FailoverOutcome) -> None:
         """Gossip which replicas this device claims, when that changes or a peer comes back."""
         stopping = self._pinned.stopping_claims(outcome.leases)
-        claims = {**stopping, **self._dormant_claims(), **outcome.claims}
+        claims = {**stopping, **self._pinned.dormant_claims(), **outcome.claims}
         for slot, body in self._announcer.claims_to_gossip(view, claims).items():
             if body == OWNERSHIP_CLAIM_TOMBSTONE:
                 self.mesh.withdraw(slot)

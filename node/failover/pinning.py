@@ -1,4 +1,4 @@
-"""Keeps a replica from running twice while an update changes it from ``strict`` to ``none``.
+"""Keeps a replica from running twice while an update changes its failover to ``none``.
 
 Invariant: the ``none`` container runs beside a ``strict`` one only if the other device has
 taken over without hearing of the update, and is out of reach when the ``none`` container starts.
@@ -15,7 +15,7 @@ like one that has failed, and an update to ``none`` is the way to run without a 
 majority, the owner looks dead, so it must take over.
 """
 
-from collections.abc import Container, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 
 from msgspec import Struct
 
@@ -24,8 +24,10 @@ from edge.names import Slot
 from edge.placement.replica_revisions import replica_spec
 from netmesh.view import NEVER_TIMESTAMP, MeshView
 from node.desired.agent import Agent
+from node.desired.site_config import SiteConfig
 from node.failover.claims import OwnershipClaim, read_claim
-from node.failover.models import FailoverInput
+from node.failover.models import FailoverInput, FailoverOutcome, LocalReplicaState
+from node.failover.revision_exchange import RevisionExchange
 from node.failover.state_machine import (
     GOSSIP_PROPAGATION_DELAY,
     STARTUP_WAIT,
@@ -36,14 +38,20 @@ from node.failover.state_machine import (
 
 
 class PinnedReplicas(Struct):
-    """Delays the start of the local replicas whose failover an update has switched off."""
+    """The terms, claims and start delays of replicas whose failover an update has switched off."""
 
     agent: Agent
     failover: FailoverStateMachine
+    site_config: SiteConfig
+    revisions: RevisionExchange
     waits: dict[str, str] = {}
     """Replica ID → why it must not start."""
     wake_at: float | None = None
     _pinned_at: dict[Slot, float] = {}
+
+    def keep_terms(self, movable: Container[Slot]) -> None:
+        """Keep the terms of the replicas that no longer fail over; call it before failover runs."""
+        self.failover.ownership.keep_dormant_terms(movable, self._is_term_needed)
 
     def step(self, inputs: FailoverInput, now: float) -> None:
         """Update `waits` and `wake_at`."""
@@ -81,6 +89,60 @@ class PinnedReplicas(Struct):
             for container in self.agent.observed.containers
             if container.slot == slot and container.is_alive
         }
+
+    def obsolete_takeovers(
+        self,
+        view: MeshView,
+        outcome: FailoverOutcome,
+        local_state: Callable[[Slot], LocalReplicaState],
+    ) -> list[Slot]:
+        """Return the replicas that wait for a lease here, but run on a peer without failover.
+
+        That peer no longer renews the lease, so this device would get it and start a second copy.
+        """
+        waiting = outcome.waits.keys() - outcome.leases.keys()
+        return [
+            slot
+            for slot in sorted(waiting)
+            for device in view.alive_devices
+            if (claim := read_claim(view, device, slot))
+            if self.site_config.has_lease_ended(slot, device, claim.version)
+            or claim.version == self.revisions.pinned.get(slot)
+            if slot not in self.agent.hub_assigned_replica_ids()
+            if not local_state(slot).is_running
+        ]
+
+    def dormant_claims(self) -> dict[Slot, OwnershipClaim]:
+        """Return claims to the local replicas for which an update has switched failover off.
+
+        A standby that missed the update would take over an unclaimed replica. The state
+        ``prepared`` prevents that without contesting the ownership.
+        """
+        return {
+            slot: OwnershipClaim(
+                slot=slot, device=self.failover.me, term=term, version=version, state="prepared"
+            )
+            for slot, term in self.failover.ownership.dormant.items()
+            if (version := self.agent.assigned_revision(slot))
+        }
+
+    def duplicates(self, view: MeshView, leased: Iterable[Slot]) -> Iterator[Slot]:
+        """Yield the local replicas that belong to a neighbour now that failover is off.
+
+        No conflict rule applies to them any more, so the hub may remove them.
+        """
+        for slot, own in self.dormant_claims().items():
+            claims = (read_claim(view, device, slot) for device in view.alive_devices)
+            if any(each and each.term > own.term for each in claims):
+                yield slot
+        for slot in leased:
+            device, _ = self.site_config.planned.get(slot, ("", 0))
+            claim = read_claim(view, device, slot)
+            if claim and self.site_config.has_lease_ended(slot, device, claim.version):
+                yield slot
+
+    def _is_term_needed(self, slot: Slot) -> bool:
+        return slot in self.agent.assigned or self.site_config.has_fixed_replica(slot)
 
     def _strict_holders(self, view: MeshView, slot: Slot, version: int) -> Iterator[str]:
         """Yield the neighbours that run an older revision, unless it is known to have no lease."""
