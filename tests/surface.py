@@ -49,7 +49,6 @@ TYPES = (
     "edge.manifest.drafts.BackupDraft",
     "edge.manifest.drafts.FileDraft",
     "edge.manifest.drafts.LocalFolder",
-    "edge.manifest.drafts.PossibleKeys",
     "edge.manifest.fields.Place",
     "edge.manifest.fields.Source",
     "edge.manifest.swarm.SwarmPlacement",

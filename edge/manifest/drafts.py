@@ -7,7 +7,7 @@ lacks the device names of its waves; `edge.ctl.deploy.revisions.wave_resolution`
 signing.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 import msgspec
@@ -42,14 +42,6 @@ class LocalFolder:
     """Whether every service mounts the folder read-only, so that its volume has no newer data."""
     is_required: bool = False
     """Whether a ``problem`` fails a deploy that would create the volume empty."""
-
-
-class PossibleKeys(msgspec.Struct, frozen=True):
-    """The files of a Compose project that are encrypted only for an ambiguous literal."""
-
-    secrets: frozenset[str]
-    load_plain: Callable[[], "Manifest"]
-    """Loads the project without these secrets. The files may then be part of a folder's image."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -189,7 +181,6 @@ class Manifest:
     """Secret name → value, for secrets in a Compose file; empty for a TOML manifest."""
     optional_secrets: frozenset[str] = field(default=frozenset(), compare=False)
     """The secrets in ``given`` that may be deployed as plain text if they cannot be encrypted."""
-    possible_keys: PossibleKeys | None = field(default=None, compare=False, repr=False)
     swarm: Mapping[str, SwarmPlacement] = field(default_factory=dict, compare=False)
     """Workload name → its placement settings that come from a Swarm stack file."""
     reading: str = field(default="", compare=False)

@@ -150,32 +150,3 @@ def test_verbose_adds_the_build_and_the_notes(shop):
 def test_a_failed_build_prints_its_output(shop):
     (shop.project / "app/Dockerfile").write_text(f"{DOCKERFILE}COPY missing /\n")
     assert "/marker" in shop.deploy(code=1)
-
-
-@pytest.mark.parametrize("padding", [210_000, 300_000])
-def test_a_large_site_with_a_possible_key_deploys_without_secrets(tmp_path_factory, padding):
-    """The smaller site becomes an image only when its script returns to the folder."""
-    project = tmp_path_factory.mktemp("project")
-    (project / "www").mkdir()
-    (project / "www/index.html").write_text(" " * padding)
-    (project / "www/app.js").write_text('STORAGE_KEY = "basket"' + " " * 60_000)
-    with (
-        hubs.site(tmp_path_factory.mktemp("hub")) as site,
-        registries.registry(tmp_path_factory.mktemp("registry")) as registry,
-        fake_devices.device_runner() as devices,
-    ):
-        hub = ("--hub", site.url, "--fingerprint", site.init())
-        site.start()
-        site.edgectl("fleet", "init", "shop", *hub, "--no-passphrase")
-        device = devices.join("n1", site.edgectl("token", "create", "--site", "a").stdout)
-        device.mood = passes
-        device.features = (PACKS_FEATURE,)
-        site.until("it reports", lambda: all(row["address"] for row in site.rows("get", "nodes")))
-        devices.report(*devices.puppets)
-        registry.image("nginx", "1")
-        service = f"image: {registry.name}/nginx:1, volumes: ['./www:/www:ro']"
-        file = project / "compose.yaml"
-        file.write_text(f"services: {{web: {{{service}}}}}")
-        output = site.edgectl("deploy", str(file), "--yes", "--timeout=60s").stderr
-        assert re.search(r"warning: .*/www/app\.js.*n1", output)
-        assert "tutti-folder/www" in output

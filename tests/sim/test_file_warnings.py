@@ -4,7 +4,6 @@ from pathlib import Path
 
 import pytest
 
-from edge.ctl.deploy.fitting import steps
 from edge.ctl.output.exits import ExitCode
 from tests.sim import test_commands
 from tests.sim.test_command_output import last_output
@@ -57,22 +56,3 @@ def test_a_label_of_the_fleet_in_a_command_is_a_warning(world) -> None:
     assert deploy(world, {"web": SERVICE | {"command": ["@{room}", "@{upstream}"]}}) == ExitCode.OK
     assert "@{room}" in warnings(world)
     assert "@{upstream}" not in warnings(world)
-
-
-@pytest.mark.parametrize("world", [{"a": 1}], indirect=True)
-@pytest.mark.parametrize("mode", ["ro", "rw"])
-def test_a_possible_key_is_plain_only_until_it_can_be_encrypted(world, monkeypatch, mode) -> None:
-    def is_exposed(*, is_outdated: bool) -> bool:
-        with monkeypatch.context() as patch:
-            if is_outdated:
-                patch.setattr(steps, "SECRET_FILES_FEATURE", "a-feature-that-no-device-has")
-            assert run(world, "deploy --yes") == ExitCode.OK, last_output(world)
-        return "swordfish" in repr(world.hub.state.ledger.deployments["shop"])
-
-    Path("site").mkdir()
-    Path("site/index.html").write_text('<script>STORAGE_KEY = "swordfish"</script>')
-    write_project(f"volumes: ['./site:/www:{mode}']")
-    assert is_exposed(is_outdated=True)
-    assert "index.html" in warnings(world)
-    assert not is_exposed(is_outdated=False)
-    assert not is_exposed(is_outdated=True)

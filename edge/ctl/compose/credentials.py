@@ -15,7 +15,6 @@ from edge.model import FILE_MAX
 
 MIN_SECRET_CHARS = 6
 """Minimum length of a secret to search for in other text. Shorter ones match by chance."""
-MIN_PIN_CHARS = 4
 MIN_DISTINCTIVE_SECRET_CHARS = 16
 """From this length, a secret counts as found even inside a longer word."""
 WORKING_DIR_VARIABLES = frozenset({"PWD", "OLDPWD"})
@@ -84,8 +83,6 @@ _FILE_WITHOUT_SETTINGS = re.compile(
     r"(?:\.(?:s?css|sass|less|css\.map|svg)|(?:package-lock\.json|pnpm-lock\.yaml|yarn\.lock))$"
 )
 """Names such as ``.fa-key`` or ``path-key`` are selectors and packages in these files."""
-_URL_PARAMETER = re.compile(rf"[?&]{_NAME}=([\w.~%+/-]{{1,200}})")
-_VERSION = re.compile(r"[~^<>=]|\d+\.|npm:")
 _WEB_SCRIPT = re.compile(r"\.(?:[cm]?[jt]s(?:\.map)?|[jt]sx|vue|svelte|html?)$")
 _DEFINITE_KEYWORD = re.compile(
     r"PASS|PW|SECRET|CREDENTIAL|PSK|SALT|PEPPER|AUTH|API|ACCESS|PRIVATE|CRYPT|SIGN|MASTER|JWT|ADMIN"
@@ -103,7 +100,7 @@ _LOOKUP_KEY = re.compile(
 """Matches the names of keys in a map or on a keyboard."""
 _TOKEN_CLASS = re.compile(
     r"(?:comment|constant|delimiter|entity|identifier|invalid|keyword|markup|meta|number|operator"
-    r"|paren|punctuation|regexp|storage|string|support|text|variable)(?:\.|$)|\W+$|.*[{}]"
+    r"|paren|punctuation|regexp|storage|string|support|text|variable)\b|\W+$|.*[{}]"
 )
 """Matches what syntax highlighters and parsers assign to ``token``."""
 _CODE_OR_LABEL = re.compile(
@@ -200,38 +197,24 @@ def contains_credential(text: str, paths: Iterable[str] = ()) -> bool:
 
 
 def find_possible_key(text: str, paths: Iterable[str]) -> str:
-    """Return a name whose literal may be a credential, in a web file that is not secret; or "".
+    """Return a name whose literal may be a credential, in a web script that is not secret; or "".
 
     Nothing shows whether ``STORAGE_KEY = "basket"`` opens a storage account or names a map's entry.
     """
     names = [path.lower() for path in paths]
-    is_small = len(text) <= FILE_MAX
-    is_script = any(map(_WEB_SCRIPT.search, names))
-    is_asset = is_small and any(map(_FILE_WITHOUT_SETTINGS.search, names))
-    if "\0" in text or not (is_script or is_asset):
+    if "\0" in text or not any(map(_WEB_SCRIPT.search, names)):
         return ""
     if not any(map(_SOURCE_FILE.search, names)):
         text = _mapped_sources(text)
     parts = _SOURCE_BREAK.split(_COMMENT.sub("", text))
-    text = "\n".join(filter(_has_keyword, parts))
-    literals = [*_source_literals(text)]
-    if is_asset:  # URLs have no quotes in these files
-        literals += _URL_PARAMETER.findall(text)
-        literals = [(name, value) for name, value in literals if not _VERSION.match(value)]
-    return next((name for name, e in literals if _can_be_key(name, e, is_small=is_small)), "")
-
-
-def _can_be_key(name: str, value: str, *, is_small: bool) -> bool:
-    if not (_has_keyword(name) and _is_credential_setting(name, value)):
-        return False
-    if _CODE_OR_LABEL.match(value) or value.upper() == name:
-        return False
-    if name == "token" and _TOKEN_CLASS.match(value):
-        return False
-    if len(value) >= MIN_SECRET_CHARS:
-        return True
-    is_label = value.isalpha() and (name == "token" or _LOOKUP_KEY.search(_normalized(name)))
-    return is_small and len(value) >= MIN_PIN_CHARS and not is_label
+    for name, value in _source_literals("\n".join(filter(_has_keyword, parts))):
+        if len(value) < MIN_SECRET_CHARS or not _has_keyword(name):
+            continue
+        is_token_class = name == "token" and _TOKEN_CLASS.match(value)
+        is_code = is_token_class or _CODE_OR_LABEL.match(value) or value.upper() == name
+        if not is_code and _is_credential_setting(name, value):
+            return name
+    return ""
 
 
 def _mapped_sources(text: str) -> str:
@@ -242,7 +225,7 @@ def _mapped_sources(text: str) -> str:
 
 
 def _is_ordinary_script_literal(name: str, value: str, *, is_small: bool) -> bool:
-    """Return whether a literal in a web script may be a label, a key's name or a parser's token."""
+    """Return whether a literal in a web script is a label, a key's name or a parser's token."""
     if _CODE_OR_LABEL.match(value) or value.upper() == name:
         return True
     words = _normalized(name)
@@ -252,7 +235,12 @@ def _is_ordinary_script_literal(name: str, value: str, *, is_small: bool) -> boo
         return False
     if is_small and _LIKELY_TOKEN.fullmatch(f"{name}={value}"):
         return False
-    return len(value) < MIN_SECRET_CHARS or not _GENERATED.search(value)
+    if len(value) < MIN_SECRET_CHARS:
+        return True
+    if _GENERATED.search(value):
+        return False
+    # A false match in a script that is too large to be encrypted would fail the deploy.
+    return not is_small or is_lookup_key or bool(_TOKEN_CLASS.match(value))
 
 
 def _has_keyword(text: str) -> bool:

@@ -20,7 +20,6 @@ from edge.envelope import PAYLOAD_MAX
 from edge.errors import ManifestError
 from edge.folders import FolderContents
 from edge.manifest import Draft, Manifest, builds, folder_archives, parser, values
-from edge.manifest.drafts import PossibleKeys
 from edge.manifest.parser import MAX_MANIFEST_BYTES
 from edge.model import FILE_MAX
 from edge.model.folders import FolderEntry
@@ -65,33 +64,15 @@ def _load_with_fallback(
 ) -> tuple[ConversionResult, Manifest]:
     """Load a project. If only a part that 0.2.0 skipped is invalid, skip it with a warning."""
     try:
-        return _load_encrypted(text, file, files, options)
+        return _load(_convert(text, file, files, options), file, files)
     except ManifestError as error:
         for skipped, changes in FALLBACKS.items():
             with suppress(ManifestError):
                 fallback = msgspec.structs.replace(options, **changes)
-                result, parsed = _load_encrypted(text, file, files, fallback)
+                result, parsed = _load(_convert(text, file, files, fallback), file, files)
                 notices = (warning_line(f"skipping {skipped} because of this error: {error}"),)
                 return msgspec.structs.replace(result, notices=notices + result.notices), parsed
         raise
-
-
-def _load_encrypted(
-    text: str, file: str, files: ProjectFiles, options: ComposeOptions
-) -> tuple[ConversionResult, Manifest]:
-    """Load a project with its possible keys encrypted, unless that would cost it a seed."""
-
-    def load_plain() -> tuple[ConversionResult, Manifest]:
-        plain = msgspec.structs.replace(options, encrypts_possible_keys=False)
-        return _load(_convert(text, file, files, plain), file, files)
-
-    try:
-        result, parsed = _load(_convert(text, file, files, options), file, files)
-    except seeding.PossibleKeysError:
-        return load_plain()
-    if names := frozenset(each.name for each in result.secrets if each.is_possible_key):
-        parsed = replace(parsed, possible_keys=PossibleKeys(names, lambda: load_plain()[1]))
-    return result, parsed
 
 
 def _convert(

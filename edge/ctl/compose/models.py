@@ -102,8 +102,6 @@ class SecretSource(msgspec.Struct, frozen=True, kw_only=True):
     at: YamlCursor
     is_optional: bool = False
     """Whether the value may fall back to plain text if a device cannot receive it encrypted."""
-    is_possible_key: bool = False
-    """Whether the file has only an ambiguous literal, which must never prevent a deploy."""
 
 
 class InlineConfig(msgspec.Struct, frozen=True):

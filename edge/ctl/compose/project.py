@@ -118,7 +118,6 @@ def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) 
     services = loaded.services
     folder = posixpath.dirname(request.file)
     has_networks = top.get_or_empty("networks").is_map
-    rules = secret_rules.read_rules(top, folder, (loaded.name, *services))
     project = ComposeProject(
         name=loaded.name,
         folder=folder,
@@ -145,9 +144,7 @@ def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) 
         variables=loaded.variables,
         files=files,
         sources=loaded.sources,
-        secret_rules=msgspec.structs.replace(
-            rules, encrypts_possible_keys=request.options.encrypts_possible_keys
-        ),
+        secret_rules=secret_rules.read_rules(top, folder, (loaded.name, *services)),
     )
     split = [e for e in project.secrets if syntax.to_manifest_name(e) in project.split_secrets]
     is_stack_file = stack_files.is_stack_file(top, services, split)

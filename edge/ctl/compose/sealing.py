@@ -107,41 +107,20 @@ def move_credentials_to_secrets(
     for own in result.values():
         own += [*_command_warnings(own, known, project)]
     for workload, files in plain_files.items():
-        result[workload] = _seal_possible_keys(result[workload], files, names, project)
+        result[workload] += _possible_key_warnings(files)
     return result
 
 
-def _seal_possible_keys(
-    outcomes: list[Translation],
-    files: Sequence[PlaintextEntry],
-    names: set[str],
-    project: ComposeProject,
-) -> list[Translation]:
-    """Encrypt the files with ambiguous literals where that is possible, and warn of the others."""
-    exposed = []
-    for entry in files:
-        if entry.archive and not any(each is entry.archive for each in outcomes):
-            continue  # it has become a volume
-        if not (key := credentials.find_possible_key(entry.text, (entry.target, entry.file))):
-            continue
-        name = _secret_name(entry, names)
-        source = SecretSource(name=name, at=entry.field.at, is_possible_key=True)
-        sealed, obstacle = _seal(outcomes, entry, source, project)
-        if obstacle or not project.secret_rules.encrypts_possible_keys:
-            exposed.append((entry, key))
-            continue
-        names.add(name)
-        notice = f"{key} in {entry.target} may be a key, so the file becomes a secret"
-        advice = project.secret_rules.format_public_advice(entry.file or str(entry.field.value))
-        outcomes = [*sealed, Notice(f"{notice}: {NO_UNDO_RISK}; {advice}", entry.field.at)]
-    if not exposed:
-        return outcomes
-    keys = {str(entry.field.value): key for entry, key in exposed}
-    return [*outcomes, WarningNotice(describe_possible_keys(keys), exposed[0][0].field.at)]
+def _possible_key_warnings(files: Sequence[PlaintextEntry]) -> Iterator[WarningNotice]:
+    names = [credentials.find_possible_key(e.text, (e.target, e.file)) for e in files]
+    doubtful = [(entry, name) for entry, name in zip(files, names, strict=True) if name]
+    if doubtful:
+        keys = {str(entry.field.value): name for entry, name in doubtful}
+        yield WarningNotice(describe_possible_keys(keys), doubtful[0][0].field.at)
 
 
 def describe_possible_keys(keys: Mapping[str, str]) -> str:
-    """Return the warning about possible keys that are not encrypted; ``keys`` is file → name."""
+    """Return the warning about scripts that cannot be classified; ``keys`` is file → name."""
     places = join_truncated([f"{name} in {file}" for file, name in keys.items()])
     return (
         f"possible keys stay {PLAINTEXT_RISK}: {places}; list each file or its folder under"
@@ -311,41 +290,31 @@ def _secret_name(entry: PlaintextEntry, used: set[str]) -> str:
     return next(name for name in numbered if name not in used)
 
 
-def _seal(
-    outcomes: list[Translation],
-    entry: PlaintextEntry,
-    source: SecretSource,
-    project: ComposeProject,
-) -> tuple[list[Translation], str]:
-    """Return a workload's settings with an entry as a secret, and what prevents that, or ""."""
-    at = entry.field.at
-    path = entry.field.path
-    target = entry.target if entry.is_file else f"${entry.target}"
-    others = [e for e in outcomes if not (isinstance(e, ManifestField) and e.path == path)]
-    source = replace(source, file=entry.file, text="" if entry.file else entry.text)
-    sealed = [*others, ManifestField(("secrets", source.name), target, at), source]
-    if entry.content and entry.content.is_executable:
-        # It goes first, so that a config's own mode replaces it.
-        sealed.insert(0, ManifestField(("permissions", target), {"mode": "0755"}, at))
-    obstacle = _obstacle(entry, outcomes) or _template_obstacle(entry, outcomes, project)
-    return sealed, obstacle or _new_rejection(entry, outcomes, sealed, project)
-
-
 def _seal_or_warn(
     outcomes: list[Translation], entry: PlaintextEntry, name: str, project: ComposeProject
 ) -> list[Translation]:
     """Turn one variable or file of a workload into a secret, or add a warning if impossible."""
     at = entry.field.at
+    path = entry.field.path
+    target = entry.target if entry.is_file else f"${entry.target}"
+    others = [e for e in outcomes if not (isinstance(e, ManifestField) and e.path == path)]
     is_listed = _is_listed_as_secret(entry, project)
     is_optional = not (is_listed or (entry.content and entry.content.data))
-    source = SecretSource(name=name, at=at, is_optional=is_optional)
-    sealed, obstacle = _seal(outcomes, entry, source, project)
+    source = SecretSource(name=name, text=entry.text, at=at, is_optional=is_optional)
+    if entry.file:
+        source = replace(source, file=entry.file, text="")
+    sealed = [*others, ManifestField(("secrets", name), target, at), source]
+    if entry.content and entry.content.is_executable:
+        # It goes first, so that a config's own mode replaces it.
+        sealed.insert(0, ManifestField(("permissions", target), {"mode": "0755"}, at))
+    obstacle = _obstacle(entry, outcomes) or _template_obstacle(entry, outcomes, project)
+    obstacle = obstacle or _new_rejection(entry, outcomes, sealed, project)
     if is_listed and obstacle:
         raise at.error(f"cannot encrypt {entry.file or entry.target}: {obstacle}")
     if is_listed:
         return sealed
     if not obstacle:
-        notice = f"{entry.target} seems to hold a credential, so it becomes a secret"
+        notice = f"{target} seems to hold a credential, so it becomes a secret"
         return [*sealed, Notice(f"{notice}: {NO_UNDO_RISK}", at)] if entry.is_file else sealed
     if entry.archive:
         return _without_folder(outcomes, entry.archive, f"{entry.file} looks secret: {obstacle}")

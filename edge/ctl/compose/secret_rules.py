@@ -23,7 +23,6 @@ class SecretRules(msgspec.Struct, frozen=True, kw_only=True):
     secret: Mapping[str, YamlCursor] = {}
     public_words: frozenset[str] = frozenset()
     """The names of the project and its services, which the whole fleet can read."""
-    encrypts_possible_keys: bool = True
 
     def is_secret_name(self, name: str) -> bool | None:
         """Return whether a variable or inline config is listed as secret; None if unlisted."""

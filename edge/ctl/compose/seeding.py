@@ -60,16 +60,10 @@ class _Candidate(Struct, frozen=True, kw_only=True):
     """Secret name → path in the folder."""
     possible_keys: Mapping[str, str]
     """Unencrypted script → a name in it whose value may be a credential."""
-    ambiguous_paths: frozenset[str]
-    """The paths in `secrets` that have only such a name."""
 
 
 class _UnencryptableError(OSError):
     """A file looks secret, but cannot become a secret."""
-
-
-class PossibleKeysError(Exception):
-    """A seed cannot be sent, perhaps only because files with possible keys are encrypted."""
 
 
 def without_seeds(result: ConversionResult) -> ConversionResult:
@@ -128,8 +122,6 @@ def choose_seeds(
                 warning = describe_possible_keys(each.possible_keys)
                 notices.append(warning_line(f"{node.file}:{node.line}: {warning}"))
             continue
-        if each.ambiguous_paths or any(secret.is_possible_key for secret in secrets):
-            raise PossibleKeysError(problem)
         is_required = own.is_required or problem != TOO_MANY_SECRETS
         if each.secrets:
             problem += f"; {rules.format_public_advice(own.path)}"
@@ -177,21 +169,16 @@ def _candidate(
     """Choose the files to encrypt; raise `OSError` if one cannot be encrypted."""
     secrets = {}
     possible_keys = {}
-    ambiguous_paths = set()
     entries = []
     for entry in folder.entries:
         path = posixpath.join(rules.folder, source, entry.path)
         listed = rules.is_secret_path(path)
-        can_encrypt = len(entry.content) <= FILE_MAX and entry.path.isprintable()
         if listed is False or not entry.content or not (listed or _holds_credential(entry, known)):
-            key = credentials.find_possible_key(entry.text, [entry.path]) if listed is None else ""
-            if not (key and can_encrypt and rules.encrypts_possible_keys):
-                entries.append(entry)
-                if key:
-                    possible_keys[posixpath.join(source, entry.path)] = key
-                continue
-            ambiguous_paths.add(entry.path)
-        if not can_encrypt:
+            entries.append(entry)
+            if listed is None and (key := credentials.find_possible_key(entry.text, [entry.path])):
+                possible_keys[posixpath.join(source, entry.path)] = key
+            continue
+        if len(entry.content) > FILE_MAX or not entry.path.isprintable():
             limit = f"at most {FILE_MAX // KIB}KiB, with a printable name"
             if listed:
                 raise OSError(f"{entry.path!r} cannot be encrypted ({limit})")
@@ -210,7 +197,6 @@ def _candidate(
         is_empty=not entries,
         secrets=secrets,
         possible_keys=possible_keys,
-        ambiguous_paths=frozenset(ambiguous_paths),
     )
 
 
@@ -279,11 +265,4 @@ def _obstacle(content: dict[str, object], room: int) -> str:
 
 def _secret_sources(seed: _Candidate, folder: str, at: YamlCursor) -> Iterator[SecretSource]:
     for name, path in seed.secrets.items():
-        is_ambiguous = path in seed.ambiguous_paths
-        yield SecretSource(
-            name=name,
-            file=posixpath.join(folder, path),
-            at=at,
-            is_optional=not is_ambiguous,
-            is_possible_key=is_ambiguous,
-        )
+        yield SecretSource(name=name, file=posixpath.join(folder, path), at=at, is_optional=True)

@@ -33,8 +33,6 @@ class ComposeOptions(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the file's images replace those that deploy keys released."""
     is_discovered: bool = False
     """Whether the override file and the ``COMPOSE_*`` variables have been applied."""
-    encrypts_possible_keys: bool = True
-    """Whether to encrypt the files in which `credentials.find_possible_key` finds a name."""
     is_confined: bool = False
     """Whether to refuse env files and Compose files outside the main file's folder."""
     skips_outside_files: bool = False

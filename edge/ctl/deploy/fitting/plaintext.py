@@ -23,8 +23,6 @@ from edge.placement import Held, NodeView
 from edge.secrets import secret_files, secret_values
 from edge.util.text_utils import join_truncated
 
-EXPOSED = "in plain text, readable by every operator and in hub backups"
-
 
 class DeployContent(Struct, frozen=True, kw_only=True):
     """The workloads and secret values of a deploy, before or after the plain-text fallback."""
@@ -67,41 +65,13 @@ def fall_back_to_plaintext_secrets(
         chosen = sealed
         if names and (obstacle := _obstacle(hosts[sealed.name], targets)):
             chosen = unsealed
+            exposed = "in plain text, readable by every operator and in hub backups"
             listed = _listed(sealed, names)
-            warnings.append(f"{sealed.name}: signing {listed} {EXPOSED}: {obstacle}")
+            warnings.append(f"{sealed.name}: signing {listed} {exposed}: {obstacle}")
         workloads.append(chosen)
         warnings += _risks(chosen, optional, earlier.get(sealed.name), targets)
     result = replace(content, workloads=tuple(workloads))
     return result, tuple(f"warning: {each}" for each in warnings)
-
-
-def possible_keys_warning(
-    content: DeployContent, names: frozenset[str], before: Deployment | None, targets: SecretSupport
-) -> str:
-    """Return a warning if the files with possible keys must stay in plain text, or ""."""
-    users = [each for each in content.workloads if not names.isdisjoint(each.secrets)]
-    paths = {path for each in users for name, path in each.secrets.items() if name in names}
-    if before and any(paths.intersection(each.secrets.values()) for each in before.workloads):
-        return ""
-    bare = (_without_secrets(e, names | content.optional_secrets) for e in content.workloads)
-    hosts = _hosts(replace(content, workloads=tuple(bare)), targets)
-    if not (obstacle := _obstacle({host for e in users for host in hosts[e.name]}, targets)):
-        return ""
-    return (
-        f"warning: signing possible keys in {join_truncated(sorted(paths))} {EXPOSED}: {obstacle}"
-    )
-
-
-def with_files_of(workload: Workload, template: Workload) -> Workload:
-    """Return a workload with the files, folders and secrets of another form of it."""
-    return replace(
-        workload,
-        files=template.files,
-        mounts=template.mounts,
-        seeds=template.seeds,
-        secrets=template.secrets,
-        permissions=template.permissions,
-    )
 
 
 def _without_undeliverable_seeds(

@@ -6,7 +6,6 @@ notices. It neither prints nor signs.
 
 from collections.abc import Callable
 from functools import cache, partial
-from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
@@ -29,9 +28,6 @@ from edge.names import workload_of
 from edge.secrets.secret_files import SECRET_FILES_FEATURE
 from edge.util.text_utils import join_truncated
 from edge.util.units import DAY
-
-if TYPE_CHECKING:
-    from edge.ctl.deploy.fitting.plaintext import DeployContent, SecretSupport
 
 FLEET_ID_LENGTH = 12
 
@@ -123,44 +119,6 @@ def fall_back_to_plaintext(request: DeployRequest, fleet: Fleet) -> StepResult:
         return request, ()
     from edge.ctl.deploy.fitting import plaintext  # only for some Compose files
 
-    before = fleet.snapshot.deployments().get(request.name)
-    sealed, targets = _plaintext_inputs(request, fleet)
-    chosen, warnings = plaintext.fall_back_to_plaintext_secrets(sealed, before, targets)
-    request = replace(request, workloads=chosen.workloads, local_folders=chosen.local_folders)
-    return request, [DeployNotice(each) for each in warnings]
-
-
-def fit_possible_keys(request: DeployRequest, fleet: Fleet) -> StepResult:
-    """Send the files with ambiguous literals as plain text if a device cannot decrypt them."""
-    if (keys := request.possible_keys) is None:
-        return request, ()
-    from edge.ctl.deploy.fitting import plaintext  # only for some Compose files
-
-    before = fleet.snapshot.deployments().get(request.name)
-    sealed, targets = _plaintext_inputs(request, fleet)
-    if not (warning := plaintext.possible_keys_warning(sealed, keys.secrets, before, targets)):
-        return request, ()
-    plain = keys.load_plain()
-    if plain.folder_layers and request.image_lookup:
-        request.image_lookup.add_folders(plain)
-        request = replace(request, uploader=request.image_lookup.uploader)
-    templates = {each.name: each.template for each in plain.workloads}
-    workloads = tuple(plaintext.with_files_of(e, templates[e.name]) for e in request.workloads)
-    request = replace(
-        request,
-        workloads=workloads,
-        given=plain.given,
-        local_folders=plain.local_folders,
-        possible_keys=None,
-    )
-    return request, [DeployNotice(warning)]
-
-
-def _plaintext_inputs(
-    request: DeployRequest, fleet: Fleet
-) -> "tuple[DeployContent, SecretSupport]":
-    from edge.ctl.deploy.fitting import plaintext  # only for some Compose files
-
     rows = request.expected_status(fleet.snapshot)
     before = fleet.snapshot.deployments().get(request.name)
     scope = handover.target_scope_name(fleet, request.name)
@@ -187,7 +145,9 @@ def _plaintext_inputs(
         optional_secrets=request.optional_secrets,
         local_folders=request.local_folders,
     )
-    return sealed, targets
+    chosen, warnings = plaintext.fall_back_to_plaintext_secrets(sealed, before, targets)
+    request = replace(request, workloads=chosen.workloads, local_folders=chosen.local_folders)
+    return request, [DeployNotice(each) for each in warnings]
 
 
 def record_reading(request: DeployRequest, fleet: Fleet) -> StepResult:
@@ -228,7 +188,6 @@ STEPS: tuple[Callable[[DeployRequest, Fleet], StepResult], ...] = (
     add_backup_fleet_id,
     keep_released_images,  # later steps depend on the images
     check_unverified_scope,
-    fit_possible_keys,  # replaces the mounts, which later steps change
     fit_compose_defaults,  # settles the placement, and so the devices that later steps consider
     check_running_values,
     old_machines.drop_large_folders,  # the downgrade cannot convert them

@@ -145,16 +145,6 @@ class ManifestImages:
         self.declared_volumes = self._read_volumes(workloads, logins)
         return self._with_image_defaults(self._with_exposed(workloads, logins), logins)
 
-    def add_folders(self, parsed: Manifest) -> None:
-        """Let `uploader` also provide the large folders of another form of the manifest."""
-        from edge.ctl.build import local_images, resolution, upload  # most deploys need none
-
-        if self.uploader is None:
-            builder = resolution.ImageBuilder(self._fleet, self._manifest, (), {})
-            self.uploader = upload.ImageUploader(self._fleet, builder, self._resolver, {})
-        for image_id, (config, tar) in parsed.folder_layers.items():
-            self.uploader.local_images[image_id] = local_images.from_memory(config, tar)
-
     def with_released_defaults(self, workload: Workload) -> Workload:
         """Return a workload with the health check and command of its released image.
 

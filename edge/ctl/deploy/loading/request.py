@@ -18,7 +18,7 @@ from edge.ctl.fleet.snapshot import FleetStatus, Snapshot
 from edge.documents import Deployment, ImageOrigin
 from edge.errors import EdgeError, ManifestError, TrustError
 from edge.manifest import Manifest
-from edge.manifest.drafts import LocalFolder, PossibleKeys
+from edge.manifest.drafts import LocalFolder
 from edge.manifest.swarm import SwarmPlacement
 from edge.model import Workload
 from edge.rollout.shapes import Rollout
@@ -53,7 +53,6 @@ class DeployRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Provides the manifest's images that the hub must store."""
     optional_secrets: frozenset[str] = frozenset()
     """Auto-detected secrets that may fall back to plain text if they cannot be encrypted."""
-    possible_keys: PossibleKeys | None = None
     local_folders: Mapping[str, LocalFolder] = {}
     """Volume name → the local folder that it is meant to start with."""
     project_folder: str = ""
@@ -153,7 +152,6 @@ def build_request(
         origins=origins.manifest_origins(parsed, workloads),
         given=parsed.given,
         optional_secrets=parsed.optional_secrets,
-        possible_keys=parsed.possible_keys,
         local_folders=parsed.local_folders,
         project_folder=os.path.dirname(parsed.file),  # noqa: PTH120 - "" for the current folder
         swarm=parsed.swarm,

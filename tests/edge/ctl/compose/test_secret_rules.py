@@ -33,7 +33,7 @@ def test_a_web_site_arrives(load, mode):
         "app.js": script + PADDING,
         "mqtt.js": 'MQTT_STORAGE_KEY = "connections"; a = {wifiLabelKey: "wireless"}' + PADDING,
         "app.js.map": json.dumps({"sourcesContent": ["rowKey = row.name", None]}),
-        "ui.js": 'UP_KEY = "Up"; a = {sortKey: "name", token: "keyword"}',
+        "ui.js": 'STORAGE_KEY = "basket"; a = {sortKey: "surname", token: "keyword"}',
         "de.json": '{"Password:": "Passwort:"}',
         "package-lock.json": '{"sort-key": "^1.0.0"}',
     }
@@ -55,12 +55,6 @@ def test_credentials_among_web_files_are_found(load, mode):
         "h.js": 'const MQTT_KEY = "swordfish";',
         "i.ts": 'export default { weatherKey: "swordfish" }',
         "j.html": '<script>token = "swordfish"</script>',
-        "k.js": 'STORAGE_KEY = "swordfish"',
-        "l.js": 'doorKey = "4711"',
-        "m.js": 'token = "support-desk"',
-        "n.svg": '<svg><script>apiKey = "swordfish"</script></svg>',
-        "o.css": "@import url(https://example.org/a.css?token=swordfish&v=1);",
-        "p.css": "@import url(https://example.org/a.css?token=swordfish);",
     }
     assert {each.decode() for each in load(files, mode).given.values()} == {*files.values()}
 
@@ -96,7 +90,7 @@ def test_a_secret_entry_that_cannot_be_honoured_is_an_error(load, entry):
 
 
 @MODES
-@pytest.mark.parametrize(("name", "padding"), [("STORAGE_KEY", 70_000), ("weatherKey", 300_000)])
+@pytest.mark.parametrize(("name", "padding"), [("STORAGE_KEY", 0), ("weatherKey", 300_000)])
 def test_a_possible_key_gets_a_warning_until_its_file_is_listed(load, mode, name, padding):
     files = {"app.js": f'{name} = "swordfish"' + " " * padding, "lib.js": 'token = "keyword"'}
     parsed = load(files, mode)
@@ -106,13 +100,3 @@ def test_a_possible_key_gets_a_warning_until_its_file_is_listed(load, mode, name
     assert "lib.js" not in warning
     assert not parsed.given
     assert warning not in load(files, mode, public=["site/app.js"]).notices
-
-
-@MODES
-@pytest.mark.slow
-def test_too_many_possible_keys_displace_neither_a_password_nor_the_folder(load, mode):
-    files = {f"{number}.js": 'weatherKey = "swordfish"' for number in range(65)}
-    parsed = load(files | {"z.conf": "password=abc", "index.html": PADDING}, mode)
-    assert b"password=abc" in parsed.given.values()
-    assert parsed.folder_layers
-    assert any(e.startswith("warning") and "weatherKey" in e for e in parsed.notices)
