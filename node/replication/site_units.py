@@ -146,7 +146,11 @@ def _removed_without_data(
 def _outgoing_units(
     replicas: ReplicaSpecs, deployments: Mapping[str, Deployment], running: list[UnitSpec]
 ) -> list[UnitSpec]:
-    """Return the units that a rollout removes, which run beside the new revision until it ends."""
+    """Return the units that a rollout removes, which run beside the new revision until it ends.
+
+    A replica that was replicated only through its group or a shared volume forms no unit. It would
+    take over the record of the workloads that stay.
+    """
     removed: dict[tuple[str, int], list[str]] = {}
     for slot, (revision, workload) in replicas.items():
         current = deployments.get(revision.name)
@@ -156,8 +160,10 @@ def _outgoing_units(
     outgoing: list[UnitSpec] = []
     for slots in reversed(removed.values()):
         revision, _ = replicas[slots[0]]
-        specs = units.replicated_units({revision.name: revision}, slots)
-        outgoing += [each for each in specs if not _overlaps(each.unit, running + outgoing)]
+        for spec in units.replicated_units({revision.name: revision}, slots):
+            is_replicated = any(each.replication for each in spec.workloads.values())
+            if is_replicated and not _overlaps(spec.unit, running + outgoing):
+                outgoing.append(spec)
     return outgoing
 
 
