@@ -12,7 +12,7 @@ from tests.sim.combined import effects
 from tests.sim.combined.continuity import QUIET_SECONDS
 from tests.sim.combined.edgectl import Process
 from tests.sim.combined.effects import REPORT_DELAY
-from tests.sim.combined.facts import Facts, is_bad
+from tests.sim.combined.facts import Facts, is_bad, signed_at
 from tests.sim.combined.failures import Rule
 from tests.sim.combined.script import Step, Wait
 from tests.sim.combined.stop_log import StopPeriod
@@ -129,9 +129,10 @@ def _disruptions_elsewhere(
         return
     for run in runs:
         workload = facts.workload(run)
-        history = facts.history(deployment_of(run.slot))
+        history = [e for e in facts.history(deployment_of(run.slot)) if signed_at(e) <= at]
+        is_staged = any(each.fallback for each in history[-1:])
         is_timed = workload.hours or (workload.run and workload.run.at) or is_bad(workload)
-        if is_timed or history[-1].fallback or facts.devices[run.node].site == period.stop.site:
+        if is_timed or is_staged or facts.devices[run.node].site == period.stop.site:
             continue  # a rollout may go on because it no longer waits for the stopped site
         if any(at < each < at + REPORT_DELAY for each in (run.began_at, run.ended_at or 0.0)):
             yield f"{Rule.DISRUPTION}: the stop of {period.stop.site} touched {run.slot}"
