@@ -14,6 +14,7 @@ from hub.placement.inputs import (
     CurrentPlacement,
     DesiredPlacement,
     PreviousPlacements,
+    ReplicaOwner,
     ReplicaOwners,
     target_spec,
 )
@@ -168,11 +169,10 @@ def _find_waiting(
         awaited |= _predecessor_leases(desired, current, owners, slot, node) if is_new else {}
         for former, lease in awaited.items():
             owner = owners[former]
-            is_local = fencing.is_within_upgraded_site(fences, owner.node, node)
-            if is_local and _stays_strict(desired, current, slot, current.statuses[owner.node]):
-                continue
             why = fencing.fencing_wait_reason(fences, former, owner.node, node, term=owner.term)
-            if why := why or _restored_copy_reason(desired, current, slot, owner.node, node):
+            if why and _has_failed(desired, fences, slot, owner, node):
+                leases.append(lease)
+            elif why := why or _restored_copy_reason(desired, current, slot, owner.node, node):
                 waiting[slot] = (node, why if former == slot else f"replaces {former}, and {why}")
             elif fencing.may_have_unreported_copy(fences, former, owner.node, node):
                 leases.append(max(fencing.EXTENDED_LEASE_WAIT, lease))
@@ -188,6 +188,26 @@ def _find_waiting(
     arriving = {s: node for s, node in places.items() if s not in owners or owners[s].node != node}
     waiting = colocation.include_colocated_in_fencing(desired.deployments, arriving, waiting)
     return waiting, lease_ends
+
+
+def _has_failed(
+    desired: DesiredPlacement,
+    fences: fencing.FencingInput,
+    slot: Slot,
+    owner: ReplicaOwner,
+    node: NodeName,
+) -> bool:
+    """Return whether a move waits only for a lost device from which the replica could fail over."""
+    if not fencing.is_within_upgraded_site(fences, owner.node, node):
+        return False
+    others = fencing.without_lost_owner(fences, slot, owner.node)
+    if others is None:
+        return False
+    if fencing.fencing_wait_reason(others, slot, owner.node, node, term=owner.term):
+        return False
+    versions = (each.version for each in fences.statuses[owner.node].replicas if each.slot == slot)
+    specs = (_stored_spec(desired, slot, version) for version in versions)
+    return all(each and each[1].failover != "none" for each in specs)
 
 
 def _restored_copy_reason(
@@ -266,7 +286,7 @@ def _own_lease(
     slot: Slot,
     node: NodeName,
 ) -> dict[Slot, float]:
-    """Return the lease length of an arriving replica's old copy, if that may be ``strict``."""
+    """Return the lease length of an arriving replica's old copy, if the hub must wait for it."""
     if not _is_moving(owners, slot, node):
         return {}
     specs = [moves.find_replica_spec(e, slot) for e in (desired.deployments, desired.previous)]
@@ -275,7 +295,12 @@ def _own_lease(
         versions += [e.version for e in holder.assigned_replicas(current.last) if e.slot == slot]
         specs += [_stored_spec(desired, slot, version) for version in versions]
     strict = [each[1].lease for each in specs if each and each[1].failover == "strict"]
-    return {slot: max(strict)} if strict else {}
+    if not strict:
+        return {}
+    is_local = fencing.is_within_upgraded_site(_fencing_input(current), owners[slot].node, node)
+    if holder and is_local and _stays_strict(desired, current, slot, holder):
+        return {}
+    return {slot: max(strict)}
 
 
 def _predecessor_leases(

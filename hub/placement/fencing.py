@@ -15,6 +15,9 @@ A revoked device confirms nothing. The voters ignore it, which stops its replica
 ends. A move to another site waits for that, including the longest extension for a restart. It
 waits as long for a replaced device, and for one that the voters have lost.
 
+A move that changes the mode within an upgraded site waits one lease for a previous device that the
+voters have lost. They no longer renew that lease, because their plan omits the replica.
+
 Nor does a move within a site wait for an unreachable device that has lost the replica in a
 failover. Its last report is out of date, and it cannot run the replica without the site's lease.
 A lease at one site excludes nothing at another, so a move between sites does wait for it.
@@ -23,6 +26,7 @@ A lease at one site excludes nothing at another, so a move between sites does wa
 from collections.abc import Iterable, Iterator, Mapping
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from edge.documents import Assignment, Document, Plan, Report, Voters
 from edge.model import ReplicaStatus
@@ -124,6 +128,16 @@ def is_within_upgraded_site(inputs: FencingInput, before: NodeName, after: NodeN
     if holder is None or holder.site != inputs.statuses[after].site:
         return False
     return has_transitions(inputs.plans.get(holder.site))
+
+
+def without_lost_owner(inputs: FencingInput, slot: Slot, owner: NodeName) -> FencingInput | None:
+    """Return the input without a replica's previous device, or None if it may renew its lease."""
+    holder = inputs.statuses[owner]
+    if holder.is_revoked or not _is_lost(inputs, holder):
+        return None
+    if _voters_problem(inputs, slot, holder.site):
+        return None
+    return replace(inputs, statuses={k: v for k, v in inputs.statuses.items() if k != owner})
 
 
 def former_owners(inputs: FencingInput, places: Mapping[Slot, NodeName]) -> Iterator[FormerOwner]:

@@ -23,6 +23,7 @@ from edge.placement.replica_revisions import (
 )
 from edge.trust import Ledger
 from netmesh.view import SiteMemberEntry, SiteMemberList
+from node.desired import joining_members
 from node.rollout import inferred_revisions
 from node.rollout.revision_rules import DeploymentsByRevision
 
@@ -246,9 +247,16 @@ class SiteConfig(Struct, kw_only=True):
             joined = {*requested, *self._co_located(requested)}
             self._load(joined)
             entries = ((Slot(slot), self._known[slot]) for slot in sorted(joined))
-            self._movable = {slot: each for slot, each in entries if each is not None}
+            self._movable = {slot: e for slot, e in entries if e and not self._is_withheld(e)}
             self._asked = requested
         return self._movable
+
+    def _is_withheld(self, replica: MovableReplica) -> bool:
+        if not replica.co_located or self.running().get(replica.slot, 0) >= replica.version:
+            return False
+        return joining_members.is_withheld(
+            replica.slot, replica.version, replica.placement_request, self.ledger, self.revisions()
+        )
 
     def planned_owners(self, tracked: Collection[Slot]) -> Mapping[Slot, tuple[str, int]]:
         """Return `planned`, with term 0 for each ``strict`` replica that may run without a lease.

@@ -4,6 +4,7 @@ import pytest
 
 from edge.ctl.output.exits import ExitCode
 from edge.sim.simulation import Simulation
+from tests.sim.enumeration import cases, transitions
 from tests.sim.test_commands import CRASH, ROLLOUT, SERVICE, deploy, run, world
 
 __all__ = ["world"]
@@ -89,3 +90,13 @@ def test_job_that_rolls_back_alone_in_a_strict_group_starts_once(world) -> None:
     world.run(121).nodes[second].cut_power()
     assert running_nodes(world.run(170)) == {first}
     assert [each.version for each in world.container_runs if each.attempt] == [2, 1]
+
+
+@pytest.mark.parametrize(("mode", "starts"), [("none", False), ("available", True)])
+def test_move_from_a_silent_device_starts_only_if_it_could_fail_over(mode, starts) -> None:
+    before = transitions.deploy(db=transitions.OLD | transitions.BACK | {"failover": mode})
+    after = transitions.deploy(db=transitions.OLD | transitions.FRONT | transitions.STRICT)
+    with cases.settled(transitions.Transition((before,), ())) as played:
+        played.simulation.nodes["n1"].kill_daemon()
+        played.perform(after)
+        assert (running_nodes(played.simulation.run_for(40)) != {"n1"}) == starts

@@ -61,6 +61,8 @@ WEB = service("web")
 JOB = {key: service("job")[key] for key in ("image", "env")} | {"run": {"retries": 1}}
 STRICT = {"failover": "strict"}
 PINNED = {"failover": "none"}
+BACK = {"require": {"role": "back"}}
+FRONT = {"require": {"role": "front"}}
 PER_SITE = {"every": "site"}
 SECRET = {"secrets": {"token": "$TOKEN"}}
 VOLUME = {"volumes": ["data:/data"]}
@@ -116,6 +118,9 @@ TRANSITIONS = {
         deploy(db=OLD | STRICT, web=WEB | STRICT),
         deploy(ROLLING, GROUP, db=OLD | STRICT, web=WEB | STRICT),
     ),
+    "together-on-leaves-strict": _change(
+        deploy(db=OLD | STRICT | BACK, web=WEB | FRONT), deploy(GROUP, db=OLD, web=WEB | FRONT)
+    ),
     "together-off": _change(deploy(GROUP, db=OLD | DATA, web=WEB), deploy(db=NEW | DATA, web=WEB)),
     "join-data": _change(deploy(db=DATABASE, queue=QUEUE), deploy(GROUP, db=DATABASE, queue=QUEUE)),
     "join-rename-data": _change(
@@ -131,10 +136,9 @@ TRANSITIONS = {
     "replicate-off": _change(deploy(db=OLD | DATA), deploy(db=OLD | VOLUME | PINNED)),
     "add-workload": _change(deploy(GROUP, db=OLD), deploy(ROLLING, GROUP, db=OLD, web=WEB)),
     "remove-workload": _change(deploy(GROUP, db=OLD, web=WEB), deploy(ROLLING, GROUP, db=OLD)),
-    "constraint": _change(
-        deploy(db=OLD | STRICT | {"require": {"role": "back"}}),
-        deploy(db=OLD | STRICT | {"require": {"role": "front"}}),
-    ),
+    "constraint": _change(deploy(db=OLD | STRICT | BACK), deploy(db=OLD | STRICT | FRONT)),
+    "constraint-leaves-strict": _change(deploy(db=OLD | STRICT | BACK), deploy(db=OLD | FRONT)),
+    "constraint-becomes-strict": _change(deploy(db=OLD | BACK), deploy(db=OLD | STRICT | FRONT)),
     "port-and-volume": _change(deploy(db=OLD), deploy(db=OLD | VOLUME | {"ports": ["8080:80"]})),
     "volume-to-sibling": _change(
         deploy(GROUP, db=OLD | DATA, web=WEB), deploy(ROLLING, GROUP, db=NEW, web=WEB | DATA)

@@ -1,0 +1,34 @@
+"""Keeps a replica out of a new group while its ``strict`` container may still run elsewhere.
+
+If an update moves a replica and ends its ``strict`` mode, no lease orders the two containers. The
+hub then leaves the replica unassigned until the old one has stopped (`hub.placement.fencing`).
+Without this rule, the rest of the group would start the replica, or follow it to its old device.
+"""
+
+from edge import site_features
+from edge.names import Slot, deployment_of
+from edge.placement import Ask, colocation
+from edge.placement.replica_revisions import RevisionsByKey, replica_spec
+from edge.trust import Ledger
+
+
+def is_withheld(
+    slot: Slot, version: int, request: Ask, ledger: Ledger, revisions: RevisionsByKey
+) -> bool:
+    """Return whether the hub has placed a part of a group at a revision, but not this member."""
+    if not (request.beside and site_features.has_transitions(ledger.plan)):
+        return False
+    placed = (*ledger.plan_slots, *ledger.assigned_replicas)
+    updated = {each.slot for each in placed if each.version >= version}
+    if slot in updated or request.workload.failover == "strict":
+        return False
+    is_group_placed = any(e in updated for e, _ in colocation.colocated_replicas(request, slot))
+    return is_group_placed and _may_have_been_strict(slot, ledger, revisions)
+
+
+def _may_have_been_strict(slot: Slot, ledger: Ledger, revisions: RevisionsByKey) -> bool:
+    """Without a rollout, the device may not have the previous revision."""
+    fallback = ledger.deployments[deployment_of(slot)].fallback
+    version = next((each.version for each in ledger.plan_slots if each.slot == slot), fallback)
+    previous = replica_spec(slot, version, revisions)
+    return previous[1].failover == "strict" if previous else not fallback
