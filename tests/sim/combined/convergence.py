@@ -354,6 +354,9 @@ def _volume_causes(
     if "~" in slot and all("~" in e.slot for e in facts.runs(revision.name) if e.volumes):
         site = slot.partition("~")[2].partition(".")[0]
         holders = {each for each in holders if facts.devices[each].site == site}
+    if not holders and any(each.replicate for each in group):
+        # The volumes may not exist yet, as outside their workload's hours.
+        holders = {each.node for each in facts.running() if each.slot == slot}
     has_moved = any(each.term > 1 for each in facts.runs(revision.name))
     lacks_data = not holders and any(each.replicate for each in group)
     if lacks_data and (
