@@ -1,4 +1,7 @@
-"""Keeps a replica from running twice while an update changes its failover to ``none``.
+"""Keeps a replica from running twice while an update ends its ``strict`` mode.
+
+A voter that takes over during an update to ``available`` first waits for the lease that it granted
+to the former owner. The rest concerns an update to ``none``.
 
 Invariant: the ``none`` container runs beside a ``strict`` one only if the other device has
 taken over without hearing of the update, and is out of reach when the ``none`` container starts.
@@ -35,6 +38,7 @@ from node.failover.state_machine import (
     FailoverStateMachine,
     has_heard_all_peers,
 )
+from node.lease.protocol import RENEW_AFTER_LEASE_FRACTION
 
 
 class PinnedReplicas(Struct):
@@ -62,8 +66,7 @@ class PinnedReplicas(Struct):
             slot: NEVER_TIMESTAMP if slot in leased else self._pinned_at.get(slot, now)
             for slot in dormant
         }
-        self.waits = {}
-        self.wake_at = None
+        self._await_former_leases(inputs, now)
         if not (dormant and inputs.voters and site_features.has_transitions(ledger.plan)):
             return
         for place in ledger.assigned_replicas:
@@ -76,6 +79,23 @@ class PinnedReplicas(Struct):
             elif is_recent and not has_heard_all_peers(inputs, self.failover.me, now):
                 self.waits[slot] = STARTUP_WAIT_REASON
                 self.wake_at = now + GOSSIP_PROPAGATION_DELAY / 2
+
+    def _await_former_leases(self, inputs: FailoverInput, now: float) -> None:
+        failover = self.failover
+        # A holder asks its voters in turn, so this one may have missed the last renewal.
+        margin = RENEW_AFTER_LEASE_FRACTION * failover.voter.longest_lease
+        promised = {
+            slot: vote
+            for slot, vote in failover.voter.promises.items()
+            if now < vote.until + margin and vote.device != failover.me
+            if failover.ownership.owner_device_id(Slot(slot)) == failover.me
+            if (replica := inputs.movable.get(Slot(slot))) and not replica.is_strict
+        }
+        self.waits = {
+            slot: f"waiting for the lease of {inputs.peer_name(vote.device)} to end"
+            for slot, vote in promised.items()
+        }
+        self.wake_at = min((vote.until + margin for vote in promised.values()), default=None)
 
     def stopping_claims(self, leased: Container[Slot]) -> dict[Slot, OwnershipClaim]:
         """Return claims to the ``strict`` containers that are stopping for a pinned replica."""

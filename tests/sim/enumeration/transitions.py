@@ -112,6 +112,7 @@ TRANSITIONS = {
     "every": _change(deploy(db=OLD | STRICT), deploy(ROLLING, db=OLD | STRICT | PER_SITE)),
     "available-to-strict": _change(deploy(db=OLD), deploy(ROLLING, db=OLD | STRICT)),
     "strict-to-available": _change(deploy(db=OLD | STRICT), deploy(ROLLING, db=OLD)),
+    "strict-to-available-at-once": _change(deploy(db=OLD | STRICT), deploy(db=OLD)),
     "none-to-strict": _change(deploy(db=OLD | PINNED), deploy(db=OLD | STRICT)),
     "strict-to-none": _change(deploy(db=OLD | STRICT), deploy(db=OLD | PINNED)),
     "together-on": _change(
