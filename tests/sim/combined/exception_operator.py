@@ -91,6 +91,7 @@ def end_exceptions(
     for name, site in list(_holds(facts)):
         if any(map(is_bad, facts.newest[name].workloads)):  # or the site could not catch up
             operator.execute(deploy_command(_without_faults(operator.manifests[name])))
+            operator.execute(Command(line=f"rollout watch {name} --timeout 150s"))
             settle()
         if not _end_hold(operator, name, site, settle):  # a halted rollout is in the way
             operator.execute(Command(line=f"rollout abort {name}"))
@@ -115,12 +116,12 @@ def _end_hold(operator: Operator, name: str, site: str, settle: Callable[[], Non
 def _with_values(table: Table) -> Table:
     """Correct only what another held site allows."""
     corrected = without_obstacles(table)
-    changes = {key: corrected[key] for key in ("values", "rollout") if key in corrected}
-    return _without_faults(table) | changes
+    return _without_faults(table) | {key: corrected[key] for key in {"values"} & corrected.keys()}
 
 
 def _without_faults(table: Table) -> Table:
     table = deepcopy(table)
+    table.get("rollout", {}).pop("waves", None)  # they may begin at the held site
     for workload in table["workload"].values():
         workload["env"].pop(FAULT_VARIABLE, None)
     return table
