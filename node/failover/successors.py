@@ -171,9 +171,11 @@ class SuccessorTracker(Struct):
         return is_paused or agent.has_image_for_replica(slot)
 
     def _is_unused(self, slot: Slot) -> bool:
-        """Return whether a lease is held only for a member that has left its group."""
-        is_placed = slot in self.agent.assigned or slot in self.agent.device_status().planned
-        return slot in self.leasing.holders and not is_placed
+        """Return whether a replica needs no lease, as after it has left its group.
+
+        This must not depend on holding one, or the lease would be requested and released in turn.
+        """
+        return slot not in self.agent.assigned and slot not in self.agent.device_status().planned
 
     def _withheld_successors(self) -> Iterator[Slot]:
         """Yield the successors that an offline bundle places although their rollout forbids it.

@@ -22,6 +22,7 @@ class Rule(StrEnum):
     REGRESSION = "regression"
     WRONG_START = "wrong start"
     DISRUPTION = "disruption"
+    BUSY_LOOP = "busy loop"
 
 
 MINOR_RULES = {
@@ -32,6 +33,7 @@ MINOR_RULES = {
     Rule.REGRESSION,
     Rule.WRONG_START,
     Rule.DISRUPTION,
+    Rule.BUSY_LOOP,
 }
 """Every other failure is of class A, and so is a crash."""
 

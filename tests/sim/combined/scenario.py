@@ -47,6 +47,8 @@ STALL_REPORT_SECONDS = 100.0
 """Time for a rollout to start, and to be reported after its deadline."""
 SETTLE_TIMEOUT = 400.0
 """Seconds; more than the longest back-off, and the wait for a neighbour after a power cut."""
+MAX_EVENTS_PER_CHECK = 1500 * CHECK_INTERVAL
+"""A fleet without faults needs about a tenth of this."""
 LAST_POWER_CUT_SECONDS = 4.0
 BEYOND_A_DEPLOY = {Cause.NO_DATA, Cause.DATA_ELSEWHERE, Cause.NO_QUORUM}
 """These need `edgectl volumes` or new hardware."""
@@ -244,7 +246,9 @@ class CombinedRun:
         deadline = facts.now + max([SETTLE_TIMEOUT, *timeouts])
         has_passed = False
         while True:
-            self.simulation.run_for(CHECK_INTERVAL)
+            if not self._run_until_next_check():
+                self._unexplained = [f"{Rule.BUSY_LOOP}: before {facts.now:.0f} s"]
+                return
             gaps = convergence.find_gaps(facts)
             if is_corrected:
                 gaps = _without_corrected_causes(gaps)
@@ -259,6 +263,12 @@ class CombinedRun:
         for each in problems:
             self.simulation.log("problem", "ctl", f"{each.kind.title}: {each.summary}")
         self._record_gaps(gaps)
+
+    def _run_until_next_check(self) -> bool:
+        """Return False if devices wake each other without a pause."""
+        before = self.simulation.kernel.events
+        self.simulation.run_for(CHECK_INTERVAL)
+        return self.simulation.kernel.events - before <= MAX_EVENTS_PER_CHECK
 
     def _record_gaps(self, gaps: list[Gap]) -> None:
         facts = self.facts

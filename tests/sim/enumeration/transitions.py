@@ -137,6 +137,10 @@ TRANSITIONS = {
     "replicate-off": _change(deploy(db=OLD | DATA), deploy(db=OLD | VOLUME | PINNED)),
     "add-workload": _change(deploy(GROUP, db=OLD), deploy(ROLLING, GROUP, db=OLD, web=WEB)),
     "remove-workload": _change(deploy(GROUP, db=OLD, web=WEB), deploy(ROLLING, GROUP, db=OLD)),
+    "remove-workload-and-move": _change(
+        deploy(GROUP, db=OLD | STRICT | BACK, web=WEB | STRICT),
+        deploy(ROLLING, GROUP, db=OLD | STRICT | FRONT),
+    ),
     "constraint": _change(deploy(db=OLD | STRICT | BACK), deploy(db=OLD | STRICT | FRONT)),
     "constraint-leaves-strict": _change(deploy(db=OLD | STRICT | BACK), deploy(db=OLD | FRONT)),
     "constraint-becomes-strict": _change(deploy(db=OLD | BACK), deploy(db=OLD | STRICT | FRONT)),
