@@ -46,6 +46,8 @@ SYNC_NUMBER_BLOCK = 1 << 24
 """How many sync numbers are reserved with one write, so that an idle volume writes nothing."""
 CONFLICT_SETTLE_TIME = 15.0
 """Seconds that another primary must be stopped before this device declares its data the newest."""
+WIN_SETTLE_TIME = 2.0
+"""The same if failover has decided for this device. Until then, the data has no current copy."""
 START_TIMEOUT, CRASH_TIMEOUT = 120.0, 15.0
 """Seconds after a move for the replicas to become healthy; less if they keep failing."""
 RESEND_DELAY = 30.0
@@ -296,11 +298,13 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
                 return self._declare_newest(inputs, record)  # before a restart can undo the win
         has_newer = inputs.settings and outdated.newer_peers(inputs, record)
         is_disputed = (rival or has_newer) and not (rival and rival.notice.is_running)
+        has_beaten_rival = rival and rival.has_lost and inputs.local.is_healthy
+        settle_time = WIN_SETTLE_TIME if has_beaten_rival else CONFLICT_SETTLE_TIME
         if not (is_running and is_disputed):
             self._rival_since = None
         elif self._rival_since is None:
             self._rival_since = inputs.now
-        elif inputs.now - self._rival_since >= CONFLICT_SETTLE_TIME and (is_outranked or has_newer):
+        elif inputs.now - self._rival_since >= settle_time and (is_outranked or has_newer):
             return self._declare_newest(inputs, record)
         return None
 
@@ -409,13 +413,14 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         if record.failure and not _has_failed(inputs, record) and inputs.local.is_assigned:
             return RecordChange(replace(record, failure=None))
         is_unverified = record.history.marks.is_unverified
+        is_disputed = self._rival_since is not None and _is_outranked(inputs, record)
         is_proven = inputs.exists and not (is_on_trial or is_unverified)
         plan = self._local_copy.step(inputs, record.history.marks, self.schedule)
         decision = UnitDecision(
             move="starting" if is_on_trial else "failed" if record.failure else "",
             target=record.failure.target if record.failure else "",
             is_settled=is_proven and self.schedule.is_complete(standbys, count),
-            is_timed=is_on_trial or (self._health.is_running and is_unverified),
+            is_timed=is_on_trial or is_disputed or (self._health.is_running and is_unverified),
             upload=plan.upload,
             backup_problem=plan.backup_problem,
         )
