@@ -361,7 +361,7 @@ def _volume_causes(
     lacks_data = not holders and any(each.replicate for each in group)
     if lacks_data and (
         has_moved
-        or _has_lost_original(facts, revision, workload)
+        or _has_lost_original(facts, revision, workload, allowed)
         or _was_displaced_before_start(facts, slot, allowed)
     ):
         yield Cause.NO_DATA
@@ -396,16 +396,20 @@ def suitable_devices(facts: Facts, revision: Deployment, slot: str) -> set[str]:
     return devices - lacking
 
 
-def _has_lost_original(facts: Facts, revision: Deployment, workload: Workload) -> bool:
+def _has_lost_original(
+    facts: Facts, revision: Deployment, workload: Workload, allowed: set[str]
+) -> bool:
     """Return whether a lost device may have had data that no copy replaces by itself."""
     names = {volume.source for volume in workload.volumes}
-    is_copied = has_copy(facts, revision, names)
+    is_copied = has_copy(facts, revision, names, allowed)
     return bool(facts.lost) and (workload.failover == "none" or not is_copied)
 
 
-def has_copy(facts: Facts, revision: Deployment, volumes: Collection[str] = ()) -> bool:
-    """Return whether a deployment has a copy; with ``volumes``, a copy of one of those."""
-    disks = (node.storage for node in facts.simulation.nodes.values())
+def has_copy(
+    facts: Facts, revision: Deployment, volumes: Collection[str] = (), devices: Collection[str] = ()
+) -> bool:
+    """Return whether a deployment has a copy; if given, of these volumes and on these devices."""
+    disks = (facts.simulation.nodes[name].storage for name in devices or facts.devices)
     copies = (each for disk in disks for each in disk.copies.values())
     matching = (each.snapshot for each in copies if not volumes or each.files.keys() & volumes)
     return any(each and each.unit.deployment == revision.name for each in matching)
