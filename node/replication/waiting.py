@@ -96,8 +96,7 @@ class OriginalTracker(Struct, kw_only=True):
         """Return when a copy may take the place of the original."""
         if self.lost_at is None or self.holder in inputs.absent_on_purpose or not inputs.has_link:
             return float("inf")
-        # Without `replicate`, a failover is due at once, whether or not a copy is left.
-        delay = inputs.settings.failover_after if inputs.settings else 0.0
+        delay = (inputs.settings or Replicate()).failover_after
         delay = max(delay, SHUTDOWN_GRACE) if self.holder in inputs.shut_down else delay
         if any(each.is_present and each.notice.hold == "restored" for each in inputs.peers):
             delay = 0.0  # the original is back, but is older than the copy

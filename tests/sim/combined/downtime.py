@@ -9,6 +9,7 @@ from itertools import combinations
 
 from edge.documents import Deployment
 from edge.model import Workload
+from edge.model.replication import Replicate
 from edge.names import deployment_of, parts_of, workload_of
 from edge.sim.device.runtime import IMAGE_PULL_SECONDS, SLOW_STOP_SECONDS, ContainerRun
 from edge.sim.network import BROKER, links_of_host
@@ -139,6 +140,8 @@ class DowntimeMonitor:
     def _check_outage(self, replica: _Replica, requests: list[_Request]) -> None:
         facts = self._facts
         allowed = max(map(_failover_seconds, requests))
+        if any(_awaits_cancelled_move(facts, each) for each in requests):
+            allowed += Replicate().failover_after
         if self._is_updating(replica) or self._is_moving(replica):
             allowed += CHANGE_SECONDS
         alive = facts.site_of(replica.run.node) - self._silent
@@ -335,6 +338,17 @@ class DowntimeMonitor:
             if not is_ready:
                 return True
         return False
+
+
+def _awaits_cancelled_move(facts: Facts, request: _Request) -> bool:
+    """Return whether unreplicated data has a copy from a move (known-issues.md#replicated-data)."""
+    if any(e.replicate for e in request.group) or not any(e.volumes for e in request.group):
+        return False
+    lines = facts.simulation.trace.lines
+    recent = (each for each in lines if each.at > facts.now - TAKEOVER_SECONDS)
+    is_promoted = any(each.kind == "replication" for each in recent)  # which uses up the copy
+    has_drained = any(each.text.startswith("node drain") for each in lines)
+    return has_drained and (is_promoted or convergence.has_copy(facts, request.revision))
 
 
 def _failover_seconds(request: _Request) -> float:
