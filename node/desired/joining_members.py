@@ -6,6 +6,8 @@ Without this rule, the rest of the group would start the replica, or follow it t
 """
 
 from edge import site_features
+from edge.documents import PlanSlot
+from edge.model import ReplicaPlace
 from edge.names import Slot, deployment_of
 from edge.placement import Ask, colocation
 from edge.placement.replica_revisions import RevisionsByKey, replica_spec
@@ -18,7 +20,7 @@ def is_withheld(
     """Return whether the hub has placed a part of a group at a revision, but not this member."""
     if not (request.beside and site_features.has_transitions(ledger.plan)):
         return False
-    placed = (*ledger.plan_slots, *ledger.assigned_replicas)
+    placed: list[PlanSlot | ReplicaPlace] = [*ledger.plan_slots, *ledger.assigned_replicas]
     updated = {each.slot for each in placed if each.version >= version}
     if slot in updated or request.workload.failover == "strict":
         return False
