@@ -565,6 +565,8 @@ class FailoverLoop:
         owned = config.non_autoscaled_replicas(self.failover.ownership.owners)
         movable = config.filter_movable_replicas({*config.planned, *offered, *owned})
         removed = self.failover.leasing.holders.keys() - movable.keys()  # leased until they stop
+        # A member that has left its group must not keep the others from failing over.
+        unpinned = [slot for slot, each in movable.items() if not each.is_pinned]
         is_active = status.scheduling == "active"
         own_fault = {self.failover.me: agent.facts.trouble}
         return FailoverInput(
@@ -577,7 +579,7 @@ class FailoverLoop:
             missing_revisions=missing_rollback_targets(
                 agent.ledger.deployments.values(), agent.revisions
             ),
-            refused=agent.refused_takeovers(movable) | self.revisions.refused_takeovers(movable),
+            refused=agent.refused_takeovers(unpinned) | self.revisions.refused_takeovers(movable),
             has_plan=config.has_plan,
             assigned={slot: term for slot, term in offered.items() if slot in movable},
             local={slot: self._local_replica(slot) for slot in (*movable, *removed)},
