@@ -31,6 +31,8 @@ HELD_PROGRAM = "held-program"
 The code is ``passed`` after the bake time, and ``running`` before. The status never has ``proved``,
 which would vouch for a program that the replica has not run.
 """
+PORT_IN_USE = "port-in-use"
+"""``replica``: the replica cannot start, because another one on its device keeps its host port."""
 EXIT = "exit"
 """The last failure since the replica ran stably was an exit. The code is the exit code."""
 OLD_CONTAINER = "old-container"

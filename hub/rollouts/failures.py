@@ -111,7 +111,6 @@ def _refresh_memory(scope: RolloutScope, memory: RolloutProgress) -> RolloutProg
     failing = units.keys() & memory.failing
     healthy = {u.slot for u in units.values() if u.proved or _is_healthy_on_old(scope, u)}
     unhealthy = {slot for slot in unseen if _is_failing_on_old(scope, units[slot])}
-    finished = {slot for slot, unit in units.items() if unit.proved or unit.bad}
     bad = {slot for slot, unit in units.items() if unit.bad}
     doubted = {s: since for s, since in memory.doubted.items() if s in bad and s not in failing}
     return replace(
@@ -119,7 +118,7 @@ def _refresh_memory(scope: RolloutScope, memory: RolloutProgress) -> RolloutProg
         unseen=tuple(sorted(unseen - healthy - unhealthy)),
         failing=tuple(sorted((failing | unhealthy) - healthy)),
         harmless=tuple(s for s in memory.harmless if s in bad),
-        new=tuple(s for s in memory.new if s in units and s not in finished),
+        new=tuple(s for s in memory.new if s in units and not (s in healthy or s in bad)),
         doubted=doubted,
     )
 

@@ -19,7 +19,7 @@ step with the same input changes nothing.
 """
 
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -224,9 +224,9 @@ def _step_forward(inputs: RolloutInput) -> RolloutStep:
     budget = select_replicas_to_update(inputs, ready)
     phase = _phase(inputs, halted, is_moving=bool(ready or budget.changing), windows=windows)
     reason = halted if phase == "paused" else _wait_reason(inputs)
-    updated = replace(inputs.memory, reason=reason, new=_new_slots(inputs, budget))
-    inputs = replace(inputs, memory=updated)
     versions = {u.slot: _forward_revision(inputs.scope, u, budget) for u in inputs.scope.units}
+    updated = replace(inputs.memory, reason=reason, new=_new_slots(inputs, versions))
+    inputs = replace(inputs, memory=updated)
     result = _result(inputs, phase, versions, budget)
     return _with_deadlines(result, inputs, windows, deadline)
 
@@ -313,9 +313,10 @@ def _describe_local_failures(scope: RolloutScope) -> str:
     return f"{text} and was rolled back only there"
 
 
-def _new_slots(inputs: RolloutInput, budget: UpdateSelection) -> tuple[str, ...]:
-    starting = (unit for unit in inputs.scope.units if unit.slot in budget.starting)
-    new = (unit.slot for unit in starting if unit.is_first_start_on_device)
+def _new_slots(inputs: RolloutInput, versions: Mapping[str, int]) -> tuple[str, ...]:
+    """Return the replicas that were never up, including those that start on the old revision."""
+    assigned = (unit for unit in inputs.scope.units if versions[unit.slot])
+    new = (unit.slot for unit in assigned if unit.is_first_start_on_device)
     return tuple(dict.fromkeys((*inputs.memory.new, *new)))
 
 

@@ -10,7 +10,7 @@ from typing import Protocol
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge.conditions import is_broken_service
+from edge import conditions
 from edge.disk_space import DISK_FULL_PROBLEM
 from edge.model import ReplicaPlace, ReplicaStatus
 from edge.names import Slot
@@ -136,17 +136,19 @@ class UpdatePermitExchange(Struct, kw_only=True):
     def _replica_info(self, slot: str, inputs: PermitExchangeInput) -> LocalReplica:
         place = self.agent.assigned[slot]
         newest = self.agent.ledger.deployments.get(place.deployment)
-        statuses = (each for each in self.agent.observed.statuses if each.slot == slot)
-        is_broken = any(e.version == place.version and is_broken_service(e) for e in statuses)
+        reported = self.agent.observed.statuses
+        statuses = [e for e in reported if e.slot == slot and e.version == place.version]
+        is_broken = any(map(conditions.is_broken_service, statuses))
+        lacks_port = any(conditions.find(each, conditions.PORT_IN_USE) for each in statuses)
         is_outdated = newest is not None and place.version < newest.version
         # Only the hub knows whether a broken, outdated replica was failing before the rollout.
-        is_left_to_hub = is_broken and is_outdated and not self.agent.rollouts.is_ahead
+        is_left_to_hub = is_broken and not self.agent.rollouts.is_ahead
         return LocalReplica(
             deployment=place.deployment,
             version=place.version,
             healthy_revision=self.agent.observed.healthy_revision(slot),
             can_move=inputs.site_config.find_movable_replica(slot) is not None,
-            is_exempt=is_left_to_hub or self._is_exempt(place),
+            is_exempt=(is_outdated and (is_left_to_hub or lacks_port)) or self._is_exempt(place),
             is_broken=is_broken,
             is_colocated=newest is not None and newest.together,
         )

@@ -476,9 +476,11 @@ def wait_for_free_host_port(inputs: ReplicaStepInput) -> ReplicaStep | None:
         if port is None:
             continue
         reason = f"host port {port.host}/{port.protocol} is in use by {neighbour.slot}"
-        is_leaving = neighbour.id in inputs.leaving
-        stops = _stops(inputs.others, reason) if is_leaving else ()
-        return ReplicaStep(state="waiting", reason=reason, actions=stops)
+        if neighbour.id in inputs.leaving:
+            stops = _stops(inputs.others, reason)
+            return ReplicaStep(state="waiting", reason=reason, actions=stops)
+        blocked = conditions.create(conditions.PORT_IN_USE, "replica")
+        return ReplicaStep(state="waiting", reason=reason, conditions=(blocked,))
     return None
 
 

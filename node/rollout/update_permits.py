@@ -11,7 +11,8 @@ granted replica counts as down until it is healthy at the new revision.
   then.
 - A failing replica does not block the rollback of its co-located workloads, because the group is
   already down.
-- A replica that fails on an older revision does not count while the hub steers the rollout.
+- A replica that fails on an older revision does not count while the hub steers the rollout. One
+  that lacks its host port there never counts, because only an update can free the port.
 - An unused grant is released, and is not requested again immediately.
 
 Not every change needs a permit:

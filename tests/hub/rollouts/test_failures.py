@@ -140,5 +140,10 @@ def test_forgets_slots_that_no_longer_exist() -> None:
         new=("n1", "n2"),
         doubted={"n1": 0.0},
     )
-    left = analyse(memory, unit("n2")).memory
+    left = analyse(memory, unit("n2", healthy=False)).memory
     assert left == RolloutProgress(since=0.0, progress_at=0.0, new=("n2",))
+
+
+def test_a_replica_is_no_longer_new_once_it_has_served_the_old_revision() -> None:
+    memory = RolloutProgress(since=0.0, progress_at=0.0, new=("n1",))
+    assert analyse(memory, unit("n1")).memory.new == ()
