@@ -2,7 +2,8 @@
 
 Each module of this package is a scenario if it has ``measure_release(release)``, which
 returns measurements. Its optional ``targets(figures)`` gets those of both releases.
-A scenario that 0.3.0 cannot run sets ``HAS_BASELINE = False``.
+A scenario that 0.3.0 cannot run sets ``HAS_BASELINE = False``, and one whose target is a ratio to
+0.3.0 sets ``NEEDS_BASELINE = True``.
 """
 
 import argparse
@@ -28,6 +29,9 @@ def find_scenarios() -> dict[str, ModuleType]:
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     choices = f"{', '.join(find_scenarios())} (default: all)"
     parser.add_argument("scenarios", nargs="*", metavar="SCENARIO", help=choices)
+    parser.add_argument(
+        "--no-baseline", action="store_true", help="measure 0.3.0 only where a target needs it"
+    )
 
 
 def run_benchmark(args: argparse.Namespace) -> Report:
@@ -39,7 +43,8 @@ def run_benchmark(args: argparse.Namespace) -> Report:
     for name in args.scenarios or scenarios:
         scenario = scenarios[name]
         compared = [releases.current()]
-        if getattr(scenario, "HAS_BASELINE", True):
+        is_wanted = not args.no_baseline or getattr(scenario, "NEEDS_BASELINE", False)
+        if is_wanted and getattr(scenario, "HAS_BASELINE", True):
             compared.append(releases.baseline())
         measured: list[Measurement] = []
         for release in compared:

@@ -20,6 +20,7 @@ from tests.support import labs, packaged_fleet
 
 START = "CPU time from the start of the units to a ready daemon"
 STOP = "CPU time of a stop of the units"
+NEEDS_BASELINE = True
 RATIO_AT_MOST = 0.7
 RUNS = 5
 SLICE = "bench.slice"
