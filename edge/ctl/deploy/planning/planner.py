@@ -85,7 +85,9 @@ def _schedule(
     older = old_revisions.fetch_running_fallback(fleet, before, rows.replicas)
     views = distribution.devices_after_changes(fleet.snapshot.scheduler_views(rows), sealed)
     running = _running_revision(before, older, rows)
-    placed = _predict_placement(deployment, [*others, running] if running else others, views, rows)
+    # An unfinished rollout still runs the workloads that it removes, and an undo keeps them there.
+    deployed = [*others, *older, running] if running else others
+    placed = _predict_placement(deployment, deployed, views, rows)
     where = device_rows.devices_by_replica(rows.replicas, deployment.name)
     devices = wave_resolution.rollout_devices(views, placed.places, where, rows.replicas)
     deployment, has_failed = next_revision.revision_to_deploy(
