@@ -87,7 +87,10 @@ def _has_unchecked_data(replica: Replica, inputs: HoldInput) -> bool:
     is_replicated = any(each.replication for revision in revisions for each in revision.workloads)
     data = inputs.site.data
     may_remount = bool(replica.workload.volumes) and replica.deployment in data.dormant
-    return (is_replicated or may_remount) and data.checked.get(replica.slot, 0) < replica.version
+    checked = data.checked.get(replica.slot, 0)
+    # A rollback needs a check too, because the older revision may mount other volumes.
+    is_checked = checked >= replica.version if replica.is_blue else checked == replica.version
+    return (is_replicated or may_remount) and not is_checked
 
 
 def _order_holds(replica: Replica, inputs: HoldInput) -> Iterator[Hold]:
