@@ -66,6 +66,7 @@ def _check_started(facts: Facts, process: Process, target: str, site: str) -> It
     if newest is None or facts.has_failed(newest):
         return
     has_run = {e.slot for e in facts.runs(newest.name) if e.began_at < process.began_at}
+    has_run &= _slots_at(facts, newest.name, process.began_at)
     since = process.began_at - REPORT_DELAY  # the device of a running replica may just have failed
     recent = (
         each
@@ -79,6 +80,13 @@ def _check_started(facts: Facts, process: Process, target: str, site: str) -> It
         )
         if is_due and slot.partition("~")[2] == site and slot not in ready:
             yield f"{slot} has not started"
+
+
+def _slots_at(facts: Facts, name: str, at: float) -> set[str]:
+    """Return the replicas at a time. A later command that adds one waits for it itself."""
+    earlier = (e for e in facts.revisions.values() if e.name == name and signed_at(e) <= at)
+    revision = max(earlier, key=lambda each: each.version, default=None)
+    return {slot for slot, _ in facts.slots(revision)} if revision else set()
 
 
 def _check_hold(facts: Facts, process: Process, site: str) -> Iterator[str]:
