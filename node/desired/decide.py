@@ -163,12 +163,28 @@ def compute_desired_state(inputs: DesiredStateInput) -> DesiredState:
         if owner == "assignment":
             choices[slot] = choice
         elif owner == "takeover":
-            choices[slot] = choose_takeover(slot, ownership.ours[slot], policy)
-            state.refused += choices[slot].refused
+            choice = choose_takeover(slot, ownership.ours[slot], policy)
+            state.refused += choice.refused
+            if not (choice.place and _is_former_member(choice.place, inputs)):
+                choices[slot] = choice
     state.refused += checked.refused
     state.given_up = (ownership.ours.keys() & inputs.places.keys()) - state.offered
     _add_replicas(state, choices, structs.replace(inputs, places=present))
     return state
+
+
+def _is_former_member(place: ReplicaPlace, inputs: DesiredStateInput) -> bool:
+    """Return whether a replica has left its group, so that this device would remove it at once.
+
+    Giving it up would release the whole group, and each new takeover would bring it back.
+    """
+    rules = inputs.rollback_policy.limits
+    signed = rules.deployment_for_replica(place)
+    if signed is None or not signed.together or place.slot in rules.device.planned:
+        return False
+    places = {**inputs.places, place.slot: place}
+    checked = assigned.check_assignment(inputs.assignment, places, inputs.removed, rules)
+    return not checked.candidates(place.slot)
 
 
 def _missed_update(
