@@ -387,8 +387,10 @@ def _holds_data(ask: Ask, slot: Slot, node: NodeView) -> bool:
     """Return whether a replica stays on a drained device for as long as its data is there."""
     if slot_kinds.is_per_device(ask.workload):
         return False
-    is_moved = data_moves.is_moved_by_device(node, _colocated_workloads(ask))
-    if not is_moved and (volumes.may_leave_data_behind(node) or not _needs_its_data(ask, node)):
+    group = _colocated_workloads(ask)
+    # A replicated workload never starts empty, so it would only wait on another device.
+    is_kept = data_moves.is_moved_by_device(node, group) or any(e.replication for e in group)
+    if not is_kept and (volumes.may_leave_data_behind(node) or not _needs_its_data(ask, node)):
         return False
     members = colocation.colocated_replicas(ask, slot)
     return any(volumes.data_on_node(node, s, e.workload) for s, e in members)

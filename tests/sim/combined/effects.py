@@ -19,7 +19,9 @@ REPORT_DELAY = 3.0
 """Seconds by which the hub's view of an undisturbed device may lag."""
 
 
-def check_deployed(facts: Facts, revision: Deployment, process: Process) -> Iterator[str]:
+def check_deployed(
+    facts: Facts, revision: Deployment, process: Process, changed_site: str = ""
+) -> Iterator[str]:
     """Every service has been healthy in this revision, and every run-once job has succeeded."""
     began_at = process.began_at
     disturbed = facts.disturbed_since(began_at)
@@ -45,6 +47,8 @@ def check_deployed(facts: Facts, revision: Deployment, process: Process) -> Iter
             allowed = {name for name, each in facts.devices.items() if each.site in sites}
         if facts.fallback(revision) and allowed & disturbed:
             continue  # a staged rollout does not wait for offline devices
+        if changed_site and any(facts.devices[e].site != changed_site for e in allowed & disturbed):
+            continue  # nor does a hold, if they are at other sites
         if not workload.run and _fails_with_both_revisions(facts, revision, runs):
             continue  # `deploy` only warns (docs/guides/rollouts.md)
         is_partial = "partly deployed" in process.output

@@ -121,6 +121,11 @@ class Facts:
             if any(first <= end and last + RECOVERY_SECONDS > start for first, last in periods)
         }
 
+    def is_unreported(self, run: ContainerRun) -> bool:
+        """Return whether a container's device has been disturbed ever since its start."""
+        periods = self._disturbances.get(run.node, ())
+        return any(first <= run.began_at and last >= self.now for first, last in periods)
+
     def cut_off_from(self, device: str, at: float) -> set[str]:
         """Return the neighbours that neither a device nor the hub could reach at a time."""
         cuts = next(links for since, links in reversed(self._cuts) if since <= at)

@@ -238,7 +238,10 @@ class Operator:
         def check(process: Process) -> Iterator[str]:
             if "--wait" in arguments:
                 yield from effects.check_drained(facts, device, process.began_at)
-                yield from effects.check_handed_over(facts, sources, process.output)
+                # The hub cannot know of a takeover by a device that has been away ever since.
+                is_warned = f"warning: {device} is offline" in process.output
+                known = [e for e in sources if not (is_warned and facts.is_unreported(e))]
+                yield from effects.check_handed_over(facts, known, process.output)
 
         return check
 

@@ -93,7 +93,7 @@ def _check_hold(facts: Facts, process: Process, site: str) -> Iterator[str]:
     for revision in (each for each in process.documents if isinstance(each, Deployment)):
         if (site in revision.held_sites) == ("--off" in process.line):
             yield "the signed revision is not the requested one"
-        yield from effects.check_deployed(facts, revision, process)
+        yield from effects.check_deployed(facts, revision, process, site)
 
 
 def find_violations(
