@@ -170,8 +170,10 @@ class CombinedRun:
 
         def end_if_recovered() -> None:
             if step.awaits_recovery and self._downtime.is_recovering:
-                extend(facts.now + 1.0)
-                return
+                if facts.now < until + SETTLE_TIMEOUT:
+                    extend(facts.now + 1.0)
+                    return
+                self._violations.append(f"{Rule.LASTING_OUTAGE}: replicas keep going down")
             self._active_faults -= 1
             if step.awaits_recovery:
                 self.simulation.injector.end_fault(fault)
