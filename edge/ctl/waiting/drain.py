@@ -29,6 +29,8 @@ STRANDED_HINT = "keep the device, and see `edgectl volumes`"
 OFFLINE_HINT = "is offline, and may run replicas until it learns of the drain"
 START_TIMEOUT = 30.0
 """Seconds to wait for a replica without data to start elsewhere. It only causes a warning."""
+RECONNECT_TIMEOUT = 30.0
+"""Seconds to wait for a device that goes offline before it has confirmed the drain."""
 AWAITED_STATES = frozenset({"waiting", "pulling", "starting", "unknown"})
 """A replica is ``unknown`` if its next device has failed too; it may still fail over from there."""
 
@@ -46,6 +48,7 @@ class Drain(Operation[FleetRows], kw_only=True):
     _moved_at: float | None = None
     _staying: Mapping[str, str] = {}
     _unmoved: Sequence[LeftBehindVolume] = ()
+    _online_at: dict[str, float] = {}  # noqa: RUF012 - msgspec copies it
     _diverged: set[str] | None = None
     """The diverged volumes at the first poll."""
 
@@ -53,11 +56,13 @@ class Drain(Operation[FleetRows], kw_only=True):
         if self._diverged is None:
             self._diverged = diverged_volumes(rows.nodes)
         self._add_late_replicas(rows.replicas)
+        online = self.tracker.requests.keys() - device_rows.unavailable_devices(rows.nodes)
+        self._online_at |= dict.fromkeys(online, elapsed)
         moves = self.tracker.follow(rows, elapsed)
         if self._moved_at is None:
             pending = [*pending_handovers(rows.nodes, self.tracker.requests)]
             if moves.is_finished and not moves.problems:
-                pending += self._pending_confirmations(rows.nodes)
+                pending += self._pending_confirmations(rows.nodes, elapsed)
             is_finished = moves.is_finished and not pending
             if why := self._superseded_reason(rows.nodes, is_finished=is_finished):
                 return self._superseded(why)
@@ -114,10 +119,14 @@ class Drain(Operation[FleetRows], kw_only=True):
         local = (row for row in replicas if row.node in self.tracker.requests)
         self.before = (*self.before, *(row for row in local if (row.slot, row.node) not in known))
 
-    def _pending_confirmations(self, nodes: Sequence[NodeRow]) -> Iterator[str]:
-        """Describe the online devices whose report predates the drain, and may lack a takeover."""
-        offline = device_rows.unavailable_devices(nodes)
-        for row in (each for each in nodes if each.held and each.name not in offline):
+    def _pending_confirmations(self, nodes: Sequence[NodeRow], elapsed: float) -> Iterator[str]:
+        """Describe the devices whose report predates the drain, and may lack a takeover.
+
+        After an outage of the broker, a working device is listed as offline until it reconnects.
+        """
+        since = elapsed - RECONNECT_TIMEOUT
+        awaited = {e for e, at in self._online_at.items() if max(at, self.hub_missed_at) > since}
+        for row in (each for each in nodes if each.held and each.name in awaited):
             if row.held.get(f"node/{row.id}", 0) < self.tracker.requests.get(row.name, 0):
                 yield f"waiting for {row.name} to confirm the drain"
 

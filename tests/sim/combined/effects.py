@@ -45,10 +45,9 @@ def check_deployed(
         if workload.site_needs:  # it counts as offline while a dependency is
             sites = {facts.devices[each].site for each in allowed}
             allowed = {name for name, each in facts.devices.items() if each.site in sites}
-        if facts.fallback(revision) and allowed & disturbed:
-            continue  # a staged rollout does not wait for offline devices
-        if changed_site and any(facts.devices[e].site != changed_site for e in allowed & disturbed):
-            continue  # nor does a hold, if they are at other sites
+        offline = {facts.devices[each].site for each in allowed & disturbed}
+        if (facts.fallback(revision) and offline) or (changed_site and offline - {changed_site}):
+            continue  # a staged rollout waits for no offline device, and a hold only at its site
         if not workload.run and _fails_with_both_revisions(facts, revision, runs):
             continue  # `deploy` only warns (docs/guides/rollouts.md)
         is_partial = "partly deployed" in process.output

@@ -122,9 +122,10 @@ class Facts:
         }
 
     def is_unreported(self, run: ContainerRun) -> bool:
-        """Return whether a container's device has been disturbed ever since its start."""
-        periods = self._disturbances.get(run.node, ())
-        return any(first <= run.began_at and last >= self.now for first, last in periods)
+        """Return whether a container's device is off, and has had faults ever since its start."""
+        periods = self._disturbances.get(run.node)
+        is_off = not self.simulation.nodes[run.node].is_on
+        return is_off and bool(periods) and periods[-1][0] <= run.began_at
 
     def cut_off_from(self, device: str, at: float) -> set[str]:
         """Return the neighbours that neither a device nor the hub could reach at a time."""
