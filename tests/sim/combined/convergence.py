@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace
 from enum import StrEnum
-from itertools import product
+from itertools import pairwise, product
 
 from edge.documents import Deployment
 from edge.model import Workload
@@ -422,7 +422,8 @@ def _was_displaced_before_start(facts: Facts, slot: str, allowed: set[str]) -> b
     name = deployment_of(slot)
     revisions = (each for each in facts.revisions.values() if each.name == name)
     workloads = (dict(facts.slots(each)).get(slot) for each in revisions)
-    is_narrowed = any(facts.allowed_devices(slot, each) - allowed for each in workloads if each)
+    history = [facts.allowed_devices(slot, each) for each in workloads if each]
+    is_narrowed = any(old - new for old, new in pairwise([*history, allowed]))
     return is_narrowed and all(each.slot != slot for each in facts.runs(name))
 
 
