@@ -413,7 +413,9 @@ def _replicas_away_from_data(
     index = replicated.ReportIndex(holders)
     away = []
     for slot, owner in owners.items():
-        reports = index.for_replica(slot) if owner.term == 1 else ()
+        # A takeover that waits for its lease has the next term, and the hub must still accept it.
+        is_first = max(owner.term, current.reported_terms.get(slot, 0)) == 1
+        reports = index.for_replica(slot) if is_first else ()
         spec = target_spec(desired, slot) if reports else None
         device = current.statuses.get(owner.node)
         if spec is None or device is None:

@@ -204,6 +204,8 @@ class DowntimeMonitor:
         members = site.difference(*(facts.known_revocations[each] for each in alive))
         if not has_quorum or 2 * len(alive) < len(members):
             yield Limit.NO_MAJORITY
+        if request.slot != replica.run.slot and self._joins_site_without_quorum(request):
+            yield Limit.NO_MAJORITY
         if replica.run.node not in alive:
             yield from self._takeover_limits(replica, request, alive)
         if workload.failover == "strict" and self._has_booted_apart(site, VOTER_WAIT_SECONDS):
@@ -292,6 +294,15 @@ class DowntimeMonitor:
         has_state = any(each.volumes or each.run for each in request.group)
         if has_state and self._has_booted_apart({run.node, *standbys}, BOOT_WAIT_SECONDS):
             yield Limit.BOOT_WAIT
+
+    def _joins_site_without_quorum(self, request: _Request) -> bool:
+        """Return whether a ``strict`` replica's group is at a site that cannot grant a lease."""
+        if request.workload.failover != "strict" or not request.revision.together:
+            return False
+        requested = dict(self._facts.slots(request.revision))
+        members = (each.run for each in self._replicas.values() if each.run.slot in requested)
+        sites = (self._facts.site_of(each.node) for each in members)
+        return any(2 * len(site - self._silent) <= len(site) for site in sites)
 
     def _has_copy(self, device: str, request: _Request, at: float) -> bool:
         facts = self._facts
