@@ -55,6 +55,8 @@ class RolloutReplica(Struct, frozen=True, kw_only=True, gc=False):
     """The revision that the replica runs according to its device, or 0 for none."""
     assigned: int = 0
     """The revision that the hub last assigned to the replica on this device, or 0 for none."""
+    is_report_current: bool = True
+    """Whether the device's report confirms its last assignment."""
     state: str = ""
     healthy: bool = False
     has_restarted: bool = False

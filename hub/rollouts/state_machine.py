@@ -325,6 +325,12 @@ def _forward_revision(scope: RolloutScope, unit: RolloutReplica, budget: UpdateS
     is_given = scope.has_new_revision(unit) and unit.slot not in budget.withdrawn
     if is_given or unit.slot in budget.starting:
         return scope.version
+    is_superseded = scope.fallback < unit.assigned < scope.version
+    may_have_started = is_superseded and not unit.is_report_current
+    if may_have_started and unit.running == scope.fallback and unit.assigned not in scope.abandoned:
+        # The rollback target must not open that revision's data. A device that has yet to start the
+        # revision now refuses it.
+        return unit.assigned
     has_fallback = scope.fallback in {unit.assigned, unit.running}
     if unit.can_roll_back and (has_fallback or unit.running in scope.abandoned):
         return scope.fallback

@@ -31,7 +31,7 @@ from edge.placement.slot_kinds import workload_has_replica
 from edge.rollout.shapes import Rollout
 from edge.rollout.waves import finder, is_pair
 from hub.fleet.devices import DeviceStatus
-from hub.placement import assignments, kept_revisions, moves, remounts
+from hub.placement import assignments, fencing, kept_revisions, moves, remounts
 from hub.placement.inputs import CurrentPlacement
 from hub.rollouts.models import RolloutReplica, RolloutScope, UnexpectedUpdatedReplica
 from hub.rollouts.moved_canaries import with_moved_canaries
@@ -253,6 +253,7 @@ def _unit(
         has_moved=source == name and place is not None and place.term > 1 and "@" not in slot,
         running=running,
         assigned=assigned,
+        is_report_current=not (holder and last) or fencing.device_has_document(holder, last),
         state=status.state if status else "",
         healthy=status is not None and status.healthy,
         has_restarted=status is not None and status.restarts > 0,
