@@ -157,7 +157,7 @@ def next_step_at(
 
 
 def limit_failover(
-    decided: Collection[DecidedUnit], failover: FailoverInput
+    decided: Collection[DecidedUnit], failover: FailoverInput, owners: Mapping[Slot, str]
 ) -> tuple[FailoverInput, frozenset[Slot]]:
     """Return the failover input, constrained so that replicas do not leave their data.
 
@@ -185,7 +185,8 @@ def limit_failover(
         if machine.decision.hand_to and not is_failing_over:
             released.update(slots)
         elif is_owner and isinstance(state, PrimaryRules) and (inputs.settings or inputs.request):
-            held.update(slots)
+            # A neighbour may have taken over one member, and given it back for lack of the data.
+            held.update(slot for slot in slots if owners.get(slot, inputs.me) == inputs.me)
             if not state.move:
                 stuck.update(slots)
         elif not is_owner and inputs.settings:

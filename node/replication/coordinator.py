@@ -168,7 +168,8 @@ class DataCoordinator(Struct, kw_only=True):
         self.wake_at = constraints.next_step_at(decided, self.link.wake_at, loop.clock())
         self._request_report(now)
         failover = replace(failover, offered=failover.offered | self._units.offered)
-        failover, self.stuck = constraints.limit_failover(decided, failover)
+        owners = loop.failover.ownership.owner_device_ids()
+        failover, self.stuck = constraints.limit_failover(decided, failover, owners)
         return failover
 
     def finish(self, unit: Unit, result: OrderResult) -> None:

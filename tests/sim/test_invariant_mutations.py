@@ -154,7 +154,7 @@ def test_strict_replica_needs_a_majority(mutate, assert_caught) -> None:
 
 def test_replica_starts_only_with_the_original(mutate, assert_caught) -> None:
     mutate(holds, "_start_holds", lambda *_: ())
-    mutate(constraints, "limit_failover", lambda _, _units, inputs: (inputs, frozenset()))
+    mutate(constraints, "limit_failover", lambda _, _units, inputs, _owners: (inputs, frozenset()))
     patient = OLD | VOLUME | {"replicate": {"every": "10s", "failover_after": "10s"}}
     assert_caught(f"{Rule.SAFETY}: empty-start", deploy(db=patient), POWER_CUT)
 
