@@ -340,7 +340,9 @@ def _placement_causes(
     if any(each.secrets for each in group):
         lacking, outdated = _devices_without_secrets(facts, revision, group)
         candidates -= lacking
-        if not candidates or any(e.slot == slot and e.node in outdated for e in facts.running()):
+        hosts = {e.node for e in facts.runs(revision.name) if e.is_running and revision.together}
+        is_outdated = any(e.slot == slot and e.node in outdated for e in facts.running())
+        if not candidates or is_outdated or (hosts and hosts <= lacking):
             yield Cause.NO_SECRET
     yield from _volume_causes(facts, revision, slot, allowed, candidates)
 
