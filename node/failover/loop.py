@@ -18,10 +18,11 @@ from edge.conditions import BOOT_WAIT_REASON
 from edge.errors import RuntimeFailure, StoreError
 from edge.model import Neighbour
 from edge.names import Slot
+from edge.placement.ports import any_conflict
 from edge.runs import attempts
 from netmesh.view import MeshView, SiteMemberList
 from node.containers.processes import process_start_time
-from node.containers.replica import OtherRuns
+from node.containers.replica import OtherRuns, Replica
 from node.desired.agent import Agent
 from node.desired.decide import DataDecision, FailoverDecision
 from node.desired.site_config import SiteConfig
@@ -608,20 +609,32 @@ class FailoverLoop:
             self.failover.release_replica(Slot(slot))
 
     def _unstartable_takeovers(self, view: MeshView) -> Iterator[str]:
-        """Yield the takeovers that lack a secret or a label here, once the former owner is back.
+        """Yield the takeovers that cannot start here, once the former owner is back.
 
-        This device has only a copy of those replicas' data, and the original moves only to a device
-        that can start them. The hub does not adopt a takeover that is waiting, so it would never
-        move the replicas back.
+        Another deployment may have taken a replica's port while it waited for its lease. Or it
+        lacks a secret or a label, and its original data moves only to a device that can start it.
+        The hub does not adopt a takeover that is waiting, so it would never move the replica back.
         """
         agent = self.agent
-        for slot in sorted(agent.site_decision.data.standby.intersection(self.outcome.owned)):
+        for slot in sorted(self.outcome.owned):
             device, _ = self.site_config.planned.get(Slot(slot), ("", 0))
             if device not in view.alive_devices or slot in agent.hub_assigned_replica_ids():
                 continue
             replica = agent.replica(slot)
-            if replica and replica.waits_for:
+            if replica is None:
+                continue
+            lacks_data = replica.waits_for and slot in agent.site_decision.data.standby
+            if lacks_data or self._has_lost_port(replica):
                 yield from self.site_config.filter_movable_replicas([slot])
+
+    def _has_lost_port(self, replica: Replica) -> bool:
+        """Return whether a replica waits for a host port that another deployment uses here."""
+        running = {each.slot for each in self.agent.observed.containers if each.is_running}
+        return replica.slot not in running and any(
+            any_conflict(replica.workload.ports, each.workload.ports)
+            for each in self.agent.replicas()
+            if each.slot in running and each.deployment != replica.deployment
+        )
 
     def _local_replica(self, slot: Slot) -> LocalReplicaState:
         local = self.agent.observed
