@@ -119,7 +119,8 @@ def _tails(rows: FleetRows, device: NodeRow) -> Iterator[Problem]:
 
 
 def _describe_loss(tail: TailStatus, now: float) -> str:
-    text = f"the writes of at most {format_duration(tail.lag)} before contact was lost"
+    lag = format_duration(tail.lag)
+    text = f"the writes of at most {lag} before contact was lost, and any later ones"
     if not 0 < tail.since <= now:
         return text
     return f"{text} (those after {datetime.fromtimestamp(tail.since, UTC):%Y-%m-%d %H:%M:%S} UTC)"

@@ -235,5 +235,6 @@ def _set_aside(record: UnitRecord) -> RecordChange:
     text = f"the data here is kept as diverged: it was {cause.reason}"
     if cause.tail:
         text += f"; it is a tail, with the last {cause.tail.lag} s before contact was lost"
+        text += " and any later writes"
         return RecordChange(record, text, cause="tail")
     return RecordChange(record, text, cause="replaced" if cause.is_replaced else "fork")

@@ -166,6 +166,7 @@ def _promote_copy(
     is_dated = lag != float("inf") and not newer
     if is_dated:
         text += f" that lacks at most the last {lag:.1f} s of writes before contact was lost"
+        text += ", and any later ones"
     if newer := waiting.better_copy(inputs, copy) or newer:
         text += f"; the newer data on {newer} is kept as diverged"
     if missing := copy.missing_volumes(inputs.unit):

@@ -160,7 +160,7 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
         view = self._takeover_view(inputs, record, original)
         if is_fresh and is_due and _may_take_over(*view, copy):
             text = f"taking over from a copy that lacks at most the last {lag:.1f} s of writes"
-            text += " before contact was lost"
+            text += " before contact was lost, and any later ones"
             new = promotion(inputs, record, copy)
             if copy.position == original.released and not record.history.newer_on:
                 generation = new.lineage.generation + 1  # the target may have promoted unseen
