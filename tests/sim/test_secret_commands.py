@@ -36,6 +36,19 @@ def test_rotation_reaches_an_offline_standby(world) -> None:
     assert standby in warned
 
 
+def test_wait_names_a_standby_that_has_only_just_died(world) -> None:
+    """Its connection to the broker is still open, so the value is sealed as for any device."""
+    rotate = "secret set shop/token --from-file value --yes --wait"
+    set_token(world)
+    assert deploy(world, {"db": USER}) == 0
+    (standby,) = world.nodes.keys() - {world.container_runs[0].node}
+    assert run(world.run_for(5), rotate) == 0
+    assert standby not in warnings(world)
+    world.run_for(5).nodes[standby].cut_power()
+    assert run(world.run_for(3), rotate) == 0
+    assert standby in warnings(world)
+
+
 @pytest.fixture
 def without_standby(world):
     assert run(world, "node approve n2") == 0

@@ -146,6 +146,8 @@ def set_secret(  # noqa: PLR0913 - one for each option
             users = _report_rotation(fleet, deployment, result, replicas, is_waiting=is_waiting)
             if users and is_waiting:
                 _wait_for_rotation(fleet, deployment, users, replicas, timeout)
+                fleet.snapshot.refresh_rows()
+            _warn_about_offline_recipients(fleet, values, result)
 
 
 def _confirm_new_passwords(
@@ -381,6 +383,23 @@ def _wait_for_rotation(
     terminal.print_message(f"{deployment.name}: {result}")
 
 
+def _warn_about_offline_recipients(
+    fleet: Fleet, values: Iterable[PlainSecret], result: SecretChanges
+) -> None:
+    """A rotation does not wait for standbys, which can take over with the value that they have."""
+    offline = {row.name: row for row in fleet.snapshot.nodes() if not row.is_online}
+    unconfirmed = set()
+    for value in (each for each in values if each.version > 1):
+        for node in result.sealed[value.name].intersection(offline):
+            row = offline[node]
+            if row.held.get(f"secret/{value.name}/{row.id}", 0) < value.version:
+                unconfirmed.add(node)
+    if names := join_truncated(sorted(unconfirmed)):
+        problem = f"offline devices have not confirmed the new value: {names}"
+        advice = "keep the old value valid until they reconnect, because they may still use it"
+        terminal.print_message(f"warning: {problem}; {advice}")
+
+
 @secret.command()
 @click.argument("deployment", default="", shell_complete=COMPLETE_DEPLOYMENTS)
 @approve_option
@@ -458,7 +477,7 @@ def remove(
 @secret.command("list")
 @global_options
 def list_secrets(opts: GlobalOptions) -> None:
-    """List secrets and the devices that have them; values are never shown."""
+    """List secrets, without values, and the devices that they are encrypted for."""
     with open_fleet(opts.context) as fleet:
         rows = _rows(fleet)
     lines = []
