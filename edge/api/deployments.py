@@ -126,6 +126,9 @@ class UnitRow(Struct, frozen=True, kw_only=True, gc=False):
     ] = ""
     reason: str = ""
     log: Annotated[SealedTextRow | None, doc("a failed replica's last log lines, encrypted")] = None
+    reconnecting: Annotated[
+        bool, doc("whether its device may be offline only because the hub or broker just restarted")
+    ] = False
 
 
 class ControlRow(Struct, frozen=True, kw_only=True):

@@ -117,7 +117,7 @@ def _rollout_row(
         control=control,
         began_healthy=step.memory.began_healthy,
         stranded=snapshot.stranded.get(name, ()) if progress else (),
-        units=tuple(_replica_row(each, step) for each in replicas),
+        units=tuple(_replica_row(each, step, snapshot.fleet) for each in replicas),
     )
 
 
@@ -184,7 +184,8 @@ def _all_at_once_step(newest: Deployment, replicas: Iterable[RolloutReplica]) ->
     return RolloutStep(memory=memory, versions={}, unavailable=unhealthy, allowed=len(online))
 
 
-def _replica_row(unit: RolloutReplica, step: RolloutStep) -> UnitRow:
+def _replica_row(unit: RolloutReplica, step: RolloutStep, fleet: FleetView) -> UnitRow:
+    device = fleet.statuses.get(NodeName(unit.node))
     return UnitRow(
         slot=unit.slot,
         node=unit.node,
@@ -201,4 +202,5 @@ def _replica_row(unit: RolloutReplica, step: RolloutStep) -> UnitRow:
         missing_need=unit.missing_need,
         reason=unit.reason,
         log=sealed_log_row(unit.log),
+        reconnecting=device is not None and device.is_reconnecting,
     )

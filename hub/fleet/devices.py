@@ -130,6 +130,8 @@ class DeviceStatus(Struct, frozen=True, kw_only=True, gc=False):
 
     A broker that stops publishes every last will, so such a device may only appear to be offline.
     """
+    is_reconnecting: bool = False
+    """Whether the device is offline, but still has time until ``reconnect_by``."""
     presence_since: float = 0.0
     """When the device last went offline or came back; 0.0 if it did neither."""
     is_too_old_for_site: bool = False
@@ -375,6 +377,8 @@ def _build_status(
     returned_at = presence.returned_at if presence else 0.0
     is_outdated = latest is not None and latest.received_at < returned_at
     is_expected = signals.broker_since and last_seen < signals.broker_since + QUEUED_MESSAGE_DELAY
+    reconnect_by = signals.broker_since + RECONNECT_TIMEOUT if is_expected else 0.0
+    is_reporting = is_online and _is_recently_seen(last_seen, signals.broker_since, now)
     return DeviceStatus(
         name=NodeName(member.name),
         device=member.device,
@@ -384,11 +388,12 @@ def _build_status(
         scheduling=node.scheduling if node else "active",
         is_approved=ledger.may_run(member.device),
         is_revoked=ledger.is_revoked(member.device),
-        is_reporting=is_online and _is_recently_seen(last_seen, signals.broker_since, now),
+        is_reporting=is_reporting,
         latest=latest,
         last_seen=last_seen,
         is_report_outdated=is_outdated and now < returned_at + FIRST_REPORT_TIMEOUT,
-        reconnect_by=signals.broker_since + RECONNECT_TIMEOUT if is_expected else 0.0,
+        reconnect_by=reconnect_by,
+        is_reconnecting=not is_reporting and now < reconnect_by,
         presence_since=presence.at if presence and not presence.is_online else returned_at,
         is_too_old_for_site=_is_too_old_for_site(ledger, member.device, signals.reports),
     )

@@ -16,6 +16,7 @@ from edge.placement.replicated import Holder, Recovery
 from edge.status import replicated_data
 from edge.status.replicated_data import DeviceData, ReplicatedUnit
 from edge.trust import Ledger
+from edge.util.text_utils import join_truncated
 from hub.fleet.devices import DeviceStatus
 from hub.fleet.revisions import RevisionHistory
 
@@ -64,23 +65,44 @@ def with_recovery_advice(
     holders = device_data((each for each in devices.values() if each.data), now=0.0)
     reports = replicated.ReportIndex(replicated_data.list_reports(holders))
     online = [each for each in devices.values() if each.data and each.is_reporting]
+    reconnecting = {each.name for each in devices.values() if each.is_reconnecting}
     rows = list(rows)
     for at in stranded:
         row = _with_device_names(rows[at], ledger)
         assigned = history.deployment(row.deployment, row.wanted)
         deployment = assigned or ledger.deployments.get(row.deployment)
         nearby = reports.for_replica(row.slot)
-        if row.state == "unknown" and (
-            advised := _with_lost_target_advice(row, deployment, online)
-        ):
+        is_lost = row.state == "unknown" and row.node not in reconnecting
+        if is_lost and (advised := _with_lost_target_advice(row, deployment, online)):
             row = advised
         elif deployment and nearby:
             recovery = replicated_data.recovery_advice(deployment, row.slot, nearby)
-            if recovery and recovery.has_copy and _fails_over(deployment, row):
+            awaited = reconnecting & {each.node for each in nearby}
+            if recovery and awaited:
+                recovery = _with_advice_to_wait(recovery, awaited)
+                row = _without_scheduler_remedy(row)
+            elif recovery and recovery.has_copy and _fails_over(deployment, row):
                 recovery = replace(recovery, remedy=f"if no failover follows, {recovery.remedy}")
             row = _with_recovery(row, recovery, nearby) if recovery else row
         rows[at] = row
     return rows
+
+
+def _with_advice_to_wait(recovery: Recovery, nodes: Iterable[str]) -> Recovery:
+    """Withhold a remedy that loses writes: after a hub restart, every device looks offline."""
+    return replace(
+        recovery,
+        state="devices are still reconnecting to the hub",
+        remedy=f"waiting for a report from {join_truncated(sorted(nodes))}",
+        advice="edgectl get nodes",
+    )
+
+
+def _without_scheduler_remedy(row: ReplicaRow) -> ReplicaRow:
+    if row.node or not conditions.find(row, conditions.RECOVERY):
+        return row
+    others = tuple(each for each in row.conditions if each.kind not in REMEDY_CONDITIONS)
+    return replace(row, reason="", conditions=others)
 
 
 def _with_device_names(row: ReplicaRow, ledger: Ledger) -> ReplicaRow:

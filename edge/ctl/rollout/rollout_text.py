@@ -148,6 +148,8 @@ def offline_devices_hint(rollout: RolloutView) -> tuple[str, ...]:
     pending = [e for e in rollout.units if e.wave <= rollout.wave and not (e.proved or e.bad)]
     if not pending or any(each.online and not each.missing_need for each in pending):
         return ()
+    if any(each.reconnecting for each in rollout.units if each.wave <= rollout.wave):
+        return ("devices are still reconnecting to the hub; waiting for their reports",)
     step = f"`edgectl rollout promote {rollout.name}` continues without them"
     return (f"all devices that could health-check the revision are offline: {step}",)
 

@@ -1,9 +1,13 @@
 from typing import Any
 
 import pytest
+from msgspec import convert, to_builtins
 
 from edge.api.deployments import ControlRow, RolloutRow, SealedTextRow, UnitRow
+from edge.ctl.hub.rollout_views import RolloutView
+from edge.ctl.rollout import rollout_text
 from hub.api import rollout_rows
+from hub.fleet.devices import RECONNECT_TIMEOUT
 from tests.support import builders, rollout_hub
 from tests.support.rollout_hub import LIMITS, N1, N2, N3, Hub, version
 
@@ -130,3 +134,17 @@ def test_revisions_are_listed_oldest_first() -> None:
     assert [each.is_newest for each in actual] == [False, False, True]
     assert [each.workloads for each in actual] == [1, 1, 0]
     assert rollout_rows.list_deployment_revisions(history, "other") == ()
+
+
+def test_promote_is_not_advised_while_the_canary_reconnects_to_a_restarted_hub() -> None:
+    def hints() -> str:
+        return "".join(
+            rollout_text.offline_devices_hint(convert(to_builtins(row(hub)), RolloutView))
+        )
+
+    hub = rollout_hub.rolling()
+    hub.state.broker_since = hub.now
+    hub.away(N1)
+    assert "edgectl rollout promote" not in hints()
+    hub.now += RECONNECT_TIMEOUT
+    assert "edgectl rollout promote" in hints()

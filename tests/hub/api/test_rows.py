@@ -2,7 +2,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from edge import placement
+from edge import conditions, placement
 from edge.api.deployments import Expected, FailureRow
 from edge.documents import Deployment, schemas
 from edge.model import Facts, Failure, Neighbour, Port
@@ -12,6 +12,7 @@ from hub.api import rows
 from hub.fleet import devices, neighbours
 from hub.placement.moves import DeploymentsToSchedule
 from hub.store.state import FleetView
+from tests.hub.placement.test_replicated_data import DB, PROMOTE, REDIS, Site, replicated
 from tests.support import builders, call_count
 from tests.support.builders import NOW, Device, enrolled, ledger_of, signed
 from tests.support.fleets import cache_of, received_report, statuses_of
@@ -341,3 +342,25 @@ def test_a_waiting_replica_reports_that_its_device_cannot_read_the_revision() ->
     assert "cannot read" in reason(10, networks=("default",))
     assert "cannot read" not in reason(11, networks=("default",))
     assert "cannot read" not in reason(10)
+
+
+@pytest.mark.parametrize("offline", [("n1",), ("n1", "n3")])
+def test_no_promotion_is_advised_while_devices_reconnect_to_a_restarted_hub(offline) -> None:
+    site = Site()
+    site.lose(*offline)
+    site.state.broker_since = NOW
+    row = site.row(DB)
+    assert row.state == "unknown"
+    assert PROMOTE not in repr((row.reason, conditions.find(row, conditions.ADVICE)))
+    (later,) = rows.replica_rows(site.state.view(NOW + devices.RECONNECT_TIMEOUT))
+    assert PROMOTE in later.reason
+
+
+def test_a_replica_without_a_device_also_waits_for_reconnecting_devices() -> None:
+    site = Site()
+    site.lose("n1", "n3")
+    site.deploy(replicated("redis"))
+    assert not site.row(REDIS).node
+    assert PROMOTE in site.row(REDIS).reason
+    site.state.broker_since = NOW
+    assert PROMOTE not in repr(site.row(REDIS))
