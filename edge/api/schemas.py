@@ -13,7 +13,8 @@ JsonObject = dict[str, Any]
 def expand_schemas(description: JsonObject) -> tuple[JsonObject, JsonObject]:
     """Replace Python types in an API description with JSON schemas; also return the components.
 
-    Schema names are part of the released API: `NodeRow` is Node in generated clients.
+    Schema names are part of the released API: `NodeRow` is Node in generated clients. So a
+    description cannot have both `Node` and `NodeRow`.
     """
     types: list[object] = []
     msgspec.to_builtins(description, enc_hook=types.append)
@@ -22,5 +23,7 @@ def expand_schemas(description: JsonObject) -> tuple[JsonObject, JsonObject]:
     # Other languages lack \A and \Z; their ^ and $ have the same meaning.
     text = text.replace(rb'"pattern":"\\A', b'"pattern":"^').replace(rb'\\Z"', b'$"')
     schemas, named = msgspec.json.decode(text, type=tuple[list[JsonObject], JsonObject])
+    clashes = sorted(e for e in components[1] if f"{e}Row" in components[1])
+    assert not clashes, f"rename {clashes}: Row types take these names"  # noqa: S101 - an invariant
     by_type = dict(zip(types, schemas, strict=True))
     return msgspec.to_builtins(description, enc_hook=by_type.get), named

@@ -8,7 +8,7 @@ from edge.api import doc
 from edge.api.nodes import NODE_STATES, Timestamp
 
 
-class Point(Struct, frozen=True, kw_only=True):
+class TelemetryPoint(Struct, frozen=True, kw_only=True):
     """The values of one metric over a five-minute window."""
 
     at: Annotated[float, doc("window start, in seconds since the epoch")]
@@ -27,7 +27,7 @@ class Telemetry(Struct, frozen=True, kw_only=True):
     at: Annotated[Timestamp, doc("time of the device's last metrics, 0 for never")]
     latest: dict[str, float] = {}
     series: Annotated[
-        dict[str, tuple[Point, ...]],
+        dict[str, tuple[TelemetryPoint, ...]],
         doc("metric name → the last day's points, oldest first, with gaps"),
     ] = {}
 
@@ -43,7 +43,7 @@ class FiguresRow(Struct, frozen=True, kw_only=True):
     speeds: Annotated[dict[str, float], doc("the device's network traffic per second")] = {}
 
 
-class Figures(Struct, frozen=True, kw_only=True):
+class FiguresPage(Struct, frozen=True, kw_only=True):
     """A page of devices with their latest metrics, sorted by name."""
 
     nodes: tuple[FiguresRow, ...] = ()

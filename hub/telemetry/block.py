@@ -12,7 +12,7 @@ from collections.abc import Iterator
 
 import msgspec
 
-from edge.api.telemetry import Point
+from edge.api.telemetry import TelemetryPoint
 from edge.telemetry.aggregation import SeriesSummary
 
 RESOLUTION_SECONDS = 300.0
@@ -55,11 +55,11 @@ def add_point(
         row[index:index] = array("d", (begins_at, *span))
 
 
-def iter_data_points(row: "array[float]") -> Iterator[Point]:
+def iter_data_points(row: "array[float]") -> Iterator[TelemetryPoint]:
     """Yield the points of one metric, oldest first."""
     for index in range(0, len(row), FIELDS_PER_POINT):
         at, low, last, high = row[index : index + FIELDS_PER_POINT]
-        yield Point(at=at, low=low, last=last, high=high)
+        yield TelemetryPoint(at=at, low=low, last=last, high=high)
 
 
 def compress_block(rows: UncompressedBlock) -> bytes:

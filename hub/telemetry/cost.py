@@ -12,7 +12,7 @@ from itertools import pairwise
 from msgspec import Struct
 
 from edge.api.cost import CostRow, WorkloadCost
-from edge.api.telemetry import Point
+from edge.api.telemetry import TelemetryPoint
 from hub.telemetry.history import MetricsHistory
 
 MESSAGE_OVERHEAD_BYTES = 200
@@ -51,7 +51,7 @@ class MqttTraffic(Struct, kw_only=True):
             self.nodes.setdefault(node, Counter())[feature] += size + MESSAGE_OVERHEAD_BYTES
 
 
-def counter_increase(points: Iterable[Point]) -> float:
+def counter_increase(points: Iterable[TelemetryPoint]) -> float:
     """Return a counter's total increase, allowing for resets when a device boots."""
     total = 0.0
     for before, value in pairwise(point.last for point in points):

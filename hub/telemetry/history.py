@@ -12,7 +12,7 @@ from typing import SupportsBytes
 
 from msgspec import Struct, field
 
-from edge.api.telemetry import Point
+from edge.api.telemetry import TelemetryPoint
 from edge.telemetry.aggregation import SeriesSummary
 from edge.telemetry.keys import CUSTOM_METRIC_PREFIX
 from edge.telemetry.messages import MetricsMessage
@@ -150,13 +150,15 @@ class MetricsHistory:
         device = self._devices.get(node)
         return device.at if device else 0.0
 
-    def points_of_last_day(self, node: str, keys: Iterable[str]) -> dict[str, tuple[Point, ...]]:
+    def points_of_last_day(
+        self, node: str, keys: Iterable[str]
+    ) -> dict[str, tuple[TelemetryPoint, ...]]:
         """Return the last 24 hours of data points for these metrics of a device, oldest first."""
         device = self._devices.get(node) or _Device()
         hours = [rows for _, rows in sorted(_hours(device))]
         since = device.at - RETENTION
 
-        def points(key: str) -> Iterator[Point]:
+        def points(key: str) -> Iterator[TelemetryPoint]:
             return (p for rows in hours if key in rows for p in block.iter_data_points(rows[key]))
 
         return {key: tuple(point for point in points(key) if point.at > since) for key in keys}

@@ -6,7 +6,7 @@ from statistics import median
 
 from msgspec.structs import replace
 
-from edge.api.telemetry import Point
+from edge.api.telemetry import TelemetryPoint
 from edge.model.metrics import DEFAULT_STALE_AFTER
 from edge.telemetry.series import SeriesPoint, hold_time
 from edge.util.units import KIB, MIB
@@ -37,7 +37,7 @@ def draw_device_charts(
             yield draw_chart(name, unit, [replace(e, unit=unit) for e in series], times, include)
 
 
-def _series(name: str, samples: Sequence[Point], divisor: int, now: float) -> ChartSeries:
+def _series(name: str, samples: Sequence[TelemetryPoint], divisor: int, now: float) -> ChartSeries:
     """Convert samples to the chart's unit. What counts as a gap depends on their interval."""
     intervals = [after.at - before.at for before, after in pairwise(samples)]
     gap = hold_time(DEFAULT_STALE_AFTER, median(intervals or [0.0]))
@@ -49,10 +49,10 @@ def _series(name: str, samples: Sequence[Point], divisor: int, now: float) -> Ch
     return ChartSeries(name=name, points=points, gap=gap, value=value)
 
 
-def _rates(counter: Sequence[Point]) -> Iterator[Point]:
+def _rates(counter: Sequence[TelemetryPoint]) -> Iterator[TelemetryPoint]:
     """Yield a counter's increase per second, allowing for resets to 0."""
     for before, after in pairwise(counter):
         increase = after.last - before.last if after.last >= before.last else after.last
         if after.at > before.at:
             rate = increase / (after.at - before.at)
-            yield Point(at=after.at, low=rate, last=rate, high=rate)
+            yield TelemetryPoint(at=after.at, low=rate, last=rate, high=rate)

@@ -1,9 +1,11 @@
 import json
 from pathlib import Path
 
+import msgspec
 import pytest
 from starlette.routing import Route
 
+from edge.api import schemas
 from hub.api import openapi
 from hub.api.routes import ROUTE_GROUPS, Api, ApiInfo
 from tests.support import asgi, offline_hub
@@ -96,3 +98,27 @@ async def test_all_but_the_public_routes_require_a_session(tmp_path: Path) -> No
 def test_components_keep_the_names_that_generated_clients_use():
     components = openapi.openapi_document(ROUTE_GROUPS, "1")["components"]["schemas"]
     assert {"Error", "Problem", "HubWord", "LinkWish"} <= components.keys()
+
+
+def test_the_fleets_telemetry_is_described_as_a_page_of_devices() -> None:
+    document = openapi.openapi_document(ROUTE_GROUPS, "1")
+
+    def fields(schema):
+        return document["components"]["schemas"][schema["$ref"].rpartition("/")[2]]["properties"]
+
+    response = document["paths"]["/v1/telemetry"]["get"]["responses"]["200"]
+    page = fields(response["content"]["application/json"]["schema"])
+    assert page.keys() == {"nodes", "next"}
+    assert "latest" in fields(page["nodes"]["items"])
+
+
+def test_types_whose_schema_names_would_be_equal_are_refused() -> None:
+    types = {name: msgspec.defstruct(name, [name.lower()]) for name in ("Thing", "ThingRow")}
+    with pytest.raises(AssertionError):
+        schemas.expand_schemas(types)
+
+
+def test_types_of_one_name_in_different_modules_keep_their_own_schemas() -> None:
+    types = {name: msgspec.defstruct("Thing", [name], module=name) for name in ("a", "b")}
+    _, named = schemas.expand_schemas(types)
+    assert sorted(each["required"] for each in named.values()) == [["a"], ["b"]]

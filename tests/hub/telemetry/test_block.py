@@ -2,7 +2,7 @@ import random
 
 import pytest
 
-from edge.api.telemetry import Point
+from edge.api.telemetry import TelemetryPoint
 from edge.telemetry.aggregation import SeriesSummary
 from hub.telemetry import block
 from hub.telemetry.block import RESOLUTION_SECONDS, UncompressedBlock
@@ -15,7 +15,7 @@ def flat(value: float) -> SeriesSummary:
     return SeriesSummary(value, value, value)
 
 
-def points_of(rows: UncompressedBlock, key: str = "cpu_percent") -> list[Point]:
+def points_of(rows: UncompressedBlock, key: str = "cpu_percent") -> list[TelemetryPoint]:
     return list(block.iter_data_points(rows[key]))
 
 
@@ -24,8 +24,8 @@ def test_point_keeps_the_extremes_of_five_minutes() -> None:
     for second, value in ((0, 5.0), (60, 90.0), (120, 2.0), (180, 7.0), (300, 8.0)):
         block.add_point(rows, "cpu_percent", HOUR + second, flat(value))
     assert points_of(rows) == [
-        Point(at=HOUR, low=2.0, last=7.0, high=90.0),
-        Point(at=HOUR + RESOLUTION_SECONDS, low=8.0, last=8.0, high=8.0),
+        TelemetryPoint(at=HOUR, low=2.0, last=7.0, high=90.0),
+        TelemetryPoint(at=HOUR + RESOLUTION_SECONDS, low=8.0, last=8.0, high=8.0),
     ]
 
 
@@ -33,7 +33,7 @@ def test_point_includes_the_extremes_that_the_device_reported() -> None:
     rows: UncompressedBlock = {}
     block.add_point(rows, "temp_c", HOUR, SeriesSummary(30.0, 40.0, 80.0))
     block.add_point(rows, "temp_c", HOUR + 60, SeriesSummary(35.0, 36.0, 37.0))
-    assert points_of(rows, "temp_c") == [Point(at=HOUR, low=30.0, last=36.0, high=80.0)]
+    assert points_of(rows, "temp_c") == [TelemetryPoint(at=HOUR, low=30.0, last=36.0, high=80.0)]
 
 
 def test_late_values_are_inserted_in_time_order() -> None:

@@ -1,4 +1,4 @@
-from edge.api.telemetry import Point
+from edge.api.telemetry import TelemetryPoint
 from hub.telemetry import cost
 from hub.telemetry.cost import MESSAGE_OVERHEAD_BYTES, MqttTraffic
 from hub.telemetry.history import MetricsHistory
@@ -7,10 +7,11 @@ from tests.support.metric_samples import metrics_message
 NOW = 500_000 * 3600.0
 
 
-def points(*values: float) -> list[Point]:
+def points(*values: float) -> list[TelemetryPoint]:
     """Return a counter's values at five-minute intervals."""
     return [
-        Point(at=NOW + 300 * n, low=value, last=value, high=value) for n, value in enumerate(values)
+        TelemetryPoint(at=NOW + 300 * n, low=value, last=value, high=value)
+        for n, value in enumerate(values)
     ]
 
 
