@@ -93,7 +93,7 @@ def _needs_hub(command: CommandHandler) -> CommandHandler:
 def _init(options: argparse.Namespace, config: Settings) -> int:
     """Create a new hub in an empty state folder, or finish an interrupted ``init``."""
     config, info = _create_hub(config, _parse_root_fingerprint(options.root))
-    start = settings.format_edge_hub_command("run", config.state)
+    start = container_commands.format_start_command(config.state)
     print(f"created a hub in {config.state}; start it with `{start}`", file=sys.stderr)
     _print_info(options, config, info)
     return 0
@@ -279,6 +279,8 @@ def _backup(options: argparse.Namespace, config: Settings) -> int:
         print("this hub has stored no application metrics", file=sys.stderr)
     elif series_backup.count_series(config.state / METRICS_FILE):
         print("application metrics are not included; add --metrics to copy them", file=sys.stderr)
+    if warning := container_commands.backup_warning(options.file):
+        print(warning, file=sys.stderr)
     return 0
 
 
@@ -315,7 +317,7 @@ def _restore(options: argparse.Namespace, config: Settings) -> int:
     message = f"restored the hub in {config.state}, for {config.url}"
     if config.database:
         message += "; any fleet data already in PostgreSQL was left unchanged"
-    start = settings.format_edge_hub_command("run", config.state)
+    start = container_commands.format_start_command(config.state)
     print(f"{message}; start it with `{start}`", file=sys.stderr)
     advice = "then run `edgectl root list` at once"
     print(f"{advice}, or the hub may trust keys that you have removed since", file=sys.stderr)

@@ -15,9 +15,10 @@ from edge.trust.authority import TIMESTAMP_MAX
 from edge.util import files
 from hub.broker import mosquitto_config
 from hub.broker.hub_client import BROKER_FOLDER
+from hub.container import commands as container_commands
 from hub.intake import adoption
 from hub.keys import identity
-from hub.settings import Settings, format_edge_hub_command
+from hub.settings import Settings
 from hub.store import backup, connect, credentials, database_thread, state
 from hub.store.database import Database
 
@@ -78,9 +79,9 @@ def _check_database(store: Database, config: Settings) -> None:
 
 def describe_next_steps(config: Settings, adopt_command: str) -> str:
     """Return the numbered steps that complete the change of keys."""
-    run = format_edge_hub_command("run", config.state)
+    start = container_commands.format_start_command(config.state, is_installed=True)
     steps = [
-        f"start the hub: systemctl start edge-hub, or {run}",
+        f"start the hub: {start}",
         f"on the machine with the root key: {adopt_command}",
     ]
     if not config.has_builtin_broker:
@@ -95,6 +96,10 @@ def describe_next_steps(config: Settings, adopt_command: str) -> str:
     if config.database:
         steps.append("on each other hub, move the state folder aside and restore the new backup")
     steps += [
+        (
+            f"copy the new {config.state / identity.CA_CERT_FILE} to the scripts and other clients "
+            "that verify the hub with it; devices and edgectl need no copy"
+        ),
         "create dashboard links, metrics tokens, MQTT certificates and offline bundles again",
         (
             "if the hub's files leaked, change the passwords in hub.toml, alerts.toml and pgpass, "

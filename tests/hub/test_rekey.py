@@ -141,3 +141,7 @@ async def test_it_is_completed_after_any_failed_write(hub, edge_hub, postgresql,
     edge_hub(hub, "backup", hub / "new")
     edge_hub(follower, "restore", hub / "new")
     edge_hub(follower, "status")
+
+
+def test_the_next_steps_name_the_new_ca_certificate(hub, edge_hub):
+    assert str(hub / identity.CA_CERT_FILE) in edge_hub(hub, "rekey", "--yes")
