@@ -139,13 +139,18 @@ def build_deb(
         add_modules_and_launcher(package, wheel, home)
         add_files(home)
         add_system_files(package, root)
-        payload.normalise_modes_and_mtimes(root, payload.source_date_epoch(SOURCE_ROOT))
         size = sum(path.lstat().st_size for path in root.rglob("*")) // KIB
         add_control_files(package, root, debian.render_control(package, version, arch, size))
-        # zstd takes a tenth of the time of xz, and the package is a quarter larger.
-        pack = ("--root-owner-group", "-Zzstd", "-z9", "--build")
-        tools.run_command("dpkg-deb", *pack, root, deb)
+        pack_deb(root, deb, payload.source_date_epoch(SOURCE_ROOT))
     return deb
+
+
+def pack_deb(root: Path, deb: Path, epoch: int) -> None:
+    """Pack a complete tree reproducibly: ``epoch`` (Unix time) is the package's only timestamp."""
+    payload.normalise_modes_and_mtimes(root, epoch)
+    # zstd takes a tenth of the time of xz, and the package is a quarter larger.
+    pack = ("--root-owner-group", "-Zzstd", "-z9", "--build")
+    tools.run_command("dpkg-deb", *pack, root, deb, env={"SOURCE_DATE_EPOCH": str(epoch)})
 
 
 def python_dependencies(package: DebianPackage, wheel: Path) -> frozenset[str]:

@@ -189,3 +189,19 @@ def test_a_build_removes_only_an_earlier_build(tmp_path):
     (tmp_path / "work.txt").unlink()
     build.clear_output_folder(tmp_path)
     assert not list(tmp_path.iterdir())
+
+
+def test_a_package_has_no_timestamp_of_its_build(tmp_path):
+    epoch = 1_700_000_000
+    debs = []
+    for built_at in (epoch - 60, epoch + 60):
+        root = tmp_path / str(built_at)
+        root.mkdir()
+        control = debian.render_control(HUB_PACKAGE, "1.0", "amd64", 1)
+        build.add_control_files(HUB_PACKAGE, root, control)
+        for path in (root, *root.rglob("*")):
+            os.utime(path, (built_at, built_at))
+        build.pack_deb(root, root.with_suffix(".deb"), epoch)
+        debs.append(root.with_suffix(".deb").read_bytes())
+    assert debs[0] == debs[1]
+    assert int(debs[0][24:36]) == epoch  # the time in the first ar header
