@@ -480,12 +480,19 @@ def list_secrets(opts: GlobalOptions) -> None:
     """List secrets, without values, and the devices that they are encrypted for."""
     with open_fleet(opts.context) as fleet:
         rows = _rows(fleet)
+        unset = {row["name"] for row in rows if not row["version"]}
+        on_devices = unset.intersection(removal.devices_with_values(fleet) if unset else ())
     lines = []
     for row in rows:
-        version = str(row["version"] or "never set")
+        missing = "only on devices" if row["name"] in on_devices else "never set"
+        version = str(row["version"] or missing)
         is_used = "yes" if row["used"] else "no"
         lines.append((row["name"], version, ", ".join(row["nodes"]), is_used))
     opts.print_table(rows, ("NAME", "VERSION", "NODES", "USED"), lines)
+    if needed := [row["name"] for row in rows if row["used"] and row["name"] in on_devices]:
+        problem = f"the hub has no valid operator's copy of {join_truncated(needed)}"
+        advice = "before another device needs a value, set it again with `edgectl secret set`"
+        terminal.print_message(f"warning: {problem}; {advice}")
 
 
 def prepare_secret_encryption(fleet: Fleet, *, prefix: str, yes: bool) -> SecretDistributor:

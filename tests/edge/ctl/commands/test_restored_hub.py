@@ -1,0 +1,29 @@
+"""Commands on a hub that has lost documents in a restore."""
+
+import json
+
+import pytest
+
+from edge.model import Held
+from tests.edge.ctl.commands import test_move
+from tests.support import builders
+from tests.support.scripted_site import DEVICES
+
+pytestmark = pytest.mark.slow
+site = test_move.site
+
+
+def test_a_secret_that_only_devices_have_is_not_listed_like_an_unset_one(site):
+    site.deploy(builders.workload("web", secrets={"token": "/token"}))
+    assert site.run("secret list") == 0
+    unset = site.out
+    assert "edgectl secret set" not in site.err
+    held = Held(
+        stream=f"secret/shop/token/{DEVICES['n1'].id}", version=1, digest="sha256:" + "0" * 64
+    )
+    site.report("n1", held=(held,))
+    assert site.run("secret list") == 0
+    assert site.out != unset
+    assert "edgectl secret set" in site.err
+    assert site.run("secret list -o json") == 0
+    assert [row["version"] for row in json.loads(site.out)] == [0]
