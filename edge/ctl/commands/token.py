@@ -187,7 +187,8 @@ def revoke(opts: GlobalOptions, identity: str, *, yes: bool) -> None:
         fleet.snapshot.documents(*ENROLMENT_PREFIXES)
         # Include a token that is not trusted here: the hub still accepts its devices.
         matches = [each for each in fleet.hub.list_join_tokens() if each.id == identity]
-        if not matches and identity not in fleet.ledger.vouchers:
+        # A token that the hub has lost still admits devices, because its join file contains it.
+        if not matches and fleet.ledger.head(f"voucher/{identity}") is None:
             raise not_found(f"cannot find token {identity!r}; see `edgectl token list`")
         uses = len(fleet.ledger.uses.get(identity, ()))
         devices = pluralise(max(uses, *(each.used for each in matches), 0), "device")

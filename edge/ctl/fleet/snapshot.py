@@ -233,12 +233,22 @@ class Snapshot:
         for prefix in prefixes:
             rejected, missing = self._verify_listing(prefix)
             problems += self._describe(rejected)
-            for stream in missing:
-                problem = f"the hub no longer has {stream}, which this machine saw earlier"
-                cause = "the hub was restored from a backup, or is hiding the document"
-                problems.append(f"{problem}: {cause}")
+            problems += filter(None, map(self._describe_missing, missing))
         self._add_problems(problems)
         return problems
+
+    def _describe_missing(self, stream: str) -> str:
+        """Return the warning about a document that the hub omits; "" for a revoked join token."""
+        problem = f"the hub no longer has {stream}, which this machine saw earlier"
+        cause = "the hub was restored from a backup, or is hiding the document"
+        kind, _, token = stream.partition("/")
+        if kind != "voucher":
+            return f"{problem}: {cause}"
+        if token in self.documents("revocation", warn=False).closed:
+            return ""
+        # A join file contains its token, so the loss does not invalidate it.
+        advice = f"if no device has joined with it, run `edgectl token revoke {token}`"
+        return f"{problem}: {cause}; its join file may still work; {advice}"
 
     def _fetch_restricted_keys(self) -> None:
         for data in self._source.hub.get_restricted_keys():

@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from edge.ctl.fleet.fleet import open_fleet
 from edge.model import Held
 from tests.edge.ctl.commands import test_move
 from tests.support import builders
@@ -11,6 +12,18 @@ from tests.support.scripted_site import DEVICES
 
 pytestmark = pytest.mark.slow
 site = test_move.site
+
+
+def test_a_lost_join_token_can_be_revoked_which_ends_its_warning(site):
+    with open_fleet() as fleet:
+        fleet.record_in_trust_store(builders.signed(builders.voucher(id="lost")))
+    assert site.run("token list") == 0
+    assert "edgectl token revoke lost" in site.err
+    assert site.run("token revoke unknown --yes") == 3
+    assert site.run("token revoke lost --yes") == 0
+    assert "lost" in site.ledger.closed
+    assert site.run("token list") == 0
+    assert "warning" not in site.err
 
 
 def test_a_secret_that_only_devices_have_is_not_listed_like_an_unset_one(site):
