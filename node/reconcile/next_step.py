@@ -205,6 +205,9 @@ def _paused(inputs: ReplicaStepInput, hold: Hold) -> ReplicaStep:
     reason = hold.reason
     if stops := _stops(containers, reason):
         return ReplicaStep(state="stopping", reason=reason, actions=stops)
+    if any(each.state in TRANSIENT_STATES and each.is_alive for each in containers):
+        wake_at = inputs.now + TRANSIENT_STATE_POLL_INTERVAL
+        return ReplicaStep(state="stopping", reason=reason, wake_at=wake_at)
     if hold.code not in conditions.PAUSE_HOLDS:
         return ReplicaStep(state="waiting", reason=reason)
     if inputs.needs_image:

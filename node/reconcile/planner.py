@@ -228,6 +228,8 @@ class _Planner:
         step = next_step.plan_replica(self._replica_input(replica, current, verdict, record))
         if replica.is_blue:
             self.blue_notes[replica.slot] = next_step.describe_old_replica(replica, step)
+        elif replica.is_stopped and step.state == "ready" and self._is_blue_alive(replica.slot):
+            step = ReplicaStep(state="stopping", reason=step.reason)
         advice = self.observed.recreation_advice.get(current.id) if current else None
         if advice and step.state == "backing-off":
             recreate = conditions.advise(f"edgectl restart {replica.slot} --recreate")
@@ -343,6 +345,9 @@ class _Planner:
             status = conditions.add(status, held)
         entry = _Entry(key=replica.key, record=record, actions=step.actions, wake_at=step.wake_at)
         return entry if replica.is_blue else replace(entry, status=status)
+
+    def _is_blue_alive(self, slot: Slot) -> bool:
+        return any(e.is_alive and self._belongs_to_blue(e) for e in self.slots.get(slot, ()))
 
     def _is_old_container_running(self, replica: Replica) -> bool:
         current = self.current[replica.key]

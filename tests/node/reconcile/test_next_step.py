@@ -3,10 +3,11 @@
 import pytest
 from msgspec.structs import replace
 
+from edge.conditions import STOP_HOLD
 from edge.model import Port
 from node.containers import container_spec
 from node.containers.actions import Create, Remove, Start, Stop, WipeSecrets
-from node.containers.replica import Container
+from node.containers.replica import Container, Hold
 from node.reconcile import backoff, next_step
 from node.reconcile.backoff import RestartRecord
 from node.reconcile.next_step import ReplicaStepInput
@@ -73,6 +74,14 @@ def test_waits_for_a_stopping_container():
     step = next_step.plan_replica(make_input(replace(a_container(WEB), state="stopping")))
     assert (step.state, step.actions) == ("stopping", ())
     assert step.wake_at == 100.0 + next_step.TRANSIENT_STATE_POLL_INTERVAL
+
+
+@pytest.mark.parametrize(("is_alive", "state"), [(True, "stopping"), (False, "ready")])
+def test_stopped_replica_is_stopping_until_its_process_has_exited(is_alive, state):
+    stopped = replace(WEB, holds=(Hold(STOP_HOLD, "stops", "stopped"),))
+    container = replace(a_container(WEB), state="stopping", is_alive=is_alive)
+    step = next_step.plan_replica(make_input(container, replica=stopped))
+    assert (step.state, step.actions) == (state, ())
 
 
 def test_backoff_reports_its_cause_and_a_constant_delay():
