@@ -167,12 +167,19 @@ def find_downgrades(facts: Facts, run: ContainerRun) -> Iterator[str]:
             continue
         own = facts.revision(run).workloads_by_name[workload_of(run.slot)]
         later = [e for e in facts.history(volume.deployment) if e.version >= last.started_in]
-        is_rollback = any(0 < e.fallback <= run.started_in and facts.has_failed(e) for e in later)
+        is_rollback = any(_rolls_back_to(e, run.started_in) and facts.has_failed(e) for e in later)
         rollout = facts.revision(last).rollout
         is_shared = rollout and rollout.strategy == "blue-green"  # the manifest has to confirm that
         if not (is_rollback or is_shared) and not facts.has_content(last, own):
             opened = f"{_describe(run)} opened {volume} at {run.began_at:.1f} s"
             yield f"{Rule.OLD_REVISION}: {opened}, after {_describe(last)}"
+
+
+def _rolls_back_to(failed: Deployment, version: int) -> bool:
+    """Without a rollback target, only a device that missed the preceding revision rolls back."""
+    if failed.fallback:
+        return failed.fallback <= version
+    return failed.rollout is not None and version < failed.version - 1
 
 
 def _describe(run: ContainerRun) -> str:
