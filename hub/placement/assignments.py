@@ -213,9 +213,8 @@ def _revert_causeless_moves(
         node = current.statuses.get(holder)
         if node and not _can_read_id(node, slot):
             continue
-        local = node.assigned_replicas(current.last) if node else ()
-        may_leave = _may_leave(desired, slot, place, node) or _needs_taken_port(
-            desired, place, local
+        may_leave = _may_leave(desired, slot, place, node) or (
+            node is not None and _needs_taken_port(desired, current, place, node)
         )
         if slot in current.handed_over or not may_leave:
             places[slot] = holder
@@ -233,17 +232,19 @@ def _revert_causeless_moves(
 
 
 def _needs_taken_port(
-    desired: DesiredPlacement, place: ReplicaPlace, local: Iterable[ReplicaPlace]
+    desired: DesiredPlacement, current: CurrentPlacement, place: ReplicaPlace, node: DeviceStatus
 ) -> bool:
-    """Return whether an update needs a host port that another replica on its device gets."""
+    """Return whether an updated or waiting replica needs a host port that another one gets."""
     spec = moves.find_replica_spec(desired.deployments, Slot(place.slot))
-    if spec is None or spec[0].version <= place.version or place.slot not in desired.places:
+    if spec is None or place.slot not in desired.places:
+        return False
+    if spec[0].version <= place.version and place.slot not in moves.replicas_without_port(node):
         return False
     ports = tuple(port for each in colocated_workloads(*spec) for port in each.ports)
     group = {each.name for each in colocated_workloads(*spec)} - {place.workload}
     others = (
         Slot(each.slot)
-        for each in local
+        for each in node.assigned_replicas(current.last)
         if each.deployment != place.deployment or each.workload not in group
         if each.slot != place.slot
     )

@@ -14,8 +14,7 @@ from collections.abc import Callable, Iterable, Mapping
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from edge import control_labels
-from edge.conditions import FAILING_STATES
+from edge import conditions, control_labels
 from edge.documents import Assignment, Deployment
 from edge.model import ReplicaPlace, ReplicaStatus, Workload
 from edge.model.handovers import RunAttempts
@@ -147,6 +146,14 @@ def may_job_move_to_shared_volume(
     return bool(services) and not deployment.together
 
 
+def replicas_without_port(node: DeviceStatus) -> list[Slot]:
+    """Return the replicas that wait on a device, because another replica uses their host port.
+
+    The hub may have assigned one just before the other returned from a needless takeover.
+    """
+    return [Slot(e.slot) for e in node.replicas if conditions.find(e, conditions.PORT_IN_USE)]
+
+
 def is_drained_or_revoked(node: DeviceStatus) -> bool:
     """Return whether the operator drained or revoked a device."""
     return node.is_revoked or node.scheduling == "drained"
@@ -247,7 +254,7 @@ def _is_healthy(successor: DeviceStatus, slot: str, version: int) -> bool:
 
 
 def _is_failing(node: DeviceStatus, slot: str) -> bool:
-    return any(each.slot == slot and each.state in FAILING_STATES for each in node.replicas)
+    return any(e.slot == slot and e.state in conditions.FAILING_STATES for e in node.replicas)
 
 
 def _has_failed_run(replica: ReplicaStatus) -> bool:
