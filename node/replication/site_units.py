@@ -115,13 +115,27 @@ def combine_revisions(newest: Deployment, running: list[tuple[Deployment, Worklo
     if not newest.fallback:  # the newest applies at once, and may ask for a move
         return latest if replicated and not units.groups_alike(latest, newest) else newest
     if latest.together:
-        return latest
+        return _with_dropped_members_stopped(latest, running[-1][0])
     workloads = dict(latest.workloads_by_name)
     for _, workload in with_data:
         mounted = volumes.all_named_volumes(workloads.values())
         if workload.name in workloads or volumes.named_volumes(workload).isdisjoint(mounted):
             workloads[workload.name] = workload
     return replace(latest, workloads=tuple(workloads.values()))
+
+
+def _with_dropped_members_stopped(group: Deployment, updated: Deployment) -> Deployment:
+    """Mark the members that a group's update has dropped as stopped.
+
+    They run until the rollout ends, but do not fail over. So the data must follow the others.
+    """
+    if updated.version == group.version or not updated.together:
+        return group
+    workloads = (
+        each if each.name in updated.workloads_by_name else replace(each, replicas=0, every="")
+        for each in group.workloads
+    )
+    return replace(group, workloads=tuple(workloads))
 
 
 def _removed_without_data(

@@ -137,6 +137,13 @@ TRANSITIONS = {
     "replicate-off": _change(deploy(db=OLD | DATA), deploy(db=OLD | VOLUME | PINNED)),
     "add-workload": _change(deploy(GROUP, db=OLD), deploy(ROLLING, GROUP, db=OLD, web=WEB)),
     "remove-workload": _change(deploy(GROUP, db=OLD, web=WEB), deploy(ROLLING, GROUP, db=OLD)),
+    "remove-data-member": _change(
+        deploy(GROUP, db=OLD, cache=service("cache") | DATA), deploy(ROLLING, GROUP, db=NEW)
+    ),
+    "remove-strict-data-member": _change(
+        deploy(GROUP, db=OLD | STRICT, cache=service("cache") | STRICT | DATA),
+        deploy(ROLLING, GROUP, db=NEW | STRICT),
+    ),
     "remove-workload-and-move": _change(
         deploy(GROUP, db=OLD | STRICT | BACK, web=WEB | STRICT),
         deploy(ROLLING, GROUP, db=OLD | STRICT | FRONT),
