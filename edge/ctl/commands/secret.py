@@ -317,7 +317,7 @@ def _report_rotation(
         terminal.print_message(f"warning: {line}")
     _require_delivered(result)
     names = set(result.sealed)  # with unchanged values, so that a repeated command checks them too
-    _check_older_users(fleet, deployment, names, is_waiting=is_waiting)
+    _check_older_users(fleet, deployment, result, is_waiting=is_waiting)
     if affected and not is_waiting:
         command = f"edgectl rollout watch {deployment.name}"
         terminal.print_message(f"to wait for the result, run `{command}`")
@@ -335,14 +335,18 @@ def _device_sites(fleet: Fleet) -> dict[str, str]:
 
 
 def _check_older_users(
-    fleet: Fleet, newest: Deployment, names: set[str], *, is_waiting: bool
+    fleet: Fleet, newest: Deployment, result: SecretChanges, *, is_waiting: bool
 ) -> None:
-    """Report replicas that use a secret only in the rollback target, which rotations leave out.
+    """Report replicas that use a secret on their device only in the rollback target.
 
-    The hub could claim that any device still runs that revision, so it decides on no recipients.
+    Rotations leave them out: the hub could claim that any device still runs that revision, so it
+    decides on no recipients.
     """
+    names = set(result.sealed)
+    recipients = {node for each in result.sealed.values() for node in each}
     replicas = fleet.snapshot.replicas(newest.name)
-    rotated = {(e.slot, e.node) for e in _replicas_using(fleet, newest, names, replicas)}
+    users = _replicas_using(fleet, newest, names, replicas)
+    rotated = {(each.slot, each.node) for each in users if each.node in recipients}
     outdated = (row for row in replicas if 0 < row.wanted < newest.version)
     others = [row for row in outdated if (row.slot, row.node) not in rotated]
     if not others:
