@@ -256,7 +256,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             is_assigned=any(each in places and each in slots for each in spec.anchors),
             is_fully_assigned=all(each in places for each in spec.anchors),
             term=max((places[each].term for each in slots if each in places), default=0),
-            has_moved=any(places[e].term > 1 for e in slots if e in places and spec.uses_data(e)),
+            has_moved=any(self._has_moved(spec, each) for each in slots if each in places),
             writer=self._writer(spec),
             finished_jobs=_finished_jobs(spec, statuses),
             is_running=any(spec.uses_data(each.slot) for each in running),
@@ -273,6 +273,12 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         )
         local = self._with_revision(local, spec.unit.deployment)
         return local if self.stored is None else _with_volumes(local, spec.unit, self.stored)
+
+    def _has_moved(self, spec: UnitSpec, slot: str) -> bool:
+        """Return whether a replica may have had data on another device."""
+        if self.agent.assigned[slot].term <= 1 or not spec.uses_data(slot):
+            return False
+        return bool(spec.backup_slot) or self._restore_permit(slot) is None
 
     def _writer(self, spec: UnitSpec) -> int:
         """Return `LocalReplicas.writer`. A newly added replica may not be in the unit yet."""

@@ -65,6 +65,33 @@ def test_rotation_is_not_confirmed_for_a_workload_that_only_the_rollback_has(wor
     assert run(world, set_secret) == ExitCode.OK
 
 
+@pytest.mark.parametrize("world", [{"a": 1, "b": 1}], indirect=True)
+def test_rotation_is_not_confirmed_at_a_site_that_only_the_rollback_has(world) -> None:
+    user = SERVICE | {"secrets": {"token": "$TOKEN"}}
+    secret = {"token": {"per": "site"}}
+    assert run(world, "secret generate shop/token --site a --site b") == ExitCode.OK
+    assert deploy(world, {"db": user}, secret=secret, sites=["a"]) == ExitCode.OK
+    moved = {"secret": secret, "sites": ["b"], "rollout": ROLLOUT}
+    assert deploy(world, {"db": user | CRASH}, **moved) == ExitCode.ROLLOUT_FAILED
+    Path("value").write_text("new")
+    set_secret = "secret set shop/token --site a --from-file value --yes --timeout 60s"
+    assert run(world, set_secret) == ExitCode.ROLLOUT_FAILED
+
+
+@pytest.mark.parametrize("world", [{"a": 2, "b": 2}], indirect=True)
+@pytest.mark.parametrize("failover", ["available", "strict"])
+@pytest.mark.parametrize("is_new", [True, False])
+def test_moved_replica_creates_only_a_replicated_volume_that_is_new(
+    world, failover, is_new
+) -> None:
+    plain = SERVICE | {"failover": failover}
+    with_data = plain | {"volumes": ["data:/data"], "replicate": {"every": "10s"}}
+    assert deploy(world, {"db": plain if is_new else with_data}, sites=["a"]) == ExitCode.OK
+    exit_code = deploy(world.run_for(15), {"db": with_data}, sites=["b"])
+    has_started = any(each.node in {"n3", "n4"} for each in world.container_runs)
+    assert (exit_code == ExitCode.OK, has_started) == (is_new, is_new)
+
+
 def test_repeating_an_unconfirmed_rotation_from_a_folder_does_not_confirm_it(world) -> None:
     user = SERVICE | {"secrets": {"token": "$TOKEN"}}
     secret = {"token": {"per": "site"}}

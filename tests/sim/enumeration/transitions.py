@@ -151,6 +151,7 @@ TRANSITIONS = {
     "constraint": _change(deploy(db=OLD | STRICT | BACK), deploy(db=OLD | STRICT | FRONT)),
     "constraint-leaves-strict": _change(deploy(db=OLD | STRICT | BACK), deploy(db=OLD | FRONT)),
     "constraint-becomes-strict": _change(deploy(db=OLD | BACK), deploy(db=OLD | STRICT | FRONT)),
+    "constraint-and-data": _change(deploy(db=OLD | BACK), deploy(ROLLING, db=OLD | DATA | FRONT)),
     "port-and-volume": _change(deploy(db=OLD), deploy(db=OLD | VOLUME | {"ports": ["8080:80"]})),
     "volume-to-sibling": _change(
         deploy(GROUP, db=OLD | DATA, web=WEB), deploy(ROLLING, GROUP, db=NEW, web=WEB | DATA)
