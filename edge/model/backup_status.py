@@ -51,7 +51,7 @@ class RestorePermit(Value, frozen=True):
     """
 
     slot: Short
-    """The replica whose workload has the `backup` table, or else one with new replicated volumes."""
+    """The replica whose workload has the `backup` table, or one with new replicated volumes."""
     term: Counter
     """That replica's takeover counter. The permit ends when the replica changes device."""
     record: BackupRecord | None = None
