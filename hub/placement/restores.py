@@ -151,7 +151,7 @@ class RestorePlanner:
     @cached_property
     def _reported(self) -> set[str]:
         """Return the keys of all volumes and copies, including those of revoked devices."""
-        keys = set()
+        keys: set[str] = set()
         for report in self._current.reports:
             stored = (each for each in report.volumes or () if each.slot)
             keys.update(backup_records.volume_key(each.slot, each.volume) for each in stored)
