@@ -3,7 +3,7 @@ import math
 import msgspec
 import pytest
 
-from edge.model import Failure
+from edge.model import Failure, Held
 from edge.rollout.shapes import Limit, Wave
 from edge.rollout.waves import lot
 from hub.fleet.devices import RECONNECT_TIMEOUT
@@ -98,12 +98,18 @@ def test_drain_works_during_a_rollout() -> None:
     assert hub.assigned() == {"n1": {"web.1": 2}, "n2": {}, "n3": {"web.2": 1}}
 
 
-def test_newer_revision_starts_from_the_running_revisions() -> None:
+@pytest.mark.parametrize(("is_report_current", "last"), [(True, 1), (False, 2)])
+def test_newer_revision_starts_from_the_running_revisions(is_report_current, last) -> None:
+    """A device may have started revision 2 since its last report."""
     hub = rollout_hub.past_canary()
     hub.run(2, N2)
+    if is_report_current:
+        assignment = hub.state.assignments[N3.id]
+        held = Held(stream=assignment.stream, version=assignment.seq, digest="sha256:" + "0" * 64)
+        hub.report(N3, builders.status("web/web@n3", 1), held=(held,))
     hub.take(version(3, fallback=1))
     hub.decide()
-    assert hub.versions() == [3, 2, 1]
+    assert hub.versions() == [3, 2, last]
 
 
 def test_rollback_works_if_the_hub_lost_the_previous_revision() -> None:
