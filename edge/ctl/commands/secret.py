@@ -1,7 +1,6 @@
 """`edgectl secret`: encrypts secrets locally, for only the devices that need them."""
 
 from collections.abc import Iterable, Sequence
-from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -20,7 +19,7 @@ from edge.ctl.options import (
 )
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
-from edge.ctl.rollout import current_revision
+from edge.ctl.rollout import current_revision, old_revisions
 from edge.ctl.secrets import (
     approval_prompt,
     eligibility,
@@ -40,7 +39,6 @@ from edge.ctl.secrets.targets import ValueSelector
 from edge.ctl.waiting import watch
 from edge.ctl.waiting.deploy import Rotation
 from edge.documents import Deployment, Secret
-from edge.errors import RequestError, TrustError
 from edge.names import deployment_of
 from edge.registry import access
 from edge.secrets import secret_values
@@ -337,7 +335,7 @@ def _device_sites(fleet: Fleet) -> dict[str, str]:
 def _check_older_users(
     fleet: Fleet, newest: Deployment, result: SecretChanges, *, is_waiting: bool
 ) -> None:
-    """Report replicas that use a secret on their device only in the rollback target.
+    """Report replicas that use a secret on their device only in an older revision.
 
     Rotations leave them out: the hub could claim that any device still runs that revision, so it
     decides on no recipients.
@@ -351,14 +349,16 @@ def _check_older_users(
     others = [row for row in outdated if (row.slot, row.node) not in rotated]
     if not others:
         return
-    older = newest
-    with suppress(RequestError, TrustError):  # `doctor` reports a revision that cannot be loaded
-        older = current_revision.fetch_running(fleet, newest, others)[-1]
-    if users := _replicas_using(fleet, older, names, others):
-        slots = join_truncated([row.slot for row in users])
-        problem = (
-            f"the secret is set, but {slots} of revision {older.version} may keep the old value"
-        )
+    stale: list[str] = []
+    # The history ends at a revision that cannot be loaded, which `doctor` reports.
+    for older in old_revisions.fetch_history(fleet, newest.name, fleet.hub.revisions(newest.name)):
+        rows = [row for row in others if row.wanted == older.version]
+        users = _replicas_using(fleet, older, names, rows)
+        stale += (f"{row.slot} of revision {older.version}" for row in users)
+        if all(row.wanted >= older.version for row in others):
+            break
+    if stale:
+        problem = f"the secret is set, but {join_truncated(stale)} may keep the old value"
         advice = f"finish the rollout, or run `edgectl rollout undo {newest.name}`"
         if is_waiting:
             raise CommandExit(ExitCode.ROLLOUT_FAILED, f"{problem}; {advice}")
