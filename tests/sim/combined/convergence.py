@@ -314,6 +314,14 @@ def _site_need_causes(
                 yield from _placement_causes(facts, revision, slot, needed)
 
 
+def _needs_voters(facts: Facts, revision: Deployment, workload: Workload) -> bool:
+    """Return whether a workload is ``strict``, or can still be rolled back to that mode."""
+    target = facts.revisions.get((revision.name, revision.fallback))
+    is_unfinished = target is not None and not facts.is_rolled_out(revision)
+    old = target.workloads_by_name.get(workload.name) if is_unfinished else None
+    return "strict" in {workload.failover, old and old.failover}
+
+
 def _placement_causes(
     facts: Facts, revision: Deployment, slot: str, workload: Workload
 ) -> Iterator[Cause]:
@@ -330,7 +338,7 @@ def _placement_causes(
     if not candidates:
         yield Cause.NO_DEVICE
     short_sites = (site for site in map(facts.site_of, facts.lost) if len(site) <= 2)
-    if workload.failover == "strict" and any(site & allowed for site in short_sites):
+    if _needs_voters(facts, revision, workload) and any(site & allowed for site in short_sites):
         yield Cause.NO_QUORUM
     pairs = product(candidates, group)
     unset = {name for name, each in pairs if PLACEHOLDER in facts.environment(each, name).values()}

@@ -162,6 +162,10 @@ class Facts:
     def revision(self, run: ContainerRun) -> Deployment:
         return self.revisions[deployment_of(run.slot), run.started_in]
 
+    def is_rolled_out(self, revision: Deployment) -> bool:
+        done = f"{revision.name} revision {revision.version} is done"
+        return any(each.text.startswith(done) for each in self.simulation.trace.lines)
+
     def is_rolled_back(self, revision: Deployment) -> bool:
         """Return whether the hub has announced that all devices go back."""
         subject = f"{revision.name} revision {revision.version}"
