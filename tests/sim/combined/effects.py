@@ -132,10 +132,13 @@ def check_moved(facts: Facts, slot: str, device: str, began_at: float) -> Iterat
 
 
 def check_handed_over(facts: Facts, sources: list[ContainerRun], output: str) -> Iterator[str]:
-    """The replicas that have left a device have every row that they wrote there."""
+    """The replicas that have left a device have every row that they wrote there.
+
+    A per-device replica never leaves, although an edit may give it a namesake elsewhere.
+    """
     warnings = "".join(each for each in output.splitlines() if each.startswith("warning:"))
     simulation = facts.simulation
-    for source in sources:
+    for source in (each for each in sources if "@" not in each.slot):
         runs = facts.runs(deployment_of(source.slot))
         same = [e for e in runs if is_same_replica(facts, source, e.slot, facts.workload(e))]
         later = [e for e in same if e.node != source.node and e.began_at > source.began_at]
