@@ -11,6 +11,7 @@ from edge.names import deployment_of, workload_of
 from edge.sim.device.runtime import ContainerRun
 from edge.sim.results import invariants
 from tests.sim.combined.facts import PLACEHOLDER, Facts, is_bad, is_within_hours, signed_at
+from tests.sim.combined.succession import is_same_replica
 
 ROLLBACK_SECONDS = 15.0
 """Time from the start of a faulty container until the hub knows of its failure."""
@@ -100,6 +101,8 @@ def _deployment_gaps(facts: Facts, newest: Deployment) -> list[Gap]:
     common -= set(_blue_green_pairs(facts, newest, fallback))
     is_stalled = bool(causes) or _is_paused(facts, newest)
     common -= set(_left_at_earlier_revision(facts, newest, fallback, is_stalled=is_stalled))
+    if is_stalled:
+        common -= set(_renamed_by_earlier_revision(facts, newest, fallback))
     down = (each.with_causes_of(old[each.subject]) for each in gaps if each.subject in common)
     # The halt itself explains an infeasible replica that has never started.
     started = {each.slot for each in facts.runs(newest.name)}
@@ -178,6 +181,18 @@ def _left_at_earlier_revision(
             gaps = {each.subject for each in _revision_gaps(facts, revision)}
             if run.slot not in gaps - set(_blue_green_pairs(facts, newest, revision)):
                 yield run.slot
+
+
+def _renamed_by_earlier_revision(
+    facts: Facts, newest: Deployment, fallback: Deployment
+) -> Iterator[str]:
+    """Yield the replicas that run under the name which a superseded revision gave them."""
+    old = dict(facts.slots(fallback))
+    for run in (each for each in facts.runs(newest.name) if each.is_running):
+        if fallback.version < run.version < newest.version and run.slot not in old:
+            kept = dict(facts.slots(facts.revisions[newest.name, run.version]))
+            removed = (slot for slot in old if slot not in kept)
+            yield from (slot for slot in removed if is_same_replica(facts, run, slot, old[slot]))
 
 
 def _is_only_working_revision(facts: Facts, run: ContainerRun, newest: Deployment) -> bool:
