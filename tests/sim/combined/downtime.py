@@ -11,6 +11,7 @@ from edge.documents import Deployment
 from edge.model import Workload
 from edge.model.replication import Replicate
 from edge.names import deployment_of, parts_of, workload_of
+from edge.placement.replica_revisions import is_superseded
 from edge.sim.device.runtime import IMAGE_PULL_SECONDS, SLOW_STOP_SECONDS, ContainerRun
 from edge.sim.network import BROKER, links_of_host
 from tests.sim.combined import convergence
@@ -30,6 +31,8 @@ RECENT_SECONDS = 30.0
 """A change that is this much older than an outage may have caused it."""
 FIRST_SYNC_SECONDS = 10.0
 """From the stop on the source of a move until the target has synced; less than any ``max_lag``."""
+NEW_COPY_SECONDS = 12.0
+"""From the end of a needless takeover until the winner has a copy (reference/known-issues.md)."""
 DOCUMENT_SYNC_SECONDS = 90.0
 """For a device to notice the loss of its uplink, and fetch the site's plan from a neighbour."""
 LASTING_SECONDS = 120.0
@@ -124,7 +127,7 @@ class DowntimeMonitor:
         recent = [
             e for e in facts.history(name) if signed_at(e) > since and e.version > run.started_in
         ]
-        revisions = [facts.revision(run), *recent, facts.newest[name]]
+        revisions = [facts.revision(run), *self._superseded(run), *recent, facts.newest[name]]
         requests = []
         for revision in {e.version: e for e in map(self._in_force, revisions)}.values():
             same = [each for each in facts.slots(revision) if is_same_replica(facts, run, *each)]
@@ -132,6 +135,14 @@ class DowntimeMonitor:
                 return []
             requests.append(_Request(revision, *same[0]))
         return requests
+
+    def _superseded(self, run: ContainerRun) -> list[Deployment]:
+        """Return the superseded revisions that a replica may be at without a new container."""
+        facts = self._facts
+        newest = facts.newest[deployment_of(run.slot)]
+        later = (each for each in facts.history(newest.name) if each.version > run.started_in)
+        superseded = [each for each in later if is_superseded(each.version, newest)]
+        return [] if superseded and facts.is_rolled_out(newest) else superseded
 
     def _in_force(self, revision: Deployment) -> Deployment:
         fallback = self._facts.fallback(revision)
@@ -261,6 +272,16 @@ class DowntimeMonitor:
             if 0 <= replica.served_at - each.ended_at < FIRST_SYNC_SECONDS
         )
 
+    def _has_just_won(self, replica: _Replica) -> bool:
+        """Return whether a rival has just yielded, whose takeover has used up the copy."""
+        run = replica.run
+        return any(
+            each.node != run.node and each.slot == run.slot and each.was_stopped
+            for each in self._facts.runs(deployment_of(run.slot))
+            if run.began_at < each.began_at and each.ended_at is not None
+            if 0 <= replica.served_at - each.ended_at < NEW_COPY_SECONDS
+        )
+
     def _are_healthy(self, devices: set[str]) -> bool:
         simulation = self._facts.simulation
         network = simulation.network
@@ -288,7 +309,8 @@ class DowntimeMonitor:
             replica.copy_holders |= holders
             former = standbys & replica.copy_holders
             has_data = holders or any(self._has_promoted(each, request) for each in former)
-            if not (has_data or self._has_recent_source(replica, request)):
+            has_copy = has_data or self._has_recent_source(replica, request)
+            if not has_copy or self._has_just_won(replica):
                 yield Limit.NO_COPY
             return
         has_state = any(each.volumes or each.run for each in request.group)
