@@ -276,10 +276,13 @@ class FailoverStateMachine:
     ) -> bool:
         """Return whether a new group's planned owner runs a member whose lease is missing here.
 
-        Each device would otherwise keep its own lease, and wait for the other one for ever.
+        Each device would otherwise keep its own lease, and wait for the other one for ever. The
+        plan does not count if this device has since taken over from that owner, which then yields.
         """
         peer_claims = (self._claim_of(inputs, each, device) for each in missing)
-        is_planned = inputs.planned.get(slot, ("", 0))[0] == device
+        planned, term = inputs.planned.get(slot, ("", 0))
+        owner = self.ownership.owners[slot]
+        is_planned = planned == device and not (owner.original == device and owner.term > term)
         return is_planned and any(each and each.state == "running" for each in peer_claims)
 
     def _is_reclaimed(self, inputs: FailoverInput, slot: Slot, device: str, now: float) -> bool:
