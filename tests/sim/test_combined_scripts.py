@@ -61,6 +61,13 @@ def test_stored_script_passes(name: str) -> None:
 
 
 @pytest.mark.long
+@pytest.mark.xfail(raises=AssertionError, reason="a known issue; once fixed, move it to scripts/")
+@pytest.mark.parametrize("path", sorted(script.UNFIXED_SCRIPTS.iterdir()), ids=lambda e: e.stem)
+def test_unfixed_script_passes(path: Path) -> None:
+    assert not scenario.play(script.load(path)).problems
+
+
+@pytest.mark.long
 @pytest.mark.parametrize(
     "name", ["group-fails-over-during-migration", "half-renamed-group-fails-over-without-hub"]
 )

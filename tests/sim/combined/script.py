@@ -14,6 +14,8 @@ from edge.sim.network import DirectedLink
 from edge.sim.scenario.faults import FaultKind
 
 STORED_SCRIPTS = Path(__file__).with_name("scripts")
+UNFIXED_SCRIPTS = Path(__file__).with_name("unfixed")
+"""The minimised failures that remain. Each is listed in reference/known-issues.md."""
 
 
 class _Line(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
