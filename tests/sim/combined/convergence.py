@@ -515,12 +515,12 @@ def placement_group(revision: Deployment, workload: Workload) -> list[Workload]:
 def _count_waiting_port_users(
     facts: Facts, revision: Deployment, slot: str, devices: set[str]
 ) -> int:
-    """Count the dependants that may have reserved the port before a replica lost its device."""
+    """Count the dependants that may have reserved a replica's port, and wait for it."""
     started = {each.slot for each in facts.runs(revision.name)}
     return sum(
         any(each.name == workload_of(slot) for each in with_dependencies(revision, workload))
         for name, workload in facts.slots(revision)
-        if workload.ports and workload.site_needs and slot in started and name not in started
+        if workload.ports and workload.site_needs and name not in started
         if devices & facts.allowed_devices(name, workload) and workload.name != workload_of(slot)
     )
 
