@@ -334,14 +334,11 @@ def _is_new(fleet: _Fleet, group: _Group, slot: Slot) -> bool:
 
 
 def _keep_in_place(fleet: _Fleet, groups: list[_Group]) -> None:
-    """Keep replicas on their current devices where allowed.
-
-    Unchanged replicas have priority, unless another one already uses their host port.
-    """
+    """Keep replicas on their current devices where allowed; unchanged replicas have priority."""
     if not fleet.current:
         return
     staying = [
-        (_is_changed(ask) or _lacks_port(fleet, slot), slot, name, ask)
+        (_is_changed(ask), slot, name, ask)
         for group in groups
         for slot, nodes in group.slots.items()
         if (name := fleet.previous_node(slot, group.ask)) and name in nodes
@@ -416,11 +413,6 @@ def _tied(ask: Ask) -> Ask:
 
 def _is_changed(ask: Ask) -> bool:
     return ask.was != ask.workload or any(map(_is_changed, ask.beside))
-
-
-def _lacks_port(fleet: _Fleet, slot: Slot) -> bool:
-    held = fleet.current.get(slot)
-    return held is not None and held.lacks_port
 
 
 def _with_previous(fleet: _Fleet, ask: Ask, slot: Slot, name: NodeName) -> Ask:

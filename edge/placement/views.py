@@ -87,8 +87,6 @@ class Held(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     node: NodeName
     workload: Workload
-    lacks_port: bool = False
-    """Whether it cannot start there, because another replica uses its host port."""
 
 
 @dataclass(slots=True)

@@ -182,6 +182,8 @@ def _is_former_member(place: ReplicaPlace, inputs: DesiredStateInput) -> bool:
     signed = rules.deployment_for_replica(place)
     if signed is None or not signed.together or place.slot in rules.device.planned:
         return False
+    if place.version == rules.deployments.get(place.deployment, signed).fallback:
+        return False  # it runs until the rollout removes it, even if the plan omits it
     places = {**inputs.places, place.slot: place}
     checked = assigned.check_assignment(inputs.assignment, places, inputs.removed, rules)
     return not checked.candidates(place.slot)
