@@ -28,7 +28,7 @@ from hub.placement import assignments, drains, offline_sites, remounts, site_pla
 from hub.placement.assignments import AssignmentChanges
 from hub.placement.colocation import TakenOverReplicas
 from hub.placement.inputs import CurrentPlacement, DesiredPlacement
-from hub.placement.moves import DeploymentsToSchedule, replicas_without_port
+from hub.placement.moves import DeploymentsToSchedule, awaiting_ports
 from hub.placement.site_plans import FailoverPlanUpdate
 from hub.rollouts import empty_waves, health_reports, manager, outcomes, secret_rotation, units
 from hub.rollouts.health_reports import RolloutHealthReports
@@ -361,12 +361,7 @@ def _place(
     before = (replica_counts.with_replica_counts(each, sizes) for each in state.placed.values())
     current = placement.held(before, snapshot.holders)
     current |= remounts.awaiting_volumes(targets, state.assignments.values(), current)
-    current |= {
-        slot: replace(current[slot], lacks_port=True)
-        for name, each in snapshot.statuses.items()
-        for slot in replicas_without_port(each)
-        if slot in current and current[slot].node == name
-    }
+    current |= awaiting_ports(snapshot.statuses.values(), current)
     former = assignments.unassigned_replicas_by_device(state.slot_owners, current)
     views = [
         devices.to_scheduler_node(

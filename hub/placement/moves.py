@@ -20,6 +20,7 @@ from edge.model import ReplicaPlace, ReplicaStatus, Workload
 from edge.model.handovers import RunAttempts
 from edge.names import FACT_PREFIX, Slot, deployment_of, matches_site, site_and_number, workload_of
 from edge.placement import (
+    Held,
     colocation,
     data_moves,
     eligible,
@@ -152,6 +153,16 @@ def replicas_without_port(node: DeviceStatus) -> list[Slot]:
     The hub may have assigned one just before the other returned from a needless takeover.
     """
     return [Slot(e.slot) for e in node.replicas if conditions.find(e, conditions.PORT_IN_USE)]
+
+
+def awaiting_ports(nodes: Iterable[DeviceStatus], current: Mapping[Slot, Held]) -> dict[Slot, Held]:
+    """Return the `replicas_without_port` as holding none, so that the scheduler moves them."""
+    return {
+        slot: replace(held, workload=replace(held.workload, ports=()))
+        for node in nodes
+        for slot in replicas_without_port(node)
+        if (held := current.get(slot)) and held.node == node.name
+    }
 
 
 def is_drained_or_revoked(node: DeviceStatus) -> bool:
