@@ -620,12 +620,16 @@ class FailoverLoop:
             device, _ = self.site_config.planned.get(Slot(slot), ("", 0))
             if device not in view.alive_devices or slot in agent.hub_assigned_replica_ids():
                 continue
-            replica = agent.replica(slot)
-            if replica is None:
-                continue
-            lacks_data = replica.waits_for and slot in agent.site_decision.data.standby
-            if lacks_data or self._has_lost_port(replica):
+            if self._is_unstartable(slot):
                 yield from self.site_config.filter_movable_replicas([slot])
+
+    def _is_unstartable(self, slot: str) -> bool:
+        decision = self.agent.site_decision
+        has_copy = slot in decision.data.standby
+        if (replica := self.agent.replica(slot)) is None:
+            # No revision that may run here fits the data, which a neighbour has created.
+            return slot in decision.ownership.ours and slot in decision.data.waits and not has_copy
+        return bool(replica.waits_for and has_copy) or self._has_lost_port(replica)
 
     def _has_lost_port(self, replica: Replica) -> bool:
         """Return whether a replica waits for a host port that another deployment uses here."""
