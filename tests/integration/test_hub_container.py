@@ -31,7 +31,7 @@ from tests.support.labs import wait
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
 
 PAGE = "guides/hub-container.md"
-START, WRITE_FILE, BACK_UP, RESTORE, UPGRADE = manual.code_blocks(PAGE, "sh")
+START, COPY_CA, WRITE_FILE, BACK_UP, RESTORE, UPGRADE = manual.code_blocks(PAGE, "sh")
 (SETTINGS,) = manual.code_blocks(PAGE, "yaml")
 BASE_PACKAGES = ("ca-certificates", "python3", "tzdata", *packages.HUB_PACKAGES)
 CONTAINER = "tutti-hub-1"
@@ -144,6 +144,12 @@ def test_the_container_is_unprivileged_and_has_one_volume(server: Server) -> Non
     assert int(find_one(r"^CapBnd:\s+(\w+)", status), 16) == 0
     server.in_hub("touch", "/var/tmp/file", code=1)
     assert [mount["Name"] for mount in server.inspect()["Mounts"]] == ["tutti_hub"]
+
+
+@pytest.mark.usefixtures("device")
+def test_the_ca_certificate_can_be_copied_out(server: Server) -> None:
+    server.run(COPY_CA)
+    assert (server.folder / "ca.pem").read_text().startswith("-----BEGIN CERTIFICATE-----")
 
 
 def test_settings_and_files_reach_the_hub(server: Server, device: Root) -> None:
