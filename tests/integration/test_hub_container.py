@@ -146,7 +146,6 @@ def test_the_container_is_unprivileged_and_has_one_volume(server: Server) -> Non
     assert [mount["Name"] for mount in server.inspect()["Mounts"]] == ["tutti_hub"]
 
 
-@pytest.mark.usefixtures("device")
 def test_the_ca_certificate_can_be_copied_out(server: Server) -> None:
     server.run(COPY_CA)
     assert (server.folder / "ca.pem").read_text().startswith("-----BEGIN CERTIFICATE-----")
