@@ -43,7 +43,7 @@ class FiguresRow(Struct, frozen=True, kw_only=True):
     speeds: Annotated[dict[str, float], doc("the device's network traffic per second")] = {}
 
 
-class FiguresPage(Struct, frozen=True, kw_only=True):
+class DeviceMetricsPage(Struct, frozen=True, kw_only=True):
     """A page of devices with their latest metrics, sorted by name."""
 
     nodes: tuple[FiguresRow, ...] = ()

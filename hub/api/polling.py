@@ -14,7 +14,7 @@ import msgspec
 from msgspec import Struct
 
 from edge.api.nodes import Nodes
-from edge.api.telemetry import FiguresPage
+from edge.api.telemetry import DeviceMetricsPage
 from edge.util.async_events import wait_for_event
 from hub.fleet.rate_limits import MAX_LONG_POLL_SECONDS
 from hub.intake.work_queue import ChangeNotifier
@@ -38,7 +38,7 @@ PAGE_SNAPSHOT_TTL = 5.0
 """Seconds for which later pages of a list reuse the first page's snapshot."""
 ETAG_HEX_DIGITS = 32
 
-DevicePageT = TypeVar("DevicePageT", Nodes, FiguresPage)
+DevicePageT = TypeVar("DevicePageT", Nodes, DeviceMetricsPage)
 
 
 class BodyWithEtag(Struct, frozen=True, kw_only=True):

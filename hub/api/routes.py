@@ -34,7 +34,7 @@ from edge.api.cost import Costs
 from edge.api.deployments import Deployments, Revision, RolloutRow, Status
 from edge.api.hub import Challenge, Counters, Events, Hubs, HubWord, Packages, Results, Token
 from edge.api.nodes import Neighbours, Nodes, Replicas, Vouchers
-from edge.api.telemetry import FiguresPage, Telemetry
+from edge.api.telemetry import DeviceMetricsPage, Telemetry
 from edge.api.upgrades import UpgradeProgress
 from edge.documents import schemas
 from edge.documents.deploy_keys import RESTRICTED_KEYS_STREAM
@@ -408,7 +408,7 @@ class Api:
         "GET /v1/telemetry",
         Access.VIEW,
         "The latest metrics of each device, sorted by device name",
-        FiguresPage,
+        DeviceMetricsPage,
         parameters=[
             query_param("keys", str, "only these metrics, comma-separated"),
             LIMIT_PARAM,
@@ -421,7 +421,7 @@ class Api:
         history = self._writer.history
         limit = _page_size(request)
 
-        def fill(view: FleetView) -> FiguresPage:
+        def fill(view: FleetView) -> DeviceMetricsPage:
             return telemetry_rows.latest_metrics(view, history, keys, after, limit)
 
         return requests.as_json(self._pages.page(after, self._writer.clock(), fill))

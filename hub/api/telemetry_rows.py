@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 
 from edge.api.cost import Costs
-from edge.api.telemetry import FiguresPage, FiguresRow, Telemetry
+from edge.api.telemetry import DeviceMetricsPage, FiguresRow, Telemetry
 from hub.api import rows
 from hub.fleet.devices import DeviceStatus
 from hub.store.state import FleetView
@@ -32,7 +32,7 @@ def device_metrics(history: MetricsHistory, node: str, keys: str) -> Telemetry:
 
 def latest_metrics(
     view: FleetView, history: MetricsHistory, keys: str, after: str, limit: int
-) -> FiguresPage:
+) -> DeviceMetricsPage:
     """Return one page of devices with their latest metrics, starting after the name ``after``.
 
     ``keys`` is a comma-separated list of metrics; empty means all.
@@ -53,7 +53,7 @@ def latest_metrics(
             speeds={key: rates[key] for key in sorted(_select_keys(rates, wanted))},
         )
 
-    return FiguresPage(
+    return DeviceMetricsPage(
         nodes=tuple(map(row, devices[:limit])),
         next=devices[limit - 1].name if len(devices) > limit else "",
     )

@@ -49,7 +49,7 @@ from edge.api.series import (
     TotalRow,
     TotalsPage,
 )
-from edge.api.telemetry import FiguresPage, FiguresRow
+from edge.api.telemetry import DeviceMetricsPage, FiguresRow
 from edge.api.upgrades import UpgradeProgress
 from edge.ctl.hub import paths, session
 from edge.ctl.hub.http_client import HttpReply, HubConnection
@@ -449,7 +449,7 @@ class HubClient:
         for _ in range(PAGES_MAX):
             with _explain_missing_route("metrics"):
                 reply = self._get(f"/v1/telemetry?{query}&after={quote(after, safe='')}")
-            page = _decode(reply, FiguresPage)
+            page = _decode(reply, DeviceMetricsPage)
             rows += page.nodes
             after = page.next
             if not after:
