@@ -156,7 +156,11 @@ def replicas_without_port(node: DeviceStatus) -> list[Slot]:
 
 
 def awaiting_ports(nodes: Iterable[DeviceStatus], current: Mapping[Slot, Held]) -> dict[Slot, Held]:
-    """Return the `replicas_without_port` as holding none, so that the scheduler moves them."""
+    """Return the current placement of each replica that waits for a port, without its ports.
+
+    The scheduler then treats that replica as changed. It keeps the running replica in place, and
+    moves the waiting one.
+    """
     return {
         slot: replace(held, workload=replace(held.workload, ports=()))
         for node in nodes

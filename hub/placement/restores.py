@@ -65,7 +65,10 @@ class RestorePlanner:
         return self._reported.isdisjoint(backup_records.volume_key(slot, name) for name in names)
 
     def _lacked_volumes(self, owner: ReplicaOwner, slot: Slot, names: Collection[str]) -> bool:
-        """Return whether a replica's former device is online, and was not waiting for its data."""
+        """Return whether a replica's former device is online, and never had or awaited the volumes.
+
+        A device that was waiting for its data lacks the volumes too, but they existed elsewhere.
+        """
         former = self._current.statuses.get(owner.node)
         if former is None or not former.is_reporting or former.volumes is None:
             return False

@@ -611,8 +611,6 @@ class FailoverLoop:
     def _unstartable_takeovers(self, view: MeshView) -> Iterator[str]:
         """Yield the takeovers that cannot start here, once the former owner is back.
 
-        Another deployment may have taken a replica's port while it waited for its lease. Or it
-        lacks a secret or a label, and its original data moves only to a device that can start it.
         The hub does not adopt a takeover that is waiting, so it would never move the replica back.
         """
         agent = self.agent
@@ -624,6 +622,11 @@ class FailoverLoop:
                 yield from self.site_config.filter_movable_replicas([slot])
 
     def _is_unstartable(self, slot: str) -> bool:
+        """Return whether a replica lacks a usable revision, a secret, a label or its port here.
+
+        Without a secret or a label, a standby never gets the original data. Another deployment may
+        have taken the port while the replica waited for its lease.
+        """
         decision = self.agent.site_decision
         has_copy = slot in decision.data.standby
         if (replica := self.agent.replica(slot)) is None:
