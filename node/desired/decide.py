@@ -21,6 +21,7 @@ from edge.documents import Assignment, SiteStop
 from edge.model import ReplicaPlace
 from edge.names import deployment_of, workload_of
 from edge.placement import slot_kinds
+from edge.placement.replica_revisions import is_superseded
 from edge.runs import dependencies
 from edge.trust import Refused
 from node.containers.replica import Hold, OtherRuns
@@ -287,7 +288,7 @@ def _add_replicas(
             if is_blocked and (fallback := _fallback_for_data(place, inputs)):
                 before = fallback
                 # Run-once jobs get no other hold, and their dependants would wait for them.
-                if (place.deployment, place.version) in policy.bake.failed_revisions:
+                if _is_abandoned(place, policy):
                     hold = FAILED_NEED_HOLD
             hold = hold or update_order.dependency_hold(
                 before, chosen, revisions, inputs.observed, inputs.site.readiness
@@ -307,6 +308,13 @@ def _add_replicas(
             if blue and new and blue == new.fallback:
                 before = structs.replace(before, version=blue)  # the green one was never promoted
         state.places[slot] = structs.replace(place, version=before.version) if hold else place
+
+
+def _is_abandoned(place: ReplicaPlace, policy: RollbackPolicy) -> bool:
+    """Return whether a replica's revision has failed here, or a deploy has cut its rollout short."""
+    has_failed = (place.deployment, place.version) in policy.bake.failed_revisions
+    newest = policy.limits.deployments.get(place.deployment)
+    return has_failed or is_superseded(place.version, newest)
 
 
 def _secret_hold(

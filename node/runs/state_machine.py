@@ -176,11 +176,11 @@ def advance_job(record: JobRecord, job: JobConfig, now: JobObservation) -> JobTr
         return JobTransition(record=record)
     machine = _StateMachine(record=record, job=job, now=now)
     machine.merge_previous_owner()
-    machine.restore_finished_revision()
     machine.merge_voter_note()
     machine.adopt()
     if (run := machine.record.unfinished_run) is not None:
         machine.check_open_run(run)
+    machine.restore_finished_revision()  # the newer revision's run may have ended just now
     if job.step is not None:
         machine.open_step()
     elif job.run.at:

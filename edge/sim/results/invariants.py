@@ -134,9 +134,11 @@ def find_repeated_jobs(history: Iterable[ContainerRun], signed: SignedRevisions)
     If a device dies before it reports a finished run, another device may use up the retries. A job
     with ``failover = "available"`` may be started again by the device that takes it over. So may
     a run-once job with a volume, which it has to fill whenever it changes device. Without failover,
-    an unfinished run begins again on the device to which an operator moves it.
+    an unfinished run begins again on the device to which an operator moves it. That device learns
+    only of the last finished run, so a rollback repeats the one before it.
     """
     starts: dict[str, list[ContainerRun]] = {}
+    by_slot: dict[str, list[ContainerRun]] = {}
     violations = {}
     for each in history:
         workload = _workload(each, signed)
@@ -144,7 +146,10 @@ def find_repeated_jobs(history: Iterable[ContainerRun], signed: SignedRevisions)
             continue
         run = f"{each.attempt.run} of {each.slot}"
         earlier = _counted_starts(starts.setdefault(run, []), each, workload)
+        if workload.failover == "none" and _is_moved_rollback(each, by_slot.get(each.slot, ())):
+            earlier = [start for start in earlier if start.node == each.node]
         starts[run].append(each)
+        by_slot.setdefault(each.slot, []).append(each)
         is_done = workload.failover == "none" and any(e.exit_code == 0 for e in earlier)
         if is_done or len(earlier) > workload.run.retries:
             violations[run] = f"{len(earlier) + 1} times, last on {each.node}"
@@ -152,6 +157,12 @@ def find_repeated_jobs(history: Iterable[ContainerRun], signed: SignedRevisions)
         f"{run} was started more often than allowed: {text}"
         for run, text in sorted(violations.items())
     ]
+
+
+def _is_moved_rollback(start: ContainerRun, earlier: Iterable[ContainerRun]) -> bool:
+    """Return whether a job has succeeded in a later revision on another device."""
+    elsewhere = (each for each in earlier if each.node != start.node and each.exit_code == 0)
+    return any(each.version > start.version for each in elsewhere)
 
 
 def _counted_starts(
