@@ -18,11 +18,10 @@ from edge.conditions import BOOT_WAIT_REASON
 from edge.errors import RuntimeFailure, StoreError
 from edge.model import Neighbour
 from edge.names import Slot
-from edge.placement.ports import any_conflict
 from edge.runs import attempts
 from netmesh.view import MeshView, SiteMemberList
 from node.containers.processes import process_start_time
-from node.containers.replica import OtherRuns, Replica
+from node.containers.replica import OtherRuns
 from node.desired.agent import Agent
 from node.desired.decide import DataDecision, FailoverDecision
 from node.desired.site_config import SiteConfig
@@ -50,6 +49,7 @@ from node.failover.revision_exchange import RevisionExchange
 from node.failover.state_machine import FailoverStateMachine
 from node.failover.state_store import DOWNTIME_FILE_NAME, STATE_FILE, FailoverStore
 from node.failover.successors import SuccessorTracker
+from node.failover.unstartable import is_unstartable
 from node.failover.update_permits import (
     GossipPublisher,
     GossipSender,
@@ -609,39 +609,15 @@ class FailoverLoop:
             self.failover.release_replica(Slot(slot))
 
     def _unstartable_takeovers(self, view: MeshView) -> Iterator[str]:
-        """Yield the takeovers that cannot start here, once the former owner is back.
-
-        The hub does not adopt a takeover that is waiting, so it would never move the replica back.
-        """
+        """Yield the takeovers that cannot start here, once the former owner is back."""
         agent = self.agent
         for slot in sorted(self.outcome.owned):
             device, _ = self.site_config.planned.get(Slot(slot), ("", 0))
             if device not in view.alive_devices or slot in agent.hub_assigned_replica_ids():
                 continue
-            if self._is_unstartable(slot):
+            replica = agent.replica(slot)
+            if is_unstartable(slot, replica, agent.replicas(), agent.site_decision, agent.observed):
                 yield from self.site_config.filter_movable_replicas([slot])
-
-    def _is_unstartable(self, slot: str) -> bool:
-        """Return whether a replica lacks a usable revision, a secret, a label or its port here.
-
-        Without a secret or a label, a standby never gets the original data. Another deployment may
-        have taken the port while the replica waited for its lease.
-        """
-        decision = self.agent.site_decision
-        has_copy = slot in decision.data.standby
-        if (replica := self.agent.replica(slot)) is None:
-            # No revision that may run here fits the data, which a neighbour has created.
-            return slot in decision.ownership.ours and slot in decision.data.waits and not has_copy
-        return bool(replica.waits_for and has_copy) or self._has_lost_port(replica)
-
-    def _has_lost_port(self, replica: Replica) -> bool:
-        """Return whether a replica waits for a host port that another deployment uses here."""
-        running = {each.slot for each in self.agent.observed.containers if each.is_running}
-        return replica.slot not in running and any(
-            any_conflict(replica.workload.ports, each.workload.ports)
-            for each in self.agent.replicas()
-            if each.slot in running and each.deployment != replica.deployment
-        )
 
     def _local_replica(self, slot: Slot) -> LocalReplicaState:
         local = self.agent.observed

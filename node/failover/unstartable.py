@@ -1,0 +1,42 @@
+"""Decides whether a replica that this device has taken over can never start here.
+
+Such a takeover is given back when the former owner returns. The hub does not adopt a takeover that
+is waiting, so it would never move the replica back.
+"""
+
+from collections.abc import Sequence
+
+from edge.placement.ports import any_conflict
+from node.containers.replica import Replica
+from node.desired.decide import FailoverDecision
+from node.desired.observed import ObservedState
+
+
+def is_unstartable(
+    slot: str,
+    replica: Replica | None,
+    replicas: Sequence[Replica],
+    decision: FailoverDecision,
+    observed: ObservedState,
+) -> bool:
+    """Return whether a replica lacks a usable revision, a secret, a label or its port here.
+
+    ``replicas`` are all that this device should run. Without a secret or a label, a standby never
+    gets the original data. Another deployment may have taken the port while the replica waited for
+    its lease.
+    """
+    has_copy = slot in decision.data.standby
+    if replica is None:
+        # No revision that may run here fits the data, which a neighbour has created.
+        return slot in decision.ownership.ours and slot in decision.data.waits and not has_copy
+    return bool(replica.waits_for and has_copy) or _has_lost_port(replica, replicas, observed)
+
+
+def _has_lost_port(replica: Replica, replicas: Sequence[Replica], observed: ObservedState) -> bool:
+    """Return whether a replica waits for a host port that another deployment uses here."""
+    running = {each.slot for each in observed.containers if each.is_running}
+    return replica.slot not in running and any(
+        any_conflict(replica.workload.ports, each.workload.ports)
+        for each in replicas
+        if each.slot in running and each.deployment != replica.deployment
+    )
