@@ -311,7 +311,7 @@ def _add_replicas(
 
 
 def _is_abandoned(place: ReplicaPlace, policy: RollbackPolicy) -> bool:
-    """Return whether a replica's revision has failed here, or a deploy has cut its rollout short."""
+    """Return whether a revision has failed here, or a later deploy has cut its rollout short."""
     has_failed = (place.deployment, place.version) in policy.bake.failed_revisions
     newest = policy.limits.deployments.get(place.deployment)
     return has_failed or is_superseded(place.version, newest)
