@@ -326,10 +326,13 @@ class Rotation(RevisionStep, kw_only=True):
         confirmed = [each for each in replicas.current if each.state != "unknown"]
         confirmed = [each for each in confirmed if not self.slots or each.slot in self.slots]
         down = [each for each in confirmed if each.workload in self.workloads and not each.healthy]
-        lines = (*replicas.details, *(f"{rotation_status.label(e)}: {e.state}" for e in down))
+        # A replica that is being removed gets no turn, and uses the old value until it has stopped.
+        leaving = [e for e in users if e.slot in self.slots and not (e.wanted or e.rotation)]
+        awaited = [*down, *(each for each in leaving if each.state in {"running", "stopping"})]
+        lines = (*replicas.details, *(f"{rotation_status.label(e)}: {e.state}" for e in awaited))
         if replicas.failed:
             return Progress("failed", f"{name}: {replicas.summary}; run {replicas.advice}", lines)
-        if replicas.pending or down:
+        if replicas.pending or awaited:
             return Progress("running", lines=lines)
         offline = join_truncated(map(rotation_status.label, replicas.offline))
         if offline and not confirmed:
