@@ -85,6 +85,8 @@ def _deployment_gaps(facts: Facts, newest: Deployment) -> list[Gap]:
     if not all(is_within_hours(each, facts.now) for each in newest.workloads):
         causes |= {Cause.OUTSIDE_HOURS}  # its bake time has yet to begin
     causes |= set(_repeated_job_causes(facts, newest))
+    if _update_awaits_stopped_need(facts, newest):
+        causes |= {Cause.NEED_STOPPED}
     if _lacks_canary(facts, newest):
         causes |= {Cause.NO_CANARY}
     if not facts.schedulable_devices():
@@ -116,6 +118,18 @@ def _repeated_job_causes(facts: Facts, revision: Deployment) -> Iterator[Cause]:
     for slot, job in facts.slots(revision):
         if job.run and not job.run.at and job.name in needed and slot not in started:
             yield from _placement_causes(facts, revision, slot, job)
+
+
+def _update_awaits_stopped_need(facts: Facts, revision: Deployment) -> bool:
+    """Return whether a replica keeps its old revision, although its container may be unchanged."""
+    workloads = dict(facts.slots(revision))
+    for run in facts.running():
+        if run.slot in workloads and run.version < revision.version:
+            site = facts.devices[run.node].site
+            needed = (f"{revision.name}/{each}~{site}" for each in workloads[run.slot].site_needs)
+            if any(facts.stops.was_stopped(each, site, facts.now) for each in needed):
+                return True
+    return False
 
 
 def _is_paused(facts: Facts, revision: Deployment) -> bool:
