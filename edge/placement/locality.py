@@ -319,6 +319,8 @@ def _replicated_volumes(members: Members) -> set[str]:
 
 def _is_allowed(ask: Ask, node: NodeView) -> bool:
     """Return whether the operator's constraints still allow this workload on a device."""
-    if not node.ready or volumes.may_leave_data_behind(node):
+    # A replicated workload never starts empty, so it would only wait on another device.
+    is_replicated = any(each.workload.replication for each in (ask, *ask.beside))
+    if not node.ready or (volumes.may_leave_data_behind(node) and not is_replicated):
         return False
     return not filters.ineligibility(ask, node)
