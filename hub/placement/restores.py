@@ -4,7 +4,7 @@ A backup is older than any copy. So there is no permit while a device that is no
 reported the original or a copy, however long that device has been offline.
 
 A replicated unit without backups creates its volumes only in its first term. It gets a permit if
-it changes device before they exist, as in an edit that both adds a volume and moves the replica.
+it changes device before they exist: an edit adds a volume, and the replica moves or has moved.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -53,19 +53,21 @@ class RestorePlanner:
         slot = Slot(place.slot)
         owner = self._current.slot_owners.get(slot)
         is_moving = owner is not None and owner.term < place.term
-        is_candidate = is_moving or self._had_permit(device, slot, place.term)
+        is_updating = any(e.slot == slot and e.version < place.version for e in device.replicas)
+        changing = owner if is_moving or is_updating else None
+        is_candidate = changing or self._had_permit(device, slot, place.term)
         if not is_candidate or place.deployment in self._with_backup:
             return False
         spec = target_spec(self._desired, slot)
         if spec is None or not data_moves.replication_settings(*spec):
             return False
         names = volumes.named_volumes(spec[1])
-        if not names or (owner and is_moving and not self._lacked_volumes(owner, slot, names)):
+        if not names or (changing and not self._lacked_volumes(changing, slot, names)):
             return False
         return self._reported.isdisjoint(backup_records.volume_key(slot, name) for name in names)
 
     def _lacked_volumes(self, owner: ReplicaOwner, slot: Slot, names: Collection[str]) -> bool:
-        """Return whether a replica's former device is online, and never had or awaited the volumes.
+        """Return whether a replica's last device is online, and never had or awaited the volumes.
 
         A device that was waiting for its data lacks the volumes too, but they existed elsewhere.
         """
