@@ -158,16 +158,22 @@ class Drain(Operation[FleetRows], kw_only=True):
     def _superseded_reason(self, nodes: Iterable[NodeRow], *, is_finished: bool) -> str:
         """Return how a later command has cancelled or changed the drain, or ""."""
         requests = self.tracker.requests
-        has_data = self.tracker.moving or self.tracker.staying
         for row in nodes:
             if row.name not in requests or row.node_version <= requests[row.name]:
                 continue
             if row.scheduling != "drained" and not is_finished:
                 return f"another command has cancelled it, and {row.name} is {row.scheduling} now"
-            if has_data and control_labels.drain_leaves_data(row.labels) and not self.leaves_data:
+            is_changed = control_labels.drain_leaves_data(row.labels) and not self.leaves_data
+            if is_changed and self._has_data(row):
                 change = f"another command has drained {row.name} with --leave-data"
                 return f"{change}, so data may stay there; see `edgectl volumes`"
         return ""
+
+    def _has_data(self, node: NodeRow) -> bool:
+        """Return whether data is to move, if only of a replica that started during the drain."""
+        local = {row.slot for row in self.before if row.node == node.name}
+        has_volumes = any(each.slot in local for each in node.volumes or ())
+        return has_volumes or bool(self.tracker.moving or self.tracker.staying)
 
     def _review_volumes(self, rows: FleetRows) -> list[LeftBehindVolume]:
         """Return the volumes left on the devices, and record those that should have moved.
