@@ -162,6 +162,9 @@ class FailoverStateMachine:
         planned = inputs.planned_members or frozenset(inputs.planned)
         self.voter.planned = planned if inputs.has_plan else None
         self.ownership.prune_removed_replicas({*inputs.movable, *inputs.assigned})
+        for timers in (self._unclaimed_since, self._reclaimed_since):
+            for slot in timers.keys() - inputs.movable.keys():
+                del timers[slot]  # or it would be overdue at once if a later revision added it
         for slot, term in sorted(inputs.assigned.items()):
             if self.ownership.update_owner(slot, self.me, term):
                 self.ownership.since[slot] = now

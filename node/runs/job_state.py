@@ -199,10 +199,13 @@ def _idle_status(
         parts.append(f"{prefix}done in {format_duration(last.took)}")
         return idle, True, " · ".join(parts)
     why = last.reason or last.state
-    if last.version == job.version or job.runs_once_per_revision:
+    # The voters' note of an attempt on another device has no revision.
+    is_earlier = not last.began_at and 0 < last.due_at < job.issued_at
+    if (last.version == job.version and not is_earlier) or job.runs_once_per_revision:
         return "failed", False, " · ".join((*parts, why))
     # An older revision's failure must not fail this one's deploy. `JobStatus.outcome` still has it.
-    return "ready", True, " · ".join((*parts, f"last run failed in revision {last.version}: {why}"))
+    revision = "an earlier revision" if is_earlier else f"revision {last.version}"
+    return "ready", True, " · ".join((*parts, f"last run failed in {revision}: {why}"))
 
 
 def _failed_elsewhere_status(record: JobRecord, job: JobConfig) -> IdleJobStatus | None:
