@@ -421,6 +421,14 @@ def test_own_vote_for_a_rival_counts_as_a_denial() -> None:
     assert after(machine, inputs, 110.0, 110.1).owned == {}
 
 
+def test_replica_that_is_added_again_gets_the_full_time_to_be_claimed() -> None:
+    machine = failover()
+    inputs = site_input(view("alive"))
+    machine.step(inputs, 100.0)
+    machine.step(replace(inputs, movable={}, planned={}), 101.0)
+    assert not after(machine, inputs, 200.0, 200.0 + UNCLAIMED_REPLICA_TIMEOUT * 0.9).owned
+
+
 def test_unclaimed_slot_of_a_live_owner_is_taken_over_after_a_timeout() -> None:
     machine, inputs = failover(), site_input(view("alive"))
     assert not after(machine, inputs, 100.0, 100.0 + UNCLAIMED_REPLICA_TIMEOUT * 0.9).owned

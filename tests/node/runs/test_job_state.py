@@ -46,6 +46,12 @@ def test_reports_state_health_and_reason(job, run, state, is_healthy, reason):
     assert (result.state, result.is_healthy, result.reason) == (state, is_healthy, reason)
 
 
+@pytest.mark.parametrize(("issued_at", "is_healthy"), [(WALL - 10, True), (WALL - 90, False)])
+def test_noted_failure_counts_only_for_the_revision_of_its_time(issued_at, is_healthy):
+    noted = past_run(state="interrupted", due_at=WALL - 60)
+    assert state_of(replace(DAILY, issued_at=issued_at), noted).is_healthy == is_healthy
+
+
 def test_deploy_waits_only_for_steps_of_run_once_workflows():
     step = replace(ONCE, step="waiting")
     assert (state_of(step).state, state_of(step).is_healthy) == ("waiting", False)
