@@ -16,7 +16,7 @@
 - An assignment that equals the last signed one is not signed again.
 """
 
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from types import MappingProxyType
 
 from msgspec import Struct, field
@@ -90,7 +90,7 @@ def compute_assignment_changes(
     places = _hold_for_rollout(desired, current, previous, places)
     deferred = {s: node for s, node in places.items() if desired.versions.get(s) == 0}
     places = {slot: node for slot, node in places.items() if slot not in deferred}
-    places = _drop_renamed(desired, places)
+    places = _drop_renamed(desired, current, places)
     fenced = fenced_moves.fence_replicas(desired, current, previous, known_owners, places)
     places = fenced.places
     owners = _new_owners(places, known_owners, current.reported_terms)
@@ -314,7 +314,9 @@ def _hold_for_rollout(
     return _colocated(desired, previous, owners, result)
 
 
-def _drop_renamed(desired: DesiredPlacement, places: dict[Slot, NodeName]) -> dict[Slot, NodeName]:
+def _drop_renamed(
+    desired: DesiredPlacement, current: CurrentPlacement, places: dict[Slot, NodeName]
+) -> dict[Slot, NodeName]:
     """Remove the replicas of a renamed workload from the placement at once.
 
     A rollout normally keeps a removed workload running until it finishes. After a rename, the old
@@ -342,18 +344,28 @@ def _drop_renamed(desired: DesiredPlacement, places: dict[Slot, NodeName]) -> di
         for source in volumes.writable_mount_sources(new[1]):
             local_writers.setdefault((node, name, source), []).append(slot)
             if data_moves.replication_settings(*new):
-                site_writers.setdefault((parts_of(slot)[2], name, source), []).append(slot)
+                for scope in _data_scopes(current, slot, node):
+                    site_writers.setdefault((scope, name, source), []).append(slot)
     renamed = {
         slot
         for slot, (revision, workload) in removed.items()
         for source in volumes.writable_mount_sources(workload)
+        for scope in _data_scopes(current, slot, places[slot])
         for writer in (
             *local_writers.get((places[slot], revision.name, source), ()),
-            *site_writers.get((parts_of(slot)[2], revision.name, source), ()),
+            *site_writers.get((scope, revision.name, source), ()),
         )
         if _is_new_writer(desired, writer, source, revision)
     }
     return {s: n for s, n in places.items() if s not in renamed}
+
+
+def _data_scopes(current: CurrentPlacement, slot: Slot, node: NodeName) -> Iterator[str]:
+    """Yield what replicas with the same data have in common; ``every`` changes their suffix."""
+    _, separator, suffix = parts_of(slot)
+    yield separator + suffix
+    if (separator, suffix) == (".", "1") and (device := current.statuses.get(node)):
+        yield f"~{device.site}"
 
 
 def _is_new_writer(desired: DesiredPlacement, slot: Slot, source: str, old: Deployment) -> bool:
