@@ -404,13 +404,25 @@ def _volume_causes(
         or _was_displaced_before_start(facts, slot, allowed)
     ):
         yield Cause.NO_DATA
-    if not holders and workload.failover == "none" and facts.lost and has_copy(facts, revision):
-        yield Cause.NO_DATA  # the copy is from before `replicate` was removed
+    if not holders and facts.lost and _has_unusable_copy(facts, revision, workload):
+        yield Cause.NO_DATA
     if not any(each.replicate for each in group) and _has_outdated_original(facts, slot, holders):
         yield Cause.NO_DATA
     for holder in holders:
         if holder not in candidates:
             yield from _data_causes(facts, revision, workload, holder, candidates)
+
+
+def _has_unusable_copy(facts: Facts, revision: Deployment, workload: Workload) -> bool:
+    """Return whether a copy cannot take over by itself (known-issues.md#replicated-data).
+
+    It is from before `replicate` was removed. A drained device's copy has missed the move, too.
+    """
+    if workload.failover == "none":
+        return has_copy(facts, revision)
+    is_replicated = any(each.replicate for each in placement_group(revision, workload))
+    drained = facts.move_asked_at.keys() & facts.devices.keys()
+    return bool(drained) and not is_replicated and has_copy(facts, revision, devices=drained)
 
 
 def _has_outdated_original(facts: Facts, slot: str, holders: set[str]) -> bool:
