@@ -22,8 +22,8 @@ def is_unstartable(
     """Return whether a replica lacks a usable revision, a secret, a label or its port here.
 
     ``replicas`` are all that this device should run. Without a secret or a label, a standby never
-    gets the original data. Another deployment may have taken the port while the replica waited for
-    its lease.
+    gets the original data. Another replica may have taken the port while this one waited for its
+    lease.
     """
     has_copy = slot in decision.data.standby
     if replica is None:
@@ -33,10 +33,14 @@ def is_unstartable(
 
 
 def _has_lost_port(replica: Replica, replicas: Sequence[Replica], observed: ObservedState) -> bool:
-    """Return whether a replica waits for a host port that another deployment uses here."""
+    """Return whether a replica waits for a host port that another one keeps here.
+
+    A replica at an older revision of the same deployment gives its port up in the update.
+    """
     running = {each.slot for each in observed.containers if each.is_running}
     return replica.slot not in running and any(
         any_conflict(replica.workload.ports, each.workload.ports)
         for each in replicas
-        if each.slot in running and each.deployment != replica.deployment
+        if each.slot in running
+        if each.deployment != replica.deployment or each.version >= replica.version
     )
