@@ -152,6 +152,21 @@ def test_standby_without_uplink_gets_the_stop_from_a_neighbour(world) -> None:
 
 @long
 @three_sites
+def test_start_waits_for_a_device_that_never_confirmed_the_stop(world) -> None:
+    assert deploy_app(world, 1) == ExitCode.OK
+    now = world.kernel.now
+    pairs = network.links_of_host(owner_at(world, "b"), [network.BROKER])
+    world.injector.schedule_fault(SimFault(at=now, until=now + 5, kind="cut", pairs=pairs))
+    assert run(world.run_for(0.1), "stop shop --site b --yes --timeout 1s") == ExitCode.TIMED_OUT
+    assert start(world, "b") == ExitCode.OK
+    assert world.kernel.now > now + 5
+    starts = starts_at(world, "b")
+    assert builds(world)["b"] == "1"
+    assert starts_at(world.run_for(30), "b") == starts
+
+
+@long
+@three_sites
 def test_offline_bundle_has_the_stop_of_its_own_site(world) -> None:
     assert deploy_app(world, 1) == ExitCode.OK
     for site in "bc":

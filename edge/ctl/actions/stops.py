@@ -1,5 +1,6 @@
 """Stops and starts a deployment at one site, without a new revision."""
 
+import time
 from collections.abc import Iterator
 
 from msgspec import Struct
@@ -11,8 +12,9 @@ from edge.ctl.deploy.revisions import held_sites, overrides, stopped_sites
 from edge.ctl.fleet import sites
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.remote import targets
-from edge.ctl.waiting import watch
-from edge.ctl.waiting.site_stops import SiteStarted, SiteStopped
+from edge.ctl.waiting import loop, watch
+from edge.ctl.waiting.moves import FleetRows
+from edge.ctl.waiting.site_stops import SiteStarted, SiteStopped, StartReceived
 from edge.documents import Deployment, SiteStop, schemas
 from edge.documents.operator_signed import ALL_WORKLOADS
 from edge.errors import ConfigError, TrustError
@@ -123,6 +125,8 @@ def submit(
         status = watch.wait_for_revision(fleet, [step], timeout)
         _warn_of_offline_standbys(fleet, prepared.document)
         return status
+    if prepared.is_new:
+        timeout = _wait_for_receipt(fleet, prepared, timeout)
     started = SiteStarted(
         deployment=deployment,
         site=site,
@@ -130,6 +134,17 @@ def submit(
         allow_unplaced=allow_unplaced,
     )
     return watch.wait_for_revision(fleet, [started], timeout)
+
+
+def _wait_for_receipt(fleet: Fleet, start: PreparedStop, timeout: float | None) -> float | None:
+    """Wait until the reports show the effect of a start; return what is left of the timeout."""
+    began_at = time.monotonic()
+    received = StartReceived(start=start.document, workloads=start.workloads)
+    hub = fleet.hub
+    name = start.deployment.name
+    poller = loop.periodic(lambda: FleetRows(nodes=hub.nodes(), replicas=hub.replicas(name)))
+    loop.wait(received, poller, timeout)
+    return timeout and max(min(timeout, 1.0), timeout - round(time.monotonic() - began_at))
 
 
 def _warn_of_offline_standbys(fleet: Fleet, stop: SiteStop) -> None:

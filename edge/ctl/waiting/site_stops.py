@@ -9,8 +9,9 @@ from edge.ctl.fleet import sites
 from edge.ctl.output.exits import ExitCode
 from edge.ctl.rollout import all_at_once
 from edge.ctl.waiting.deploy import DeploymentRows, RevisionStep
-from edge.ctl.waiting.operation import Progress
-from edge.documents import SiteStop
+from edge.ctl.waiting.moves import FleetRows
+from edge.ctl.waiting.operation import Operation, Progress
+from edge.documents import SiteStop, schemas
 from edge.util.text_utils import join_truncated
 
 RUNNING_STATES = frozenset({"starting", "running", "stopping"})
@@ -54,6 +55,35 @@ class SiteStopped(_SiteStep, kw_only=True):
     @property
     def subject(self) -> str:
         return f"the stop of {self.deployment.name} at site {self.site}"
+
+
+class StartReceived(Operation[FleetRows], kw_only=True):
+    """The devices that never confirmed the stop have the start.
+
+    Until then, their replicas may have stopped since the last report.
+    """
+
+    start: SiteStop
+    workloads: Collection[str]
+
+    def progress(self, rows: FleetRows, _elapsed: float, /) -> Progress:
+        start = self.start
+        required = schemas.required_schema(start)[0]
+        able = (row for row in rows.nodes if row.schema >= required)
+        behind = {row.name for row in able if row.held.get(start.stream, 0) < start.version}
+        unconfirmed = {
+            row.node
+            for row in sites.replicas_at(rows.replicas, start.site)
+            if row.deployment == start.name and row.workload in self.workloads
+            if row.state != "unknown" and not conditions.is_stopped(row)
+        }
+        if names := join_truncated(sorted(behind & unconfirmed)):
+            return Progress("running", lines=[f"waiting for {names} to confirm the start"])
+        return Progress("done")
+
+    @property
+    def subject(self) -> str:
+        return f"the start of {self.start.name} at site {self.start.site}"
 
 
 class SiteStarted(_SiteStep, kw_only=True):

@@ -68,11 +68,15 @@ def _check_started(facts: Facts, process: Process, target: str, site: str) -> It
     has_run = {e.slot for e in facts.runs(newest.name) if e.began_at < process.began_at}
     has_run &= _slots_at(facts, newest.name, process.began_at)
     since = process.began_at - REPORT_DELAY  # the device of a running replica may just have failed
-    recent = (
+    last_runs = {each.slot: each for each in facts.runs(newest.name)}
+    recent = [
         each
         for each in facts.runs(newest.name)
         if (each.ended_at or facts.now) > (process.began_at if each.was_stopped else since)
-    )
+    ]
+    if not process.documents:  # nothing was stopped, so the command repeats the last reports
+        disturbed = facts.disturbed_since(process.began_at)
+        recent += [e for e in last_runs.values() if e.node in disturbed and not e.was_stopped]
     ready = {each.slot for each in recent if each.ready_at <= facts.now}
     for slot, workload in facts.slots(newest):
         is_due = (
