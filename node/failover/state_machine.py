@@ -162,9 +162,7 @@ class FailoverStateMachine:
         planned = inputs.planned_members or frozenset(inputs.planned)
         self.voter.planned = planned if inputs.has_plan else None
         self.ownership.prune_removed_replicas({*inputs.movable, *inputs.assigned})
-        for timers in (self._unclaimed_since, self._reclaimed_since):
-            for slot in timers.keys() - inputs.movable.keys():
-                del timers[slot]  # or it would be overdue at once if a later revision added it
+        self._prune_timers(inputs)
         for slot, term in sorted(inputs.assigned.items()):
             if self.ownership.update_owner(slot, self.me, term):
                 self.ownership.since[slot] = now
@@ -185,6 +183,12 @@ class FailoverStateMachine:
             if owner.device == self.me:
                 # Owned since before this start, so any peer may have taken it meanwhile.
                 self.ownership.since.setdefault(slot, NEVER_TIMESTAMP)
+
+    def _prune_timers(self, inputs: FailoverInput) -> None:
+        """Forget removed replicas, which would be overdue at once if a revision added them back."""
+        for timers in (self._unclaimed_since, self._reclaimed_since):
+            for slot in timers.keys() - inputs.movable.keys():
+                del timers[slot]
 
     def _accept_arrivals(self, inputs: FailoverInput, claimed: ClaimsByReplica, now: float) -> None:
         """Take each replica that the hub moved here, once its owner stops claiming it.

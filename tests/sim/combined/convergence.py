@@ -82,15 +82,7 @@ def _deployment_gaps(facts: Facts, newest: Deployment) -> list[Gap]:
     if all(map(_is_spare, gaps)) or fallback is None:
         return gaps
     causes = frozenset[Cause]().union(*(e.causes for e in gaps if not _is_spare(e)))
-    if not all(is_within_hours(each, facts.now) for each in newest.workloads):
-        causes |= {Cause.OUTSIDE_HOURS}  # its bake time has yet to begin
-    causes |= set(_repeated_job_causes(facts, newest))
-    if _update_awaits_stopped_need(facts, newest):
-        causes |= {Cause.NEED_STOPPED}
-    if _lacks_canary(facts, newest):
-        causes |= {Cause.NO_CANARY}
-    if not facts.schedulable_devices():
-        causes |= {Cause.NO_DEVICE}  # a per-device workload then has no replica with a gap
+    causes |= set(_rollout_causes(facts, newest))
     has_finished = (newest.name, newest.version) in facts.converged
     if not causes and (has_finished or not _was_interrupted(facts, signed_at(newest))):
         return gaps
@@ -109,6 +101,19 @@ def _deployment_gaps(facts: Facts, newest: Deployment) -> list[Gap]:
     # The halt itself explains an infeasible replica that has never started.
     started = {each.slot for each in facts.runs(newest.name)}
     return [halted, *(each if each.subject in started else each.with_halt() for each in down)]
+
+
+def _rollout_causes(facts: Facts, revision: Deployment) -> Iterator[Cause]:
+    """Yield what holds up a rollout, although no replica's gap may show it."""
+    if not all(is_within_hours(each, facts.now) for each in revision.workloads):
+        yield Cause.OUTSIDE_HOURS  # its bake time has yet to begin
+    yield from _repeated_job_causes(facts, revision)
+    if _update_awaits_stopped_need(facts, revision):
+        yield Cause.NEED_STOPPED
+    if _lacks_canary(facts, revision):
+        yield Cause.NO_CANARY
+    if not facts.schedulable_devices():
+        yield Cause.NO_DEVICE  # a per-device workload then has no replica with a gap
 
 
 def _repeated_job_causes(facts: Facts, revision: Deployment) -> Iterator[Cause]:
