@@ -104,7 +104,7 @@ def compute_assignment_changes(
     for node, place in lingering:
         contents.setdefault(node, []).append(place)
     new = {s: e for s, e in (taken_over | owners).items() if current.slot_owners.get(s) != e}
-    unassigned = {*fenced.waiting, *current.finished_runs} - places.keys()
+    unassigned = {*previous, *fenced.waiting, *current.finished_runs} - places.keys()
     finished_runs = job_runs.finished_runs(desired, current, previous, unassigned)
     return AssignmentChanges(
         assignments=tuple(_changed_assignments(desired, current, contents)),
