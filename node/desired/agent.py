@@ -343,7 +343,7 @@ class Agent:
             self._standbys = (slots, self._replicas(places))
         return self._standbys[1]
 
-    def refused_takeovers(self, slots: Iterable[str]) -> dict[str, str]:
+    def refused_takeovers(self, slots: Iterable[str], ungrouped: Container[str]) -> dict[str, str]:
         """Return the neighbours' replicas that a rollout keeps off this device, with the reason."""
         staged = {name for name, each in self.ledger.deployments.items() if each.fallback}
         staged.update(map(deployment_of, self.site_decision.ownership.writers))
@@ -352,7 +352,7 @@ class Agent:
             return {}
         rules = self._rollback_policy().limits
         futile = assigned.futile_takeovers(others, self.ledger.assigned_replicas, rules)
-        return futile | refused_takeovers(others, rules)
+        return futile | refused_takeovers(others, rules, ungrouped)
 
     def first_revisions(self, announced: Container[str]) -> dict[str, int]:
         """Return the revisions at which a rollout admits the site's unannounced new replicas."""

@@ -568,6 +568,8 @@ class FailoverLoop:
         removed = self.failover.leasing.holders.keys() - movable.keys()  # leased until they stop
         # A member that has left its group must not keep the others from failing over.
         unpinned = [slot for slot, each in movable.items() if not each.is_pinned]
+        ungrouped = {slot for slot, each in movable.items() if not each.co_located}
+        refused = agent.refused_takeovers(unpinned, ungrouped)
         is_active = status.scheduling == "active"
         own_fault = {self.failover.me: agent.facts.trouble}
         return FailoverInput(
@@ -580,7 +582,7 @@ class FailoverLoop:
             missing_revisions=missing_rollback_targets(
                 agent.ledger.deployments.values(), agent.revisions
             ),
-            refused=agent.refused_takeovers(unpinned) | self.revisions.refused_takeovers(movable),
+            refused=refused | self.revisions.refused_takeovers(movable),
             has_plan=config.has_plan,
             assigned={slot: term for slot, term in offered.items() if slot in movable},
             local={slot: self._local_replica(slot) for slot in (*movable, *removed)},

@@ -6,7 +6,7 @@ device checks the hub's decisions, so it is a security boundary. No open wave is
 neighbour has recorded that it ran the revision (`node.failover.revision_records`).
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Container, Iterable
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -258,11 +258,14 @@ def _may_continue(place: ReplicaPlace, rules: PlacementRules) -> bool:
     return not (signed.rollout and signed.rollout.strategy == "blue-green")
 
 
-def refused_takeovers(slots: Collection[str], rules: PlacementRules) -> dict[str, str]:
+def refused_takeovers(
+    slots: Collection[str], rules: PlacementRules, ungrouped: Container[str] = ()
+) -> dict[str, str]:
     """Return the replicas for which this device has no revision to run, with the reason.
 
     If the revision would let such a replica run on another device, the rest of its co-location
-    group is refused too, so that the other device takes the whole group.
+    group is refused too, so that the other device takes the whole group. The ``ungrouped``
+    replicas fail over alone, as after the rollback of a revision that added ``together``.
     """
     refused = {}
     groups = {}
@@ -281,7 +284,8 @@ def refused_takeovers(slots: Collection[str], rules: PlacementRules) -> dict[str
         refused[slot] = "; ".join(problems)
         if newest.together and (signed is None or replica_spec(slot, 0, {}, signed)):
             groups[_group_of(slot)] = refused[slot]
-    return {slot: groups[_group_of(slot)] for slot in slots if _group_of(slot) in groups} | refused
+    members = (slot for slot in slots if slot not in ungrouped and _group_of(slot) in groups)
+    return {slot: groups[_group_of(slot)] for slot in members} | refused
 
 
 def _missing_value(candidate: Candidate, rules: PlacementRules) -> Obstacle | None:
