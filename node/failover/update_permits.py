@@ -159,8 +159,10 @@ class UpdatePermitExchange(Struct, kw_only=True):
         workload = limits.workload_of_replica(place, newest)
         if newest is None or workload is None:
             return False
-        if workload.run or not (workload.needs or workload.site_needs):
-            return workload.run is not None
-        statuses = self.agent.observed.statuses
-        is_waiting = any(each.slot == place.slot and each.state == "waiting" for each in statuses)
-        return is_waiting or place.version < newest.version
+        own = (each for each in self.agent.observed.statuses if each.slot == place.slot)
+        waiting = [each for each in own if each.state == "waiting"]
+        # The replica's own revision may have a dependency that the newest one has dropped.
+        if workload.run or any(conditions.find(e, conditions.HOLD, "needs") for e in waiting):
+            return True
+        has_needs = bool(workload.needs or workload.site_needs)
+        return has_needs and (bool(waiting) or place.version < newest.version)
