@@ -70,19 +70,25 @@ class RestorePlanner:
         """Return whether a replica's last device is online, and never had or awaited the volumes.
 
         A device that was waiting for its data lacks the volumes too, but they existed elsewhere.
+        If it waits for other volumes, a rollback would use the permit to create those.
         """
         former = self._current.statuses.get(owner.node)
         if former is None or not former.is_reporting or former.volumes is None:
             return False
-        if any(e.deployment == deployment_of(slot) and e.volume in names for e in former.volumes):
+        stored = {each.volume for each in former.volumes if each.deployment == deployment_of(slot)}
+        if not stored.isdisjoint(names):
             return False
         if owner.term == 1 or self._had_permit(former, slot, owner.term):
             return True
         history = self._desired.history
         reported = (each for each in former.replicas if each.slot == slot)
         revisions = (history.deployment(each.deployment, each.version) for each in reported)
-        mounted = (volumes.all_named_volumes(each.workloads) for each in revisions if each)
-        return any(each.isdisjoint(names) for each in mounted)
+        return any(
+            volumes.all_named_volumes(each.workloads).isdisjoint(names)
+            and replicated.replicated_volumes(each, slot) <= stored
+            for each in revisions
+            if each
+        )
 
     def _had_permit(self, device: DeviceStatus, slot: Slot, term: int) -> bool:
         last = self._current.last.get(device.device)

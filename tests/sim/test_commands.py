@@ -92,6 +92,19 @@ def test_moved_replica_creates_only_a_replicated_volume_that_is_new(
     assert (exit_code == ExitCode.OK, has_started) == (is_new, is_new)
 
 
+@pytest.mark.parametrize("world", [{"a": 2, "b": 1}], indirect=True)
+def test_rollback_creates_no_volume_that_a_replica_was_waiting_for(world) -> None:
+    db = SERVICE | {"volumes": ["data:/data"], "replicate": {"every": "10s"}}
+    assert deploy(world, {"db": db}, sites=["a"]) == ExitCode.OK
+    world.run_for(30)
+    for name in ("n1", "n2"):
+        world.nodes[name].cut_power()
+    assert deploy(world.run_for(40), {"db": db}, sites=["b"]) != ExitCode.OK
+    renamed = db | CRASH | {"volumes": ["other:/data"]}
+    assert deploy(world, {"db": renamed}, sites=["b"], rollout=ROLLOUT) != ExitCode.OK
+    assert ("shop", "data") not in world.run_for(40).nodes["n3"].storage.volumes
+
+
 def test_repeating_an_unconfirmed_rotation_from_a_folder_does_not_confirm_it(world) -> None:
     user = SERVICE | {"secrets": {"token": "$TOKEN"}}
     secret = {"token": {"per": "site"}}
