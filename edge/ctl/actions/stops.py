@@ -125,6 +125,7 @@ def submit(
         status = watch.wait_for_revision(fleet, [step], timeout)
         _warn_of_offline_standbys(fleet, prepared.document)
         return status
+    before, _ = fleet.hub.status(deployment.name)
     if prepared.is_new:
         timeout = _wait_for_receipt(fleet, prepared, timeout)
     started = SiteStarted(
@@ -132,6 +133,7 @@ def submit(
         site=site,
         workloads=prepared.workloads,
         allow_unplaced=allow_unplaced,
+        known_failures={each.slot for each in before.failures} if before else (),
     )
     return watch.wait_for_revision(fleet, [started], timeout)
 

@@ -171,7 +171,7 @@ class Drain(Operation[FleetRows], kw_only=True):
 
     def _has_data(self, node: NodeRow) -> bool:
         """Return whether data is to move, if only of a replica that started during the drain."""
-        local = {row.slot for row in self.before if row.node == node.name}
+        local = {row.slot for row in self.before if row.node == node.name and "@" not in row.slot}
         has_volumes = any(each.slot in local for each in node.volumes or ())
         return has_volumes or bool(self.tracker.moving or self.tracker.staying)
 

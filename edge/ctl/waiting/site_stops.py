@@ -91,7 +91,7 @@ class SiteStarted(_SiteStep, kw_only=True):
 
     workloads: Collection[str]
     allow_unplaced: bool = False
-    _known_failures: frozenset[str] | None = None
+    known_failures: Collection[str] = ()
     """The replicas in which the newest revision had failed before the start."""
 
     def progress(self, rows: DeploymentRows, _elapsed: float, /) -> Progress:
@@ -120,9 +120,7 @@ class SiteStarted(_SiteStep, kw_only=True):
         """Describe the failures since the start. Such a replica may be healthy after a rollback."""
         slots = {each.slot for each in replicas}
         failures = {each.slot: each.reason for each in status.failures if each.slot in slots}
-        if self._known_failures is None:
-            self._known_failures = frozenset(failures)
-        new = sorted(failures.keys() - self._known_failures)
+        new = sorted(failures.keys() - set(self.known_failures))
         return join_truncated(f"{slot}: {failures[slot]}" for slot in new)
 
     def _is_idle_job(self, row: ReplicaRow) -> bool:
