@@ -192,8 +192,12 @@ def takeover_candidates(slot: str, term: int, rules: PlacementRules) -> Candidat
         slot=slot, deployment=name, workload=workload_of(slot), version=version, term=term
     )
     oldest = data_revision(slot, rules)
-    allowed = tuple(e for e in _continuations(place, rules) if e.place.version >= oldest)
-    return allowed or (Candidate(replace(place, version=oldest), "takeover", is_admitted=True),)
+    candidates = _continuations(place, rules)
+    allowed = tuple(each for each in candidates if each.place.version >= oldest)
+    if allowed == candidates:
+        return allowed
+    # The data's own revision replaces those that are too old, in case a newer one is refused.
+    return *allowed, Candidate(replace(place, version=oldest), "takeover", is_admitted=True)
 
 
 def _continuations(place: ReplicaPlace, rules: PlacementRules) -> Candidates:
