@@ -146,8 +146,13 @@ def find_repeated_jobs(history: Iterable[ContainerRun], signed: SignedRevisions)
             continue
         run = f"{each.attempt.run} of {each.slot}"
         earlier = _counted_starts(starts.setdefault(run, []), each, workload)
-        if workload.failover == "none" and _is_moved_rollback(each, by_slot.get(each.slot, ())):
-            earlier = [start for start in earlier if start.node == each.node]
+        if workload.failover == "none":
+            is_rollback = _is_moved_rollback(each, by_slot.get(each.slot, ()))
+            earlier = [
+                start
+                for start in earlier
+                if start.node == each.node or not (is_rollback or _may_repeat(start, signed))
+            ]
         starts[run].append(each)
         by_slot.setdefault(each.slot, []).append(each)
         is_done = workload.failover == "none" and any(e.exit_code == 0 for e in earlier)
@@ -157,6 +162,12 @@ def find_repeated_jobs(history: Iterable[ContainerRun], signed: SignedRevisions)
         f"{run} was started more often than allowed: {text}"
         for run, text in sorted(violations.items())
     ]
+
+
+def _may_repeat(start: ContainerRun, signed: SignedRevisions) -> bool:
+    """Return whether an attempt was unsuccessful, and began while the job was ``available``."""
+    workload = _workload(start, signed)
+    return start.exit_code != 0 and workload is not None and workload.failover == "available"
 
 
 def _is_moved_rollback(start: ContainerRun, earlier: Iterable[ContainerRun]) -> bool:
