@@ -78,7 +78,12 @@ def _fails_with_both_revisions(
     """Return whether one device has run a faulty program in a revision and its rollback target."""
     bad = [each for each in runs if is_bad(facts.workload(each))]
     devices = {e.node for e in bad if revision.fallback in {e.version, e.started_in}}
-    return any(revision.version in {e.version, e.started_in} and e.node in devices for e in bad)
+    failed_on = {e.node for e in bad if revision.version in {e.version, e.started_in}}
+    # An unchanged container takes the revision, and gives it up again in its rollback.
+    slots = {each.slot for each in bad}
+    events = (e for e in facts.simulation.trace.lines if e.kind == "bad" and e.slot in slots)
+    failed_on |= {e.node for e in events if e.text.startswith(f"revision {revision.version} ")}
+    return bool(devices & failed_on)
 
 
 def _needs_failing_service(
