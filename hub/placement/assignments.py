@@ -361,7 +361,10 @@ def _drop_renamed(
 
 
 def _data_scopes(current: CurrentPlacement, slot: Slot, node: NodeName) -> Iterator[str]:
-    """Yield what replicas with the same data have in common; ``every`` changes their suffix."""
+    """Yield the ID suffixes of the replicas that may use the same replicated data.
+
+    A change of ``every`` turns ``db.1`` into ``db~SITE``, or the other way round.
+    """
     _, separator, suffix = parts_of(slot)
     yield separator + suffix
     if (separator, suffix) == (".", "1") and (device := current.statuses.get(node)):

@@ -196,7 +196,7 @@ def takeover_candidates(slot: str, term: int, rules: PlacementRules) -> Candidat
     allowed = tuple(each for each in candidates if each.place.version >= oldest)
     if allowed == candidates:
         return allowed
-    # The data's own revision replaces those that are too old, in case a newer one is refused.
+    # Fall back to the revision that wrote the data, because the newer ones may be refused.
     return *allowed, Candidate(replace(place, version=oldest), "takeover", is_admitted=True)
 
 

@@ -139,7 +139,7 @@ def submit(
 
 
 def _wait_for_receipt(fleet: Fleet, start: PreparedStop, timeout: float | None) -> float | None:
-    """Wait until the reports show the effect of a start; return what is left of the timeout."""
+    """Wait until the devices have received a start; return what is left of the timeout."""
     began_at = time.monotonic()
     received = StartReceived(start=start.document, workloads=start.workloads)
     hub = fleet.hub

@@ -326,7 +326,7 @@ class Rotation(RevisionStep, kw_only=True):
         confirmed = [each for each in replicas.current if each.state != "unknown"]
         confirmed = [each for each in confirmed if not self.slots or each.slot in self.slots]
         down = [each for each in confirmed if each.workload in self.workloads and not each.healthy]
-        # A replica that is being removed gets no turn, and uses the old value until it has stopped.
+        # A replica that is being removed is not rotated, so it uses the old value until it stops.
         leaving = [e for e in users if e.slot in self.slots and not (e.wanted or e.rotation)]
         awaited = [*down, *(each for each in leaving if each.state in {"running", "stopping"})]
         lines = (*replicas.details, *(f"{rotation_status.label(e)}: {e.state}" for e in awaited))

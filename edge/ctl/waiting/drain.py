@@ -170,7 +170,7 @@ class Drain(Operation[FleetRows], kw_only=True):
         return ""
 
     def _has_data(self, node: NodeRow) -> bool:
-        """Return whether data is to move, if only of a replica that started during the drain."""
+        """Return whether the drain has data to move, including that of a restarted replica."""
         local = {row.slot for row in self.before if row.node == node.name and "@" not in row.slot}
         has_volumes = any(each.slot in local for each in node.volumes or ())
         return has_volumes or bool(self.tracker.moving or self.tracker.staying)

@@ -58,7 +58,7 @@ class SiteStopped(_SiteStep, kw_only=True):
 
 
 class StartReceived(Operation[FleetRows], kw_only=True):
-    """The devices that never confirmed the stop have the start.
+    """Each device that never confirmed the stop has received the start.
 
     Until then, their replicas may have stopped since the last report.
     """
