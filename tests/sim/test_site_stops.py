@@ -152,14 +152,17 @@ def test_standby_without_uplink_gets_the_stop_from_a_neighbour(world) -> None:
 
 @long
 @three_sites
-def test_start_waits_for_a_device_that_never_confirmed_the_stop(world) -> None:
+@pytest.mark.parametrize("is_repeated", [False, True])
+def test_start_waits_for_a_device_that_never_confirmed_the_stop(world, is_repeated) -> None:
     assert deploy_app(world, 1) == ExitCode.OK
     now = world.kernel.now
     pairs = network.links_of_host(owner_at(world, "b"), [network.BROKER])
-    world.injector.schedule_fault(SimFault(at=now, until=now + 5, kind="cut", pairs=pairs))
+    world.injector.schedule_fault(SimFault(at=now, until=now + 6, kind="cut", pairs=pairs))
     assert run(world.run_for(0.1), "stop shop --site b --yes --timeout 1s") == ExitCode.TIMED_OUT
+    if is_repeated:
+        assert run(world, "start shop --site b --yes --timeout 1s") == ExitCode.TIMED_OUT
     assert start(world, "b") == ExitCode.OK
-    assert world.kernel.now > now + 5
+    assert world.kernel.now > now + 6
     starts = starts_at(world, "b")
     assert builds(world)["b"] == "1"
     assert starts_at(world.run_for(30), "b") == starts

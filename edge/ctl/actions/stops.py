@@ -126,8 +126,8 @@ def submit(
         _warn_of_offline_standbys(fleet, prepared.document)
         return status
     before, _ = fleet.hub.status(deployment.name)
-    if prepared.is_new:
-        timeout = _wait_for_receipt(fleet, prepared, timeout)
+    if start := prepared.document if prepared.is_new else _earlier_start(fleet, prepared):
+        timeout = _wait_for_receipt(fleet, start, prepared.workloads, timeout)
     started = SiteStarted(
         deployment=deployment,
         site=site,
@@ -138,13 +138,20 @@ def submit(
     return watch.wait_for_revision(fleet, [started], timeout)
 
 
-def _wait_for_receipt(fleet: Fleet, start: PreparedStop, timeout: float | None) -> float | None:
+def _earlier_start(fleet: Fleet, repeated: PreparedStop) -> SiteStop | None:
+    """Return the start that a command repeats; None if the site was never stopped."""
+    stored = fleet.ledger.newest(SiteStop).values()
+    return next((each for each in stored if each.stream == repeated.document.stream), None)
+
+
+def _wait_for_receipt(
+    fleet: Fleet, start: SiteStop, workloads: frozenset[str], timeout: float | None
+) -> float | None:
     """Wait until the devices have received a start; return what is left of the timeout."""
     began_at = time.monotonic()
-    received = StartReceived(start=start.document, workloads=start.workloads)
+    received = StartReceived(start=start, workloads=workloads)
     hub = fleet.hub
-    name = start.deployment.name
-    poller = loop.periodic(lambda: FleetRows(nodes=hub.nodes(), replicas=hub.replicas(name)))
+    poller = loop.periodic(lambda: FleetRows(nodes=hub.nodes(), replicas=hub.replicas(start.name)))
     loop.wait(received, poller, timeout)
     return timeout and max(min(timeout, 1.0), timeout - round(time.monotonic() - began_at))
 
