@@ -3,8 +3,7 @@
 A backup is older than any copy. So there is no permit while a device that is not revoked last
 reported the original or a copy, however long that device has been offline.
 
-A replicated unit without backups creates its volumes only in its first term. It gets a permit if
-it changes device before they exist: an edit adds a volume, and the replica moves or has moved.
+A replicated unit without backups gets a permit only for new volumes (`hub.placement.new_volumes`).
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -13,12 +12,13 @@ from functools import cached_property
 from edge.documents import Assignment, schemas
 from edge.model import ReplicaPlace
 from edge.model.backup_status import RestorePermit
-from edge.names import Slot, deployment_of, parts_of
-from edge.placement import data_moves, replicated, volumes
+from edge.names import Slot, parts_of
+from edge.placement import replicated
 from hub.fleet import backup_records
 from hub.fleet.backup_records import VolumeBackup
 from hub.fleet.devices import DeviceStatus
-from hub.placement.inputs import CurrentPlacement, DesiredPlacement, ReplicaOwner, target_spec
+from hub.placement.inputs import CurrentPlacement, DesiredPlacement, target_spec
+from hub.placement.new_volumes import NewVolumes
 
 RESTORE_SCHEMA = schemas.SCHEMA_VERSION_BY_FEATURE[schemas.SchemaFeature(Assignment, "restores")]
 
@@ -29,6 +29,7 @@ class RestorePlanner:
     def __init__(self, desired: DesiredPlacement, current: CurrentPlacement) -> None:
         self._desired = desired
         self._current = current
+        self._new_volumes = NewVolumes(desired, current)
         revisions = (
             *desired.deployments.values(),
             *desired.previous.values(),
@@ -43,56 +44,11 @@ class RestorePlanner:
         if device.schema < RESTORE_SCHEMA:
             return
         for place in replicas:
-            if place.term > 1 and self._has_new_volumes(device, place):
+            needs_permit = place.term > 1 and place.deployment not in self._with_backup
+            if needs_permit and self._new_volumes.may_create(device, place):
                 yield RestorePermit(slot=place.slot, term=place.term)
         if self._with_backup:
             yield from self._backup_permits(device, replicas)
-
-    def _has_new_volumes(self, device: DeviceStatus, place: ReplicaPlace) -> bool:
-        """Return whether a moved replica's replicated volumes have never been created."""
-        slot = Slot(place.slot)
-        owner = self._current.slot_owners.get(slot)
-        is_moving = owner is not None and owner.term < place.term
-        is_updating = any(e.slot == slot and e.version < place.version for e in device.replicas)
-        changing = owner if is_moving or is_updating else None
-        is_candidate = changing or self._had_permit(device, slot, place.term)
-        if not is_candidate or place.deployment in self._with_backup:
-            return False
-        spec = target_spec(self._desired, slot)
-        if spec is None or not data_moves.replication_settings(*spec):
-            return False
-        names = volumes.named_volumes(spec[1])
-        if not names or (changing and not self._lacked_volumes(changing, slot, names)):
-            return False
-        return self._reported.isdisjoint(backup_records.volume_key(slot, name) for name in names)
-
-    def _lacked_volumes(self, owner: ReplicaOwner, slot: Slot, names: Collection[str]) -> bool:
-        """Return whether a replica's last device is online, and never had or awaited the volumes.
-
-        A device that was waiting for its data lacks the volumes too, but they existed elsewhere.
-        If it waits for other volumes, a rollback would use the permit to create those.
-        """
-        former = self._current.statuses.get(owner.node)
-        if former is None or not former.is_reporting or former.volumes is None:
-            return False
-        stored = {each.volume for each in former.volumes if each.deployment == deployment_of(slot)}
-        if not stored.isdisjoint(names):
-            return False
-        if owner.term == 1 or self._had_permit(former, slot, owner.term):
-            return True
-        history = self._desired.history
-        reported = (each for each in former.replicas if each.slot == slot)
-        revisions = (history.deployment(each.deployment, each.version) for each in reported)
-        return any(
-            volumes.all_named_volumes(each.workloads).isdisjoint(names)
-            and replicated.replicated_volumes(each, slot) <= stored
-            for each in revisions
-            if each
-        )
-
-    def _had_permit(self, device: DeviceStatus, slot: Slot, term: int) -> bool:
-        last = self._current.last.get(device.device)
-        return last is not None and any((e.slot, e.term) == (slot, term) for e in last.restores)
 
     def _backup_permits(
         self, device: DeviceStatus, replicas: Iterable[ReplicaPlace]
@@ -158,17 +114,6 @@ class RestorePlanner:
             return []
         devices = self._sites[device.site] if separator == "~" else self._current.statuses.values()
         return [each for each in devices if each is not device and not each.is_revoked]
-
-    @cached_property
-    def _reported(self) -> set[str]:
-        """Return the keys of all volumes and copies, including those of revoked devices."""
-        keys: set[str] = set()
-        for report in self._current.reports:
-            stored = (each for each in report.volumes or () if each.slot)
-            keys.update(backup_records.volume_key(each.slot, each.volume) for each in stored)
-            for data in (each for each in report.data if each.role != "none" or each.hold):
-                keys.update(backup_records.volume_key(data.slots[0], e) for e in data.volumes)
-        return keys
 
     @cached_property
     def _newest(self) -> Mapping[str, VolumeBackup]:

@@ -20,6 +20,10 @@ from tests.sim.combined.facts import Facts
 
 pytestmark = pytest.mark.long
 SERVICE = {"image": "registry.example/app:1", "health": {"tcp": ":80", "every": "2s"}}
+REPLICATED = SERVICE | {
+    "volumes": ["data:/data"],
+    "replicate": {"every": "10s", "failover_after": "5s"},
+}
 CRASH = {"env": {"SIM_FAULT": "crash"}}
 ROLLOUT = {"healthy_for": "3s"}
 
@@ -103,6 +107,38 @@ def test_rollback_creates_no_volume_that_a_replica_was_waiting_for(world) -> Non
     renamed = db | CRASH | {"volumes": ["other:/data"]}
     assert deploy(world, {"db": renamed}, sites=["b"], rollout=ROLLOUT) != ExitCode.OK
     assert ("shop", "data") not in world.run_for(40).nodes["n3"].storage.volumes
+
+
+def deleted_after_a_failover(world: Simulation, db: dict) -> str:
+    """Return the device that last ran the replica."""
+    assert deploy(world, {"db": db}) == ExitCode.OK
+    first = world.nodes[world.run_for(30).container_runs[0].node]
+    first.cut_power()
+    world.run_for(30)
+    first.boot()
+    (last,) = (each.node for each in world.run_for(40).container_runs if each.is_running)
+    assert run(world, "delete shop --yes --timeout 60s") == ExitCode.OK
+    return last
+
+
+@pytest.mark.parametrize("is_offline", [False, True])
+def test_deleted_deployment_returns_with_a_new_replicated_volume(world, is_offline) -> None:
+    last = deleted_after_a_failover(world, SERVICE)
+    if is_offline:
+        world.nodes[last].cut_power()
+    assert deploy(world.run_for(40), {"db": REPLICATED}) == ExitCode.OK
+
+
+@pytest.mark.parametrize("world", [{"a": 3, "b": 1}], indirect=True)
+@pytest.mark.parametrize("is_offline", [False, True])
+def test_deleted_deployment_does_not_return_empty_while_its_data_exists(world, is_offline) -> None:
+    assert run(world, "node cordon n4") == ExitCode.OK
+    deleted_after_a_failover(world, REPLICATED)
+    assert run(world, "node uncordon n4") == ExitCode.OK
+    for name in ("n1", "n2", "n3") if is_offline else ():
+        world.nodes[name].cut_power()
+    assert deploy(world.run_for(40), {"db": REPLICATED}, sites=["b"]) != ExitCode.OK
+    assert ("shop", "data") not in world.nodes["n4"].storage.volumes
 
 
 def test_repeating_an_unconfirmed_rotation_from_a_folder_does_not_confirm_it(world) -> None:

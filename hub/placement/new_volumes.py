@@ -1,0 +1,142 @@
+"""Decides whether a replica's replicated volumes are new, so that its device may create them.
+
+By itself, a device creates them only in the replica's first term. In a later term it needs the
+hub's permit, because it cannot tell new volumes from those that are on another device. There are
+two cases: an edit adds a volume to a replica that moves or has moved, or a removed replica returns.
+"""
+
+from collections.abc import Collection
+from functools import cached_property
+
+from edge.documents import Deployment
+from edge.model import ReplicaPlace
+from edge.names import Slot, deployment_of, parts_of
+from edge.placement import data_moves, replicated, volumes
+from edge.placement.replica_revisions import replica_spec
+from hub.fleet import backup_records
+from hub.fleet.devices import DeviceStatus
+from hub.placement.inputs import CurrentPlacement, DesiredPlacement, ReplicaOwner, target_spec
+
+
+class NewVolumes:
+    """The evidence of one scheduling decision. It indexes the fleet only if a permit may be due."""
+
+    def __init__(self, desired: DesiredPlacement, current: CurrentPlacement) -> None:
+        self._desired = desired
+        self._current = current
+
+    def may_create(self, device: DeviceStatus, place: ReplicaPlace) -> bool:
+        """Return whether a replica in a later term has replicated volumes that exist nowhere."""
+        slot = Slot(place.slot)
+        owner = self._current.slot_owners.get(slot)
+        is_moving = owner is not None and owner.term < place.term
+        is_updating = any(e.slot == slot and e.version < place.version for e in device.replicas)
+        changing = owner if is_moving or is_updating else None
+        had_permit = self._had_permit(device, slot, place.term)
+        is_returning = self._is_returning(place)
+        spec = target_spec(self._desired, slot) if changing or had_permit or is_returning else None
+        if spec is None or not data_moves.replication_settings(*spec):
+            return False
+        names = volumes.named_volumes(spec[1])
+        is_new = self._lacked_volumes(changing, slot, names) if changing else had_permit
+        is_new = is_new or (is_returning and self._is_first_use(slot, spec[0], names))
+        keys = (backup_records.volume_key(slot, name) for name in names)
+        return bool(names) and is_new and self._reported.isdisjoint(keys)
+
+    def _is_returning(self, place: ReplicaPlace) -> bool:
+        """Return whether the preceding revision lacked a replica that is only now assigned."""
+        preceding = self._desired.history.revision(place.deployment, place.version - 1)
+        if preceding is None:
+            return False
+        document = preceding.document
+        if isinstance(document, Deployment) and replica_spec(place.slot, 0, {}, document):
+            return False
+        is_in_transit = place.slot in self._current.in_transit
+        return not is_in_transit and (place.slot, place.version) not in self._assigned
+
+    def _is_first_use(self, slot: Slot, revision: Deployment, names: Collection[str]) -> bool:
+        """Return whether no earlier revision can have left the volumes on a device.
+
+        Revisions before a deletion do not count if the replica's last device is online, since it
+        would report the volumes unless an operator has removed them.
+        """
+        history = self._desired.history
+        fallback = history.deployment(revision.name, revision.fallback)
+        if fallback and replicated.replicated_volumes(fallback, slot).difference(names):
+            return False  # a rollback would use the permit to create those volumes
+        if self._is_used_otherwise(slot, names):
+            return False
+        is_online = self._online_device(self._current.slot_owners.get(slot)) is not None
+        known = (each.document for each in reversed(history.revisions(revision.name)))
+        for earlier in (each for each in known if each.version < revision.version):
+            if not isinstance(earlier, Deployment):
+                if is_online:
+                    break
+            elif not volumes.all_named_volumes(earlier.workloads).isdisjoint(names):
+                return False
+        return True
+
+    def _is_used_otherwise(self, slot: Slot, names: Collection[str]) -> bool:
+        """Return whether a device has the volumes for an unknown replica, or another kind of one."""
+        separator = parts_of(slot)[1]
+        keys = ((deployment_of(slot), name) for name in names)
+        return any(self._separators.get(key, set()) - {separator} for key in keys)
+
+    def _lacked_volumes(self, owner: ReplicaOwner, slot: Slot, names: Collection[str]) -> bool:
+        """Return whether a replica's last device is online, and never had or awaited the volumes.
+
+        A device that was waiting for its data lacks the volumes too, but they existed elsewhere.
+        If it waits for other volumes, a rollback would use the permit to create those.
+        """
+        former = self._online_device(owner)
+        if former is None:
+            return False
+        name = deployment_of(slot)
+        stored = {each.volume for each in former.volumes or () if each.deployment == name}
+        if not stored.isdisjoint(names):
+            return False
+        if owner.term == 1 or self._had_permit(former, slot, owner.term):
+            return True
+        history = self._desired.history
+        reported = (each for each in former.replicas if each.slot == slot)
+        revisions = (history.deployment(each.deployment, each.version) for each in reported)
+        return any(
+            volumes.all_named_volumes(each.workloads).isdisjoint(names)
+            and replicated.replicated_volumes(each, slot) <= stored
+            for each in revisions
+            if each
+        )
+
+    def _online_device(self, owner: ReplicaOwner | None) -> DeviceStatus | None:
+        """Return a replica's owner if it is online and reports its volumes."""
+        device = self._current.statuses.get(owner.node) if owner else None
+        return device if device and device.is_reporting and device.volumes is not None else None
+
+    def _had_permit(self, device: DeviceStatus, slot: Slot, term: int) -> bool:
+        last = self._current.last.get(device.device)
+        return last is not None and any((e.slot, e.term) == (slot, term) for e in last.restores)
+
+    @cached_property
+    def _assigned(self) -> set[tuple[str, int]]:
+        """Return each assigned replica and its revision, including those of revoked devices."""
+        return {(e.slot, e.version) for each in self._current.last.values() for e in each.replicas}
+
+    @cached_property
+    def _separators(self) -> dict[tuple[str, str], set[str]]:
+        """Return, by deployment and volume, the separators in the IDs of its last replicas."""
+        found: dict[tuple[str, str], set[str]] = {}
+        for volume in (each for report in self._current.reports for each in report.volumes or ()):
+            separator = parts_of(volume.slot)[1] if volume.slot else ""
+            found.setdefault((volume.deployment, volume.volume), set()).add(separator)
+        return found
+
+    @cached_property
+    def _reported(self) -> set[str]:
+        """Return the keys of all volumes and copies, including those of revoked devices."""
+        keys: set[str] = set()
+        for report in self._current.reports:
+            stored = (each for each in report.volumes or () if each.slot)
+            keys.update(backup_records.volume_key(each.slot, each.volume) for each in stored)
+            for data in (each for each in report.data if each.role != "none" or each.hold):
+                keys.update(backup_records.volume_key(data.slots[0], e) for e in data.volumes)
+        return keys
