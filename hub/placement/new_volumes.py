@@ -9,8 +9,8 @@ from collections.abc import Collection
 from functools import cached_property
 
 from edge.documents import Deployment
-from edge.model import ReplicaPlace
-from edge.names import Slot, deployment_of, parts_of
+from edge.model import ReplicaPlace, Workload
+from edge.names import Slot, deployment_of, matches_site, parts_of
 from edge.placement import data_moves, replicated, volumes
 from edge.placement.replica_revisions import replica_spec
 from hub.fleet import backup_records
@@ -57,8 +57,7 @@ class NewVolumes:
     def _is_first_use(self, slot: Slot, revision: Deployment, names: Collection[str]) -> bool:
         """Return whether no earlier revision can have left the volumes on a device.
 
-        Revisions before a deletion do not count if the replica's last device is online, since it
-        would report the volumes unless an operator has removed them.
+        An operator may have removed those of a deleted deployment. Only reports can show that.
         """
         history = self._desired.history
         fallback = history.deployment(revision.name, revision.fallback)
@@ -66,18 +65,26 @@ class NewVolumes:
             return False  # a rollback would use the permit to create those volumes
         if self._is_used_otherwise(slot, names):
             return False
-        is_online = self._online_device(self._current.slot_owners.get(slot)) is not None
+        is_deleted = False
         known = (each.document for each in reversed(history.revisions(revision.name)))
         for earlier in (each for each in known if each.version < revision.version):
             if not isinstance(earlier, Deployment):
-                if is_online:
-                    break
-            elif not volumes.all_named_volumes(earlier.workloads).isdisjoint(names):
+                is_deleted = True
+                continue
+            users = [e for e in earlier.workloads if volumes.named_volumes(e).intersection(names)]
+            if users and (not is_deleted or self._may_be_unreported(slot, users)):
                 return False
         return True
 
+    def _may_be_unreported(self, slot: Slot, users: Collection[Workload]) -> bool:
+        """Return whether these workloads may have left a replica's volumes on a silent device."""
+        _, separator, suffix = parts_of(slot)
+        if separator == "~":
+            return suffix in self._silent_sites
+        return any(matches_site(e.sites, site) for site in self._silent_sites for e in users)
+
     def _is_used_otherwise(self, slot: Slot, names: Collection[str]) -> bool:
-        """Return whether a device has the volumes for an unknown replica, or another kind of one."""
+        """Return whether a device has the volumes for an unknown or other kind of replica."""
         separator = parts_of(slot)[1]
         keys = ((deployment_of(slot), name) for name in names)
         return any(self._separators.get(key, set()) - {separator} for key in keys)
@@ -88,11 +95,10 @@ class NewVolumes:
         A device that was waiting for its data lacks the volumes too, but they existed elsewhere.
         If it waits for other volumes, a rollback would use the permit to create those.
         """
-        former = self._online_device(owner)
-        if former is None:
+        former = self._current.statuses.get(owner.node)
+        if former is None or not former.is_reporting or former.volumes is None:
             return False
-        name = deployment_of(slot)
-        stored = {each.volume for each in former.volumes or () if each.deployment == name}
+        stored = {each.volume for each in former.volumes if each.deployment == deployment_of(slot)}
         if not stored.isdisjoint(names):
             return False
         if owner.term == 1 or self._had_permit(former, slot, owner.term):
@@ -107,11 +113,6 @@ class NewVolumes:
             if each
         )
 
-    def _online_device(self, owner: ReplicaOwner | None) -> DeviceStatus | None:
-        """Return a replica's owner if it is online and reports its volumes."""
-        device = self._current.statuses.get(owner.node) if owner else None
-        return device if device and device.is_reporting and device.volumes is not None else None
-
     def _had_permit(self, device: DeviceStatus, slot: Slot, term: int) -> bool:
         last = self._current.last.get(device.device)
         return last is not None and any((e.slot, e.term) == (slot, term) for e in last.restores)
@@ -120,6 +121,16 @@ class NewVolumes:
     def _assigned(self) -> set[tuple[str, int]]:
         """Return each assigned replica and its revision, including those of revoked devices."""
         return {(e.slot, e.version) for each in self._current.last.values() for e in each.replicas}
+
+    @cached_property
+    def _silent_sites(self) -> set[str]:
+        """Return the sites with a device whose current volumes are unknown."""
+        devices = (each for each in self._current.statuses.values() if not each.is_revoked)
+        return {
+            each.site
+            for each in devices
+            if each.volumes is None or each.is_report_outdated or not each.is_reporting
+        }
 
     @cached_property
     def _separators(self) -> dict[tuple[str, str], set[str]]:
