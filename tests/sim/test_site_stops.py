@@ -23,7 +23,7 @@ from tests.sim.sites import (
     starts_at,
     three_sites,
 )
-from tests.sim.test_commands import deploy, run, world
+from tests.sim.test_commands import deploy, run, run_later, world
 
 __all__ = ["world"]
 long = pytest.mark.long
@@ -166,6 +166,15 @@ def test_start_waits_for_a_device_that_never_confirmed_the_stop(world, is_repeat
     starts = starts_at(world, "b")
     assert builds(world)["b"] == "1"
     assert starts_at(world.run_for(30), "b") == starts
+
+
+@long
+@three_sites
+def test_start_does_not_succeed_if_the_deployment_is_deleted_meanwhile(world) -> None:
+    assert deploy_app(world, 1) == ExitCode.OK
+    assert stop(world, "b") == ExitCode.OK
+    run_later(world, "delete shop --yes --timeout 60s", 0.1)
+    assert start(world, "b") == ExitCode.OVERTAKEN
 
 
 @long

@@ -95,6 +95,9 @@ class SiteStarted(_SiteStep, kw_only=True):
     """The replicas in which the newest revision had failed before the start."""
 
     def progress(self, rows: DeploymentRows, _elapsed: float, /) -> Progress:
+        if rows.status.deleted:
+            cause = f"{self.deployment.name} was deleted meanwhile"
+            return Progress("superseded", f"cannot finish {self.subject}: {cause}")
         local = sites.replicas_at(rows.status.replicas, self.site)
         replicas = [each for each in local if each.workload in self.workloads]
         see = f"see `edgectl ps {self.deployment.name} --site {self.site}`"
