@@ -1,8 +1,8 @@
 """Decides whether a replica's replicated volumes are new, so that its device may create them.
 
 By itself, a device creates them only in the replica's first term. In a later term it needs the
-hub's permit, because it cannot tell new volumes from those that are on another device. There are
-two cases: an edit adds a volume to a replica that moves or has moved, or a removed replica returns.
+hub's permit, because it does not know whether another device has the volumes. There are two cases:
+an edit adds a volume to a replica that moves or has moved, or a removed replica is deployed again.
 """
 
 from collections.abc import Collection
@@ -19,7 +19,7 @@ from hub.placement.inputs import CurrentPlacement, DesiredPlacement, ReplicaOwne
 
 
 class NewVolumes:
-    """The evidence of one scheduling decision. It indexes the fleet only if a permit may be due."""
+    """Finds new volumes in one scheduling decision. It indexes the fleet only when it must."""
 
     def __init__(self, desired: DesiredPlacement, current: CurrentPlacement) -> None:
         self._desired = desired
@@ -57,7 +57,8 @@ class NewVolumes:
     def _is_first_use(self, slot: Slot, revision: Deployment, names: Collection[str]) -> bool:
         """Return whether no earlier revision can have left the volumes on a device.
 
-        An operator may have removed those of a deleted deployment. Only reports can show that.
+        An operator may have removed the volumes of a deleted deployment. So a revision from before
+        a deletion counts only if a device that could have its volumes is not reporting.
         """
         history = self._desired.history
         fallback = history.deployment(revision.name, revision.fallback)
@@ -77,14 +78,17 @@ class NewVolumes:
         return True
 
     def _may_be_unreported(self, slot: Slot, users: Collection[Workload]) -> bool:
-        """Return whether these workloads may have left a replica's volumes on a silent device."""
+        """Return whether a device that is not reporting may have these workloads' volumes."""
         _, separator, suffix = parts_of(slot)
         if separator == "~":
             return suffix in self._silent_sites
         return any(matches_site(e.sites, site) for site in self._silent_sites for e in users)
 
     def _is_used_otherwise(self, slot: Slot, names: Collection[str]) -> bool:
-        """Return whether a device has the volumes for an unknown or other kind of replica."""
+        """Return whether a device has volumes with these names that `_reported` would not match.
+
+        Their last replica is unknown, or has another kind of ID, such as ``db.1`` for ``db~SITE``.
+        """
         separator = parts_of(slot)[1]
         keys = ((deployment_of(slot), name) for name in names)
         return any(self._separators.get(key, set()) - {separator} for key in keys)
@@ -134,7 +138,7 @@ class NewVolumes:
 
     @cached_property
     def _separators(self) -> dict[tuple[str, str], set[str]]:
-        """Return, by deployment and volume, the separators in the IDs of its last replicas."""
+        """Return the kinds of replica ID (".", "~" or "@") that last used each reported volume."""
         found: dict[tuple[str, str], set[str]] = {}
         for volume in (each for report in self._current.reports for each in report.volumes or ()):
             separator = parts_of(volume.slot)[1] if volume.slot else ""
