@@ -221,3 +221,5 @@ class Neighbour(Value, frozen=True):
     """How traffic to the neighbour is relayed; "" if it is reached directly."""
     is_awaited: Annotated[bool, INFORMATIONAL] = False
     """Whether it may still be booting, so that its data and run-once jobs are not taken over."""
+    sickness: Annotated[Short, INFORMATIONAL] = ""
+    """The `edge.sickness.Cause` that the neighbour announces, while it is reachable and sick."""

@@ -1,0 +1,75 @@
+"""The causes for which a device that is online cannot do its work, and their remedies.
+
+A device decides this itself (`node.device.sickness`), and reports it as a `DeviceProblem`. Its
+neighbours pass the cause on to the hub, because a device with a hung disk cannot report.
+"""
+
+from collections.abc import Iterable
+from enum import StrEnum
+
+from edge.model import DeviceProblem
+
+SICK_PROBLEM_PREFIX = "sick:"
+"""Begins the kind of a sick device's problem. The `Cause` follows."""
+RECOVERING_PROBLEM = "recovering"
+"""The kind of the limitation that a device reports for some time after its sickness has ended."""
+
+
+class Cause(StrEnum):
+    """Why a device is sick. Of several causes, the first in this list is reported."""
+
+    READ_ONLY_DISK = "read-only-disk"
+    DISK_ERROR = "disk-error"
+    HUNG_DISK = "hung-disk"
+    HUNG_DAEMON = "hung-daemon"
+    TUNNELS = "tunnels"
+    PODMAN = "podman"
+    """The only cause with which replicas that still work stay on the device."""
+
+
+DISK_CAUSES = frozenset({Cause.READ_ONLY_DISK, Cause.DISK_ERROR, Cause.HUNG_DISK})
+_REPLACE_DISK = "if it happens again, replace its disk and run `edgectl node replace {node}`"
+_TEXTS: dict[str, tuple[str, str]] = {
+    Cause.READ_ONLY_DISK: (
+        "its disk has become read-only",
+        f"run `edgectl node reboot {{node}}`; {_REPLACE_DISK}",
+    ),
+    Cause.DISK_ERROR: (
+        "its disk fails with I/O errors",
+        f"run `edgectl node reboot {{node}}`; {_REPLACE_DISK}",
+    ),
+    Cause.HUNG_DISK: ("its disk does not respond", f"power-cycle {{node}}; {_REPLACE_DISK}"),
+    Cause.HUNG_DAEMON: (
+        "edge-node is blocked, probably by its disk",
+        "power-cycle {node} unless it recovers within five minutes",
+    ),
+    Cause.TUNNELS: (
+        "its WireGuard tunnels fail, although its neighbours reach each other",
+        "allow WireGuard's UDP port in the firewall of {node}; see `edgectl net links`",
+    ),
+    Cause.PODMAN: (
+        "Podman does not work",
+        "see `edgectl logs --system {node}`, then run `edgectl node reboot {node}`",
+    ),
+}
+_UNKNOWN_TEXTS = ("it cannot run containers", "see `edgectl logs --system {node}`")
+
+
+def describe(cause: str, node: str, detail: str = "") -> DeviceProblem:
+    """Return the problem of a sick device. The cause may be one that a later release has added."""
+    summary, advice = _TEXTS.get(cause, _UNKNOWN_TEXTS)
+    return DeviceProblem(
+        kind=f"{SICK_PROBLEM_PREFIX}{cause}",
+        summary=f"{summary} ({detail})" if detail else summary,
+        advice=advice.format(node=node),
+    )
+
+
+def find_problem(problems: Iterable[DeviceProblem]) -> DeviceProblem | None:
+    """Return the problem with which a device reports that it is sick, if there is one."""
+    return next((each for each in problems if each.kind.startswith(SICK_PROBLEM_PREFIX)), None)
+
+
+def cause_of(problem: DeviceProblem) -> str:
+    """Return the cause of a sick device's problem."""
+    return problem.kind.removeprefix(SICK_PROBLEM_PREFIX)
