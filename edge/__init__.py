@@ -4,4 +4,4 @@ Nothing here imports ``netmesh``, ``node`` or ``hub``, except the operator's too
 (``edge.ctl``, ``edge.lab``), which are layered above them.
 """
 
-__version__ = "0.5.0"
+__version__ = "0.6.0.dev0"

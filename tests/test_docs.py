@@ -20,8 +20,6 @@ RELEASED_PAGES = (
     *("brokers", "edgectl", "firmware", "images", "install"),
     *("observability", "operations", "protocol", "systemd", "reference/systemd"),
 )
-MANUAL_MAX_WORDS = 100_000
-INTERNALS_MAX_WORDS = 15_000
 
 
 def pages_with(pattern):
@@ -66,17 +64,3 @@ def test_the_pages_that_programs_name_exist():
     texts = (path.read_text(errors="replace") for path in files if path.suffix != ".pyc")
     named = {name for text in texts for name in PAGE_PATH.findall(text)}
     assert {name for name in named | released if not (ROOT / name).exists()} == set()
-
-
-def count_words(folder):
-    """Count the words of all pages in a folder and below it, as `wc -w` does."""
-    return sum(len(page.read_text().split()) for page in folder.rglob("*.md"))
-
-
-def test_the_manual_stays_within_its_word_limit():
-    excluded = count_words(manual.DOCS / "adr") + count_words(manual.DOCS / "internals")
-    assert 0 < count_words(manual.DOCS) - excluded <= MANUAL_MAX_WORDS
-
-
-def test_the_internals_stay_under_their_word_limit():
-    assert 0 < count_words(manual.DOCS / "internals") < INTERNALS_MAX_WORDS

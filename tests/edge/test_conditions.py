@@ -62,6 +62,7 @@ def test_an_oversized_report_gives_up_its_conditions_and_says_so():
         ("b0045ad", 1, "edge.ctl.shapes"),
         ("ce474095", 10, "edge.api.deployments"),
         ("d4bdac93", 11, "edge.api.deployments"),
+        ("7e23ebf62", 13, "edge.api.deployments"),
     ],
 )
 def test_a_release_reads_current_reports_and_rows(tmp_path, commit, schema, status_module):

@@ -14,7 +14,7 @@ import pytest
 from tests.support import fake_devices, hubs, registries
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
-COMMITS = {"0.2.0": "ce474095", "0.3.0": "d4bdac93", "0.4.0": "1c9293b6"}
+COMMITS = {"0.2.0": "ce474095", "0.3.0": "d4bdac93", "0.4.0": "1c9293b6", "0.5.0": "7e23ebf62"}
 PROJECT = """\
 services:
   db:

@@ -34,7 +34,7 @@ def revision(fleet, name):
     return fleet.site.rows("describe", "deployment", name)["deployment"]["version"]
 
 
-@pytest.mark.parametrize("release", ["0.3.0", "0.4.0"])
+@pytest.mark.parametrize("release", ["0.3.0", "0.4.0", "0.5.0"])
 def test_on_failure_keeps_its_timeout_until_a_service_changes(fleet, release):
     name = f"jobs{release[2]}"
     file = fleet.write(name, JOBS)

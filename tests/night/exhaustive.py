@@ -13,6 +13,7 @@ from tests.night.steps import (
 )
 
 RANDOM_CUTS = "upgrade_random_cuts"
+LAST_RELEASE = "7e23ebf62"
 
 FAILOVER = ("node/failover", "netmesh")
 ROLLOUTS = ("node/rollout", "node/desired", "hub/rollouts", "edge/rollout")
@@ -20,6 +21,7 @@ REPLICATION = ("node/replication", "edge/status/replicated_data.py", "edge/place
 NETWORK = ("node/network", "node/containers/network", "edge/services")
 PACKAGES = ("edge/image/package", "edge/install", "node/systemd", "hub/systemd")
 IMAGES = ("edge/image", "firmware-images", "node/boot")
+FORMATS = ("edge/documents", "edge/model", "edge/api", "node/device", "hub/store")
 UPDATER = ("node/upgrade", "edge/image/layout", "firmware-images")
 
 EXHAUSTIVE_PARTS = {
@@ -473,9 +475,15 @@ EXHAUSTIVE_PARTS = {
     ),
     "upgrade": Part(
         28,
-        "upgrades from each earlier release",
-        integration("upgrade"),
-        ("edge/documents", "edge/model", "edge/api", "node/device", "hub/store"),
+        "upgrades from each release before the last",
+        (f"{integration('upgrade')[0]} -k \"'not {LAST_RELEASE}'\"",),
+        FORMATS,
+    ),
+    "upgrade-last": Part(
+        8,
+        "upgrades from the last release",
+        (f"{integration('upgrade')[0]} -k {LAST_RELEASE}",),
+        FORMATS,
     ),
     "version-skew": Part(
         15,
