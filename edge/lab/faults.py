@@ -2,7 +2,8 @@
 
 A fault lasts until its own command or `heal` ends it; only stalls and CPU load end by themselves.
 Packet loss, one-way links and partitions are rules in the switch and survive a
-machine's power loss. Delays, frozen programs and CPU load do not.
+machine's power loss. Delays, frozen programs and CPU load do not. `edge.lab.device_faults` has the
+faults of a device's disk, Podman and tunnels.
 """
 
 import os
@@ -10,8 +11,9 @@ import signal
 from collections.abc import Iterable, Sequence
 
 from edge.errors import LabError
-from edge.lab import processes
+from edge.lab import device_faults, processes
 from edge.lab.controller import LabController
+from edge.lab.device_faults import DeviceFault
 from edge.lab.layout import LabLayout, LabMachine
 from edge.lab.network import delay, filters
 from edge.lab.network.filters import TrafficDirection
@@ -27,7 +29,6 @@ while [ "$1" -gt "${count:=0}" ]; do
 done
 wait
 """
-STOPPED_PROCESS_STATE = "T"  # proc(5), /proc/PID/stat
 
 
 class FaultInjector:
@@ -82,9 +83,18 @@ class FaultInjector:
         argv = ("sh", "-c", CPU_HOG_SCRIPT, "sh", str(loops), f"{seconds:g}")
         self._controller.start(name, CPU_HOG_PROCESS_NAME, argv, {})
 
+    def break_device(self, name: str, fault: DeviceFault) -> None:
+        """Break a part of a device, which stays powered and keeps sending heartbeats."""
+        self._controller.machine_exec_prefix(name)  # raises if the machine is off
+        device_faults.inject(self._lab, self._lab.machine(name), fault)
+
     def heal(self, name: str, title: str) -> None:
-        """End all injected faults of a lab machine, but do not power it back on."""
+        """End the injected faults of a lab machine, but do not power it back on.
+
+        A read-only disk and a damaged Podman remain.
+        """
         machine = self._lab.machine(name)
+        device_faults.heal(self._lab, machine)
         filters.unblock_directions(self._lab, machine)
         filters.end_stall(self._lab, machine)
         filters.remove_from_network_partition(self._lab, machine)
@@ -105,6 +115,7 @@ class FaultInjector:
             if status.powered:
                 self.heal(name, titles.get(name, ""))
             else:
+                device_faults.heal(self._lab, status.machine)
                 filters.unblock_directions(self._lab, status.machine)
                 filters.end_stall(self._lab, status.machine)
                 filters.set_packet_loss(self._lab, status.machine, 0)
@@ -114,6 +125,7 @@ class FaultInjector:
         blocked = filters.blocked_directions(self._lab)
         stalled = filters.stalled_ports(self._lab)
         groups = filters.network_partition_groups(self._lab)
+        broken = device_faults.find_active(self._lab)
 
         def faults_of(machine: LabMachine, title: str) -> Iterable[str]:
             if direction := blocked.get(machine.port):
@@ -127,10 +139,11 @@ class FaultInjector:
                     rest = [port for port in group if port != machine.port]
                     yield f"partitioned with {', '.join(rest) or 'no other machine'}"
             pid = self._controller.pid_of(machine.name, title) if title else None
-            if pid is not None and processes.process_state(pid) == STOPPED_PROCESS_STATE:
+            if pid is not None and processes.process_state(pid) == processes.STOPPED_STATE:
                 yield f"{title} is frozen"
             if self._controller.pid_of(machine.name, CPU_HOG_PROCESS_NAME) is not None:
                 yield "CPU hog is running"
+            yield from broken.get(machine.name, ())
 
         machines = self._lab.machines
         return {each.name: tuple(faults_of(each, titles.get(each.name, ""))) for each in machines}

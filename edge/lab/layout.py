@@ -39,6 +39,8 @@ HUB_MACHINE_NAME = "hub"
 BROKER_MACHINE_NAME = "broker"
 DATABASE_MACHINE_NAME = "db"
 BOARD_PROFILE = "board"
+DISK_PROFILE = "disk"
+PROFILES = (BOARD_PROFILE, DISK_PROFILE)
 LAN = "lan"
 REGISTRY_PORT = 5000
 RUN_DIR = Path("/run/tutti")  # fixed, because a Unix socket path has at most 108 bytes
@@ -94,6 +96,8 @@ class LabMachine:
     run: Path
     is_board: bool = False
     """Whether the machine has the limits of `edge.lab.board`."""
+    has_disk_image: bool = False
+    """Whether ``folder`` is a file system of its own (`edge.lab.board.disk`)."""
 
     @property
     def port(self) -> str:
@@ -270,6 +274,7 @@ class LabLayout:
 
     def _machine(self, name: str, octet: int, site: str = "") -> LabMachine:
         address = self.subnet[octet]
+        is_node = bool(NODE_NAME_PATTERN.fullmatch(name))
         return LabMachine(
             name=name,
             site=site,
@@ -278,7 +283,8 @@ class LabLayout:
             namespace=f"{self.name}-{name}",
             folder=self.folder / "machines" / name,
             run=self.run / name,
-            is_board=self.profile == BOARD_PROFILE and bool(NODE_NAME_PATTERN.fullmatch(name)),
+            is_board=self.profile == BOARD_PROFILE and is_node,
+            has_disk_image=self.profile in PROFILES and is_node,
         )
 
 

@@ -33,9 +33,10 @@ CGROUP_POLL_INTERVAL = 0.01
 
 
 def power_on(lab: LabLayout, machine: LabMachine) -> None:
-    """Create a machine's tmpfs, network namespace and link, and a board's disk and limits."""
-    if machine.is_board:
+    """Create a machine's tmpfs, network namespace and link, and its disk and limits, if any."""
+    if machine.has_disk_image:
         disk.mount(machine)
+    if machine.is_board:
         cgroups.create(machine)
     machine.run.mkdir(mode=0o700, parents=True, exist_ok=True)
     machine.state.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -67,7 +68,7 @@ def erase_disk(machine: LabMachine) -> None:
             shutil.rmtree(machine.folder)
     except OSError as error:
         raise LabError(f"cannot erase {machine.folder}: {error.strerror}") from error
-    if machine.is_board:
+    if machine.has_disk_image:
         disk.mount(machine)
 
 
@@ -90,9 +91,11 @@ def _clear(lab: LabLayout, machine: LabMachine) -> None:
     if machine.port in switch.port_states(lab):
         switch.set_machine_link_state(lab, machine, up=False)
     containers = podman.container_ids(machine)
+    if disk.is_mounted(machine):
+        _release_blocked_writers(machine, containers)
     for name in _kill(machine, containers):
         switch.remove_namespace(name)
-    unmount(machine.run, *machine.folder.glob("*"))  # a board's disk itself stays mounted
+    unmount(machine.run, *machine.folder.glob("*"))  # a disk image itself stays mounted
     shutil.rmtree(machine.run, ignore_errors=True)
     _remove_cgroups(_cgroups(containers))
     switch.detach_machine(lab, machine)
@@ -111,6 +114,15 @@ def list_mounts(*below: Path) -> list[str]:
     paths = [os.fsdecode(OCTAL_ESCAPE.sub(_unescape, point)) for point in points]
     prefixes = tuple(f"{folder}/" for folder in below)
     return [path for path in reversed(paths) if f"{path}/".startswith(prefixes)]
+
+
+def _release_blocked_writers(machine: LabMachine, containers: frozenset[str]) -> None:
+    """Thaw a hung disk, because its writers cannot be killed. They stop after that write."""
+    network = processes.namespace_id(machine.namespace_path)
+    if network is not None and network != processes.namespace_id(switch.HOST_NETNS):
+        processes.suspend_matching_processes(processes.match_network_namespace(network))
+    processes.suspend_matching_processes(processes.match_container_processes(containers))
+    disk.thaw(machine)
 
 
 def _kill(machine: LabMachine, containers: frozenset[str]) -> frozenset[str]:

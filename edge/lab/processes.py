@@ -35,6 +35,7 @@ NETNS_GLOBS = ("task/*/ns/net", "fd/*")
 CONTAINER_CGROUP_PATTERN = re.compile(r"libpod-([0-9a-f]{64})")
 KILL_TIMEOUT = 5.0  # a killed process is gone in milliseconds unless a disk hangs
 EXIT_TIMEOUT = 1.0
+STOPPED_STATE = "T"  # proc(5), /proc/PID/stat
 
 # Identifies a network namespace by the device and inode of its file (namespaces(7)).
 NetnsId = tuple[int, int]
@@ -166,12 +167,22 @@ def kill_matching_processes(matches: ProcessFilter, *, within: float = KILL_TIME
 
 def suspend_matching_processes(matches: ProcessFilter) -> None:
     """SIGSTOP all matching processes, so that they can be inspected."""
+    signal_matching_processes(matches, signal.SIGSTOP)
+
+
+def signal_matching_processes(matches: ProcessFilter, number: signal.Signals) -> None:
+    """Send a signal to all matching processes."""
     for pid in _all_pids():
         descriptor = _open(pid) if matches(pid) else None
         if descriptor is not None:
             if matches(pid):
-                _send(descriptor, signal.SIGSTOP)
+                _send(descriptor, number)
             os.close(descriptor)
+
+
+def find_matching_processes(matches: ProcessFilter) -> list[int]:
+    """Return the PIDs of all matching processes."""
+    return [pid for pid in _all_pids() if matches(pid)]
 
 
 def namespaces_in_use(matches: ProcessFilter) -> frozenset[NetnsId]:

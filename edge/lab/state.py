@@ -171,7 +171,7 @@ def _decode(content: bytes, name: str, home: Path) -> LabLayout:
     clients = tuple(NodeSpec(name=client, site=site) for client, site in record.clients)
     if not all(layout.CLIENT_NAME_PATTERN.fullmatch(spec.name) for spec in clients):
         raise StoreError("lab.json has an invalid client name; expected c1, c2, …")
-    if record.profile not in {None, layout.BOARD_PROFILE}:
+    if record.profile not in {None, *layout.PROFILES}:
         raise StoreError("lab.json names an unknown profile")
     lab = layout.build_lab_layout(name, record.subnet, nodes, home, record.servers)
     return replace(lab, client_specs=clients, profile=record.profile)

@@ -380,7 +380,7 @@ EXHAUSTIVE_PARTS = {
         "damaged devices, outages, and the lab itself",
         integration(
             "outages device_faults crash_repair unattended lab_faults lab_machines lab_guests "
-            "lab_changes lab_board"
+            "lab_changes lab_board lab_device_faults"
         ),
         ("node/boot", "node/device", "node/uplink", "edge/lab", "edge/ctl/lab"),
     ),

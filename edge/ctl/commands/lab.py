@@ -13,9 +13,10 @@ from edge.ctl.lab.lab_fleet import LabFleet, check_context_name_free
 from edge.ctl.options import GlobalOptions, global_options, make_shell_completer
 from edge.ctl.output import terminal
 from edge.errors import LabMissing
-from edge.lab import layout, state
+from edge.lab import device_faults, layout, state
 from edge.lab.board import cgroups
 from edge.lab.controller import LabController
+from edge.lab.device_faults import DeviceFault
 from edge.lab.faults import CPU_HOG_SECONDS
 from edge.lab.network import switch
 from edge.lab.network.filters import TrafficDirection
@@ -60,8 +61,9 @@ def lab() -> None:
 )
 @click.option(
     "--profile",
-    type=click.Choice((layout.BOARD_PROFILE,)),
-    help="Limit each device like a small board: slow cores, 400 MiB and a slow disk.",
+    type=click.Choice(layout.PROFILES),
+    help="disk: give each device a disk of its own, for `lab break`. "
+    "board: also limit it like a small board, with slow cores, 400 MiB and a slow disk.",
 )
 @click.option("--no-dashboard", is_flag=True, help="Do not start the dashboard.")
 @global_options
@@ -102,7 +104,7 @@ def up(  # noqa: PLR0913 - one parameter for each option
     check_context_name_free(planned)
     fleet = LabFleet(LabController(planned), _log)
     fleet.up(has_dashboard=not no_dashboard)
-    if profile:
+    if profile == layout.BOARD_PROFILE:
         _warn_if_host_is_busy(planned.nodes[0])
     _show(opts, fleet)
 
@@ -218,10 +220,38 @@ def cut(machine: str, name: str | None) -> None:
 def heal(machine: str, name: str | None) -> None:
     """Clear the injected faults of MACHINE, or of all lab machines.
 
-    This does not restore power; use `edgectl lab boot` for that.
+    This does not restore power; use `edgectl lab boot` for that. A read-only disk and a damaged
+    Podman remain too (see `edgectl lab break`).
     """
-    _fleet(name).heal(machine or None)
+    fleet = _fleet(name)
+    fleet.heal(machine or None)
     _log(f"{machine or 'every machine'} is connected")
+    for device, faults in device_faults.find_active(fleet.lab).items():
+        if machine in {"", device}:
+            for fault in faults:
+                _log(f"warning: {device} still has the fault {fault}; {_remedy(device, fault)}")
+
+
+@lab.command("break")
+@NAME_OPTION
+@MACHINE_ARGUMENT
+@click.argument("fault", type=click.Choice([fault.value for fault in DeviceFault]), metavar="FAULT")
+def break_device(machine: str, fault: str, name: str | None) -> None:
+    """Break a device's disk, Podman or tunnels, while it stays online.
+
+    \b
+    FAULT            What happens                       Ended by
+    read-only-disk   ext4 remounts itself read-only     a reboot
+    hung-disk        every write blocks                 `lab heal` or a reboot
+    hung-podman      Podman's API service is stopped    `lab heal` or a reboot
+    damaged-podman   Podman's database is overwritten   `lab wipe`
+    blocked-tunnels  WireGuard's UDP port is blocked    `lab heal`
+
+    To reboot a device, run `lab kill` and `lab boot`. The two disk faults need a lab that was
+    created with `--profile disk` or `--profile board`.
+    """
+    _fleet(name).faults.break_device(machine, DeviceFault(fault))
+    _log(f"{machine} has the fault {fault}; {_remedy(machine, DeviceFault(fault))}")
 
 
 @lab.command()
@@ -363,6 +393,12 @@ def split_name_option(arguments: tuple[str, ...]) -> tuple[str | None, tuple[str
     if not arguments:
         raise click.UsageError("Missing argument 'COMMAND...'.")
     return name, arguments
+
+
+def _remedy(machine: str, fault: DeviceFault) -> str:
+    verbs = {DeviceFault.READ_ONLY_DISK: ("kill", "boot"), DeviceFault.DAMAGED_PODMAN: ("wipe",)}
+    commands = (f"`edgectl lab {verb} {machine}`" for verb in verbs.get(fault, ("heal",)))
+    return f"end it with {' and '.join(commands)}"
 
 
 def _home() -> Path:

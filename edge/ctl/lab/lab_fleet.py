@@ -120,7 +120,7 @@ class LabFleet:
         if uplink:
             files.write(self._uplink_file, uplink.encode())
             self._log(f"uplink: {uplink}, for each daemon that starts from now on")
-        self._write_scripts()
+        self._write_scripts(*self.lab.machines)
         for each in self.lab.machines_of_kind(DATABASE_MACHINE_NAME):
             self.start(each.name)
         if not (self.lab.hub.state / "hub.toml").exists():
@@ -221,8 +221,7 @@ class LabFleet:
 
     def boot(self, name: str) -> None:
         """Power a machine on and start its daemon, as init would."""
-        self.substrate.boot(name)
-        self._write_scripts()
+        self._write_scripts(self.substrate.boot(name))
         self.start(name)
 
     def add(self, site: str | None, *, is_client: bool) -> LabMachine:
@@ -435,13 +434,13 @@ class LabFleet:
     def _broker_script(self) -> Path:
         return self.lab.folder / "mosquitto"
 
-    def _write_scripts(self) -> None:
+    def _write_scripts(self, *machines: LabMachine) -> None:
         broker = BROKER_SCRIPT.format(namespace=self.lab.broker.namespace_path)
         files.write(self._broker_script, broker.encode(), mode=EXECUTABLE_MODE)
-        for hub in self.lab.machines_of_kind(HUB_MACHINE_NAME):
+        for hub in set(machines) & set(self.lab.machines_of_kind(HUB_MACHINE_NAME)):
             script = HUB_SCRIPT.format(**_script_fields(HUB_PROGRAM), state=hub.state)
             self._write(hub, HUB_PROGRAM, script)
-        for node in self.lab.nodes:
+        for node in set(machines) & set(self.lab.nodes):
             command = " ".join(podman.podman_command(node))
             self._write(node, "podman", PODMAN_SCRIPT.format(command=command))
             run = _run_folder(node)
@@ -449,7 +448,10 @@ class LabFleet:
             self._write(node, NODE_PROGRAM, script)
 
     def _write(self, node: LabMachine, name: str, script: str) -> None:
-        files.write(node.podman_config_dir / "bin" / name, script.encode(), mode=EXECUTABLE_MODE)
+        """Write a script unless it is up to date, because the disk may be read-only or hung."""
+        path = node.podman_config_dir / "bin" / name
+        if not path.exists() or path.read_bytes() != script.encode():
+            files.write(path, script.encode(), mode=EXECUTABLE_MODE)
 
     def _environment(self, machine: LabMachine) -> dict[str, str]:
         modules = daemons.python_path(NODE_PROGRAM if machine in self.lab.nodes else HUB_PROGRAM)

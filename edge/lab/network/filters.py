@@ -1,4 +1,4 @@
-"""Packet loss, stalls, one-way links and partitions, as nftables rules in a lab's switch.
+"""Packet loss, stalls, one-way links, blocked ports and partitions, as rules in a lab's switch.
 
 Frames are dropped in the switch, not in the machine, for three reasons: the sender gets
 no error (dropping its own output returns EPERM), ARP is affected as on a bad radio
@@ -92,6 +92,23 @@ def blocked_directions(lab: LabLayout) -> dict[str, TrafficDirection]:
         if table.startswith("oneway_") and rule.endswith("drop"):
             blocked[table.removeprefix("oneway_")] = "out" if "iifname" in rule else "in"
     return blocked
+
+
+def block_udp_port(lab: LabLayout, machine: LabMachine, port: int) -> None:
+    """Drop the datagrams for a UDP port that the machine sends or receives."""
+    table = f"udp_{machine.port}"
+    condition = f"udp dport {port}"
+    drops = [*_drop(table, machine, "out", condition), *_drop(table, machine, "in", condition)]
+    _nft(lab, [*_delete_table(table), *drops])
+
+
+def unblock_udp_port(lab: LabLayout, machine: LabMachine) -> None:
+    _nft(lab, _delete_table(f"udp_{machine.port}"))
+
+
+def machines_with_blocked_udp_port(lab: LabLayout) -> set[str]:
+    tables = {table for table, _ in _ruleset_lines(lab)}
+    return {table.removeprefix("udp_") for table in tables if table.startswith("udp_")}
 
 
 def partition_network(lab: LabLayout, groups: Sequence[Iterable[LabMachine]]) -> None:
