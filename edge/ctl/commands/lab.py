@@ -249,7 +249,7 @@ def break_device(machine: str, fault: str, name: str | None) -> None:
 
     To reboot a device, run `lab kill` and `lab boot`. The two disk faults need a lab that was
     created with `--profile disk` or `--profile board`.
-    """
+    """  # noqa: D301 - click's mark for a paragraph that it must not wrap
     _fleet(name).faults.break_device(machine, DeviceFault(fault))
     _log(f"{machine} has the fault {fault}; {_remedy(machine, DeviceFault(fault))}")
 
