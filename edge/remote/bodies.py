@@ -299,7 +299,7 @@ class RebootRequest(Value, frozen=True, kw_only=True):
     now: bool = False
     """Whether to skip the wait for jobs, busy workloads and neighbours."""
     has_started: bool = False
-    """Whether the device has confirmed the reboot, so that this call only follows it."""
+    """Whether the device has announced the reboot, so that this call cannot start another."""
 
 
 class RebootProgress(msgspec.Struct, frozen=True, kw_only=True):
@@ -307,6 +307,7 @@ class RebootProgress(msgspec.Struct, frozen=True, kw_only=True):
 
     state: Literal["waiting", "preparing", "rebooting", "recovering", "back"]
     reason: str = ""
+    """What the reboot waits for, or why the device is sick although it is back."""
     replicas: tuple[str, ...] = ()
     """The replicas that are not healthy although the device is back."""
 

@@ -9,9 +9,11 @@ from functools import partial
 from msgspec import Struct
 from msgspec.structs import replace
 
+from edge import sickness
 from edge.disk_space import NO_RESERVE_PROBLEM
 from edge.errors import StoreError
-from edge.model import Busy
+from edge.model import Busy, DeviceProblem
+from edge.sickness import DISK_CAUSES, Cause
 from node.containers.probes import Prober
 from node.containers.replica import Container, Replica
 from node.device.state_files import RunFolder, StateFile
@@ -40,7 +42,8 @@ STOP_MARGIN = 30.0
 class Coordinator(Struct, kw_only=True):
     """Agrees this device's downtime with its workloads and its neighbours.
 
-    Its state is in the failover loop and in files.
+    Its state is in the failover loop and in files. A reboot is the remedy for a sick device, so it
+    waits for nothing that needs the failed disk or Podman.
     """
 
     failover: FailoverService
@@ -60,7 +63,7 @@ class Coordinator(Struct, kw_only=True):
         if reboots:
             own = self._disk_blocker() or self._job_blocker() or await self._busy_blocker()
         self._step()
-        return own or self._site_blocker() or rules.respread_blocker(self.site.inputs)
+        return own or self._site_blocker() or self._respread_blocker()
 
     async def begin(self, *, reboots: bool, seconds: float) -> str:
         """Prepare to go down for at most ``seconds``; return "", or why it cannot go now.
@@ -72,8 +75,8 @@ class Coordinator(Struct, kw_only=True):
             return blocker
         tracker = self.site.tracker
         is_recovering = self.is_down and not tracker.timers.has_begun_this_boot
-        if self.purpose == "reboot" and tracker.saved.purpose and not is_recovering:
-            return f"waiting for the end of this device's {tracker.saved.purpose}"
+        if self.purpose == "reboot" and self._current_downtime and not is_recovering:
+            return f"waiting for the end of this device's {self._current_downtime}"
         is_ready = False
         try:
             blocker = await self._prepare(reboots=reboots, seconds=seconds)
@@ -107,9 +110,47 @@ class Coordinator(Struct, kw_only=True):
         return self.site.tracker.saved.purpose == self.purpose
 
     @property
+    def is_recovering(self) -> bool:
+        """Return whether the device still starts its replicas after a boot.
+
+        The downtime does not show that if it could not be saved before the reboot.
+        """
+        started_at = self.failover.failover_loop.failover.started_at
+        if self.sickness or self._now() >= started_at + downtime.RECOVERY_TIMEOUT:
+            return False
+        return not self.failover.agent.observed.is_complete or bool(self.site.unhealthy_replicas())
+
+    @property
+    def sickness(self) -> DeviceProblem | None:
+        """Return the problem that makes this device sick, if there is one."""
+        return sickness.find_problem(self.failover.agent.problems.current())
+
+    @property
+    def has_failed_disk(self) -> bool:
+        """Return whether this is the reboot of a device whose disk has failed."""
+        return self._cause_to_repair in DISK_CAUSES
+
+    @property
     def site(self) -> DowntimeExchange:
         """Return the record of the site's downtime."""
         return self.failover.failover_loop.load_downtime()
+
+    @property
+    def _cause_to_repair(self) -> str:
+        """Return the cause of the sickness, or "". An upgrade makes no exception for one."""
+        problem = self.sickness if self.purpose == "reboot" else None
+        return sickness.cause_of(problem) if problem else ""
+
+    @property
+    def _is_podman_unusable(self) -> bool:
+        """Return whether this is the reboot of a device that cannot stop or inspect containers."""
+        return self.has_failed_disk or self._cause_to_repair == Cause.PODMAN
+
+    @property
+    def _current_downtime(self) -> str:
+        """Return the purpose of the device's downtime. An upgrade cannot end on a failed disk."""
+        purpose = self.site.tracker.saved.purpose
+        return "" if purpose == "upgrade" and self.has_failed_disk else purpose
 
     def _step(self) -> None:
         """Run the failover loop at once, so that its input is current and changes are saved."""
@@ -141,7 +182,8 @@ class Coordinator(Struct, kw_only=True):
         self._step()
         self.failover.report_due.set()  # so that the hub chooses another gateway
         timeout = FORCED_HANDOVER_TIMEOUT if self.is_forced else HANDOVER_TIMEOUT
-        if blocker := await self._wait_for(partial(self._handover_blocker, healthy), timeout):
+        blocker = await self._wait_for(partial(self._handover_blocker, healthy), timeout)
+        if blocker and not self._cause_to_repair:
             return blocker
         await self._wait_for(self._address_blocker, ADDRESS_TIMEOUT)  # a conflict prevents a move
         await self._wait_for(self._gateway_blocker, GATEWAY_TIMEOUT)  # the hub may have no other
@@ -154,10 +196,13 @@ class Coordinator(Struct, kw_only=True):
         inputs = self.site.inputs
         tracker = self.site.tracker
         now = self._now()
-        if tracker.saved.purpose not in {"", self.purpose}:
-            return f"waiting for the end of this device's {tracker.saved.purpose}"
+        if self._current_downtime not in {"", self.purpose}:
+            return f"waiting for the end of this device's {self._current_downtime}"
         blocker = rules.neighbour_blocker(inputs, tracker.me, now)
         return blocker or rules.quorum_blocker(inputs, tracker.me, now, self.site.peak_lease)
+
+    def _respread_blocker(self) -> str:
+        return "" if self._cause_to_repair else rules.respread_blocker(self.site.inputs)
 
     def _ack_blocker(self) -> str:
         """Wait for the acknowledgements. If two devices ask at once, the higher ID withdraws."""
@@ -181,6 +226,8 @@ class Coordinator(Struct, kw_only=True):
         return ""
 
     def _disk_blocker(self) -> str:
+        if self.has_failed_disk:
+            return ""  # no space can be freed before the reboot
         problems = self.failover.agent.problems.current()
         return next(
             (f"{e.summary}; {e.advice}" for e in problems if e.kind == NO_RESERVE_PROBLEM), ""
@@ -201,6 +248,8 @@ class Coordinator(Struct, kw_only=True):
 
     def _job_blocker(self) -> str:
         """Wait for running jobs, except for one that may never end and that will be retried."""
+        if self._is_podman_unusable:
+            return ""  # nothing enforces a job's timeout
         runs = {each.slot: each.workload.run for each in self.failover.agent.replicas()}
         for container in self._running():
             if container.attempt is None:
@@ -211,6 +260,8 @@ class Coordinator(Struct, kw_only=True):
         return ""
 
     def _stop_blocker(self) -> str:
+        if self._is_podman_unusable:
+            return ""  # systemd stops the containers
         agent = self.failover.agent
         staying = agent.assigned.keys() - agent.site_decision.stopping
         services = (e.slot for e in self._running() if not e.attempt and e.slot not in staying)
@@ -241,14 +292,17 @@ class Coordinator(Struct, kw_only=True):
         return rules.busy_blocker(limits, wait.waited)
 
     async def _is_busy(self, container: Container, replica: Replica, busy: Busy) -> bool:
-        """Return whether the probe succeeds, or times out: a hard-working process may be slow."""
+        """Return whether the probe succeeds, or times out: a hard-working process may be slow.
+
+        Without a working Podman, a timeout says nothing about the process.
+        """
         probe = replace(busy.probe, timeout=busy.probe.timeout + 1)
         policy = partial(permissions.egress_policy, self.failover.agent, replica)
         with suppress(TimeoutError):
             async with asyncio.timeout(busy.probe.timeout):
                 workload = replace(replica.workload, health=probe)
                 return not await self.prober.probe(container, workload, policy)
-        return True
+        return not self._is_podman_unusable
 
     async def _wait_for(self, find_blocker: Callable[[], str], within: float) -> str:
         """Wait until there is no blocker; return the last one after the timeout."""

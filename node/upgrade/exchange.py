@@ -49,6 +49,12 @@ class Exchange(Struct, frozen=True):
         """Return where the daemon puts a blob that it has downloaded and verified."""
         return self.settings.state / "releases" / digest.removeprefix("sha256:")
 
+    def has_updater(self) -> bool:
+        """Return whether the updater has ever run. Its record may be damaged or unreadable."""
+        with suppress(StoreError):
+            return files.read(self.record_file, at_most=MIB) is not None
+        return True
+
     def read_record(self) -> Record | None:
         """Return the updater's state, or None if it has never run or the file is damaged."""
         return read_json(self.record_file, Record)
@@ -86,9 +92,13 @@ class Exchange(Struct, frozen=True):
         """Leave a request for the updater. It does not survive a reboot."""
         files.write(self.request_file, msgspec.json.encode(request))
 
+    def read_request(self) -> Request | None:
+        """Return the daemon's request, if there is a valid one."""
+        return read_json(self.request_file, Request)
+
     def take_request(self) -> Request | None:
         """Return and remove the daemon's request, if there is a valid one."""
-        request = read_json(self.request_file, Request)
+        request = self.read_request()
         files.remove(self.request_file)
         return request
 

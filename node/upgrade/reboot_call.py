@@ -1,11 +1,13 @@
 """Handles ``reboot``: takes the device down like an upgrade, and asks the updater to reboot it.
 
-The client repeats the call with the same ID until the device is back. One ID reboots only once.
+The client repeats the call with the same ID until the device is back. One ID reboots only once,
+even if the hub drops the replies, because the device stores it first. If the disk cannot store it,
+the device reboots only when the client has confirmed that it will not ask for the reboot again.
 """
 
 import asyncio
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 
 import msgspec
 from msgspec import Struct
@@ -14,6 +16,7 @@ from edge.errors import ConfigError, StoreError
 from edge.remote.bodies import REBOOT_DEADLINE, RebootProgress, RebootRequest
 from edge.util import files
 from node.containers.probes import Prober
+from node.device.state_files import RunFolder, StateFile, StateFolder
 from node.failover.service import FailoverService
 from node.reboot.coordinator import Coordinator
 from node.remote.call import RemoteCall
@@ -24,11 +27,17 @@ from node.upgrade.messages import Request
 POLL_INTERVAL = 2.0
 RETRY_DELAY = 10.0
 """Seconds after a failed handover, so that the replicas settle."""
+CONFIRMATION_TIMEOUT = 60.0
+"""Seconds for the client to confirm a reboot that cannot be stored."""
 UPDATER_TIMEOUT = 30.0
 """Seconds for the updater to take the request."""
 SHUTDOWN_TIMEOUT = 180.0
 """Seconds for systemd to stop this daemon."""
 UPDATER_BUSY = "an upgrade is being written to the disk"
+REQUESTS_FILE = StateFile("reboot-requests.json", dict[str, bool], on_damage="ignore")
+"""ID → whether the updater got it, oldest first. The run folder's copy has only this boot's IDs."""
+MAX_REQUESTS = 16
+"""Far more than the clients that may wait for one device at once."""
 
 
 async def serve(
@@ -49,14 +58,10 @@ async def serve(
         is_forced=request.now,
     )
     reboot = Reboot(request, exchange, coordinator, stream, is_updater_busy)
-    record = exchange.read_record()
-    if record is None:
+    if not exchange.has_updater():
         advice = "upgrade its edge-node package or its image, and see journalctl -u edge-upgrade"
         raise ConfigError(f"cannot reboot: the device has no updater; {advice}")
-    if not (request.has_started or record.request == request.id or reboot.is_requested):
-        async with run_in_background(reboot.send_periodically()):
-            await reboot.go_down()
-    await reboot.follow()
+    await reboot.run()
 
 
 class Reboot(Struct):
@@ -69,14 +74,41 @@ class Reboot(Struct):
     is_updater_busy: Callable[[], bool]
     progress: RebootProgress = RebootProgress(state="waiting")
 
-    @property
-    def is_requested(self) -> bool:
-        """Return whether the updater got this request since the last boot."""
-        return files.read_small_file_or_empty(self._marker) == self.request.id
+    async def run(self) -> None:
+        """Start, confirm or only follow the reboot."""
+        is_known = self.is_requested or self.request.id in _load_requests(self._disk)
+        if not (self.request.has_started or is_known):
+            async with run_in_background(self.send_periodically()):
+                await self.go_down()
+        if self._is_unconfirmed:
+            if not self.request.has_started:
+                await self._send(RebootProgress(state="rebooting"))
+                return  # the client calls again, from now on with `has_started`
+            self._ask_updater()
+        await self.follow()
 
     @property
-    def _marker(self) -> str:
-        return f"{self.exchange.settings.run}/reboot-requested"
+    def is_requested(self) -> bool:
+        """Return whether the device has gone down for this request since the last boot."""
+        return self.request.id in _load_requests(self._tmpfs)
+
+    @property
+    def _is_newest(self) -> bool:
+        return self.request.id == next(reversed(_load_requests(self._tmpfs)), "")
+
+    @property
+    def _is_unconfirmed(self) -> bool:
+        """Return whether the device is down, and waits for the client's confirmation."""
+        is_waiting = self._is_newest and self.coordinator.is_down
+        return is_waiting and not _load_requests(self._tmpfs)[self.request.id]
+
+    @property
+    def _disk(self) -> StateFolder:
+        return StateFolder(self.exchange.settings.state)
+
+    @property
+    def _tmpfs(self) -> RunFolder:
+        return RunFolder(self.exchange.settings.run)
 
     async def send_periodically(self) -> None:
         """Send the progress until cancelled."""
@@ -90,37 +122,60 @@ class Reboot(Struct):
             if self.is_requested:  # by an earlier call, whose connection broke
                 return
             record = self.exchange.read_record()
-            if record and record.is_checking_health:
+            if record and record.is_checking_health and not self.coordinator.has_failed_disk:
                 raise ConfigError("cannot reboot during an upgrade; see edgectl upgrade status")
             blocker = await self.coordinator.find_blocker(reboots=True)
             delay = POLL_INTERVAL
-            if self.is_updater_busy():
+            if self._is_writing_upgrade:
                 blocker = UPDATER_BUSY
             if not blocker:
                 self.progress = RebootProgress(state="preparing")
                 blocker = await self.coordinator.begin(reboots=True, seconds=REBOOT_DEADLINE)
                 delay = RETRY_DELAY
-            if not blocker and self.is_updater_busy():  # a download ended during the handover
+            if not blocker and self._is_writing_upgrade:  # a download ended during the handover
                 self.coordinator.end()
                 blocker = UPDATER_BUSY
             if not blocker:
                 break
             self.progress = RebootProgress(state="waiting", reason=blocker)
             await asyncio.sleep(delay)
+        with self._ending_downtime_on_error():
+            _save_request(self._tmpfs, self.request.id, is_submitted=False)
         try:
-            files.write_without_fsync(self._marker, self.request.id.encode())
-            self.exchange.write_request(Request(id=self.request.id, action="reboot"))
+            _save_request(self._disk, self.request.id, is_submitted=True)
         except StoreError:
-            self.coordinator.end()
-            raise
+            asyncio.get_running_loop().call_later(CONFIRMATION_TIMEOUT, self._cancel_unconfirmed)
+        else:
+            self._ask_updater()
+
+    @property
+    def _is_writing_upgrade(self) -> bool:
+        return self.is_updater_busy() and not self.coordinator.has_failed_disk
+
+    def _ask_updater(self) -> None:
+        with self._ending_downtime_on_error():
+            _save_request(self._tmpfs, self.request.id, is_submitted=True)
+            self.exchange.write_request(Request(id=self.request.id, action="reboot"))
         # Timers, because the call may end before the daemon does.
         loop = asyncio.get_running_loop()
         loop.call_later(UPDATER_TIMEOUT, self._cancel, False)  # noqa: FBT003
         loop.call_later(SHUTDOWN_TIMEOUT, self._cancel, True)  # noqa: FBT003
 
+    @contextmanager
+    def _ending_downtime_on_error(self) -> Iterator[None]:
+        try:
+            yield
+        except StoreError:
+            self.coordinator.end()
+            raise
+
+    def _cancel_unconfirmed(self) -> None:
+        if self._is_unconfirmed:
+            self.coordinator.end()
+
     def _cancel(self, even_if_taken: bool) -> None:
         """Start the replicas again if the reboot does not happen."""
-        if self.is_requested and (even_if_taken or self.exchange.request_file.exists()):
+        if self._is_newest and (even_if_taken or self.exchange.request_file.exists()):
             if not even_if_taken:
                 with suppress(StoreError):
                     files.remove(self.exchange.request_file)
@@ -128,18 +183,33 @@ class Reboot(Struct):
 
     async def follow(self) -> None:
         """Report the shutdown, or after the boot the recovery of the replicas."""
+        coordinator = self.coordinator
         is_old_boot = self.is_requested
-        while self.coordinator.is_down:
+        while coordinator.is_down or (not is_old_boot and coordinator.is_recovering):
             await self._send(RebootProgress(state="rebooting" if is_old_boot else "recovering"))
             await asyncio.sleep(POLL_INTERVAL / 4)
         if is_old_boot:
-            record = self.exchange.read_record()
-            error = record.error if record and record.request == self.request.id else ""
-            advice = "see edgectl logs --system --unit edge-upgrade"
-            problem = error or "the updater is busy or does not work"
-            raise ConfigError(f"cannot reboot: {problem}; {advice}")
-        unhealthy = self.coordinator.site.unhealthy_replicas()
-        await self._send(RebootProgress(state="back", replicas=unhealthy))
+            raise ConfigError(f"cannot reboot: {self._describe_failure()}")
+        reason = problem.summary if (problem := coordinator.sickness) else ""
+        unhealthy = coordinator.site.unhealthy_replicas()
+        await self._send(RebootProgress(state="back", reason=reason, replicas=unhealthy))
+
+    def _describe_failure(self) -> str:
+        if _load_requests(self._tmpfs).get(self.request.id) is False:
+            return "the request was not confirmed in time; try again"
+        record = self.exchange.read_record()
+        error = record.error if record and record.request == self.request.id else ""
+        problem = error or "the updater is busy or does not work"
+        return f"{problem}; see edgectl logs --system --unit edge-upgrade"
 
     async def _send(self, progress: RebootProgress) -> None:
         await self.stream.send(msgspec.json.encode(progress) + b"\n")
+
+
+def _load_requests(folder: StateFolder) -> dict[str, bool]:
+    return folder.load(REQUESTS_FILE) or {}
+
+
+def _save_request(folder: StateFolder, request: str, *, is_submitted: bool) -> None:
+    requests = _load_requests(folder) | {request: is_submitted}
+    folder.save(REQUESTS_FILE, dict(list(requests.items())[-MAX_REQUESTS:]))

@@ -51,14 +51,13 @@ class Updater(Struct, kw_only=True):
     def run(self) -> None:
         """Finish what the last run left, then handle the daemon's request."""
         self.record = self.exchange.read_record() or Record()
+        if self._reboot_if_requested():
+            return
         self.recover()
         if self.is_rebooting or self.has_polled:
             return
         if request := self.exchange.take_request():
-            try:
-                self._handle(request)
-            except (EdgeError, OSError) as error:
-                self._save(replace(self.record, request=request.id, error=str(error)))
+            self._handle_or_save_error(request)
 
     def recover(self) -> None:
         """Bring the record and the installation into agreement after a boot or a crash."""
@@ -88,9 +87,25 @@ class Updater(Struct, kw_only=True):
             self._try_to_save(record)
         self._run_control()
 
+    def _reboot_if_requested(self) -> bool:
+        """Handle a reboot ahead of all else: on a failed disk, a recovery or a trial never ends."""
+        request = self.exchange.read_request()
+        if request is None or request.action != "reboot":
+            return False
+        self.exchange.take_request()
+        self._handle_or_save_error(request)
+        return True
+
+    def _handle_or_save_error(self, request: Request) -> None:
+        try:
+            self._handle(request)
+        except (EdgeError, OSError) as error:
+            self._save(replace(self.record, request=request.id, error=str(error)))
+
     def _handle(self, request: Request) -> None:
         if request.action == "reboot":
-            self._try_to_save(replace(self.record, request=request.id, error=""))
+            with suppress(EdgeError, OSError):
+                self._save(replace(self.record, request=request.id, error=""))
             self.reboot()
             return
         upgrade = self.load_upgrade()
@@ -247,6 +262,7 @@ class Updater(Struct, kw_only=True):
 
     def _poll(self) -> None:
         self.has_polled = True
+        self._reboot_if_requested()
         self.sleep(POLL_INTERVAL)
 
     def _try_to_save_journal(self, reason: str) -> None:

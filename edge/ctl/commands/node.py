@@ -219,7 +219,7 @@ def reboot(opts: GlobalOptions, names: tuple[str, ...], *, now: bool) -> None:
 
     Replicas without data move to neighbours first. Replicas with data stop, and wait up to 10
     minutes for their device. The command stops at the first device that does not return (exit code
-    7), or whose replicas do not become healthy (6).
+    7), or that comes back sick or with unhealthy replicas (6).
     """
     from edge.ctl.actions import reboots
 

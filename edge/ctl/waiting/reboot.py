@@ -1,4 +1,4 @@
-"""The rules for the success of a reboot: the device is back, and no replica got worse."""
+"""The rules for the success of a reboot: the device is back and works, and no replica got worse."""
 
 from collections.abc import Collection
 
@@ -25,6 +25,9 @@ class Reboot(Operation[RebootProgress], kw_only=True):
             notices = [f"{self.node}: {text}"] if text and report != self._last else []
             self._last = report
             return Progress("running", notices=notices, recheck_in=0.0, is_active=True)
+        if report.reason:
+            problem = f"{self.node} is back, but still sick: {report.reason}"
+            return Progress("failed", f"{problem}; {self.advice}")
         if broken := sorted(set(report.replicas).difference(self.unhealthy_before)):
             problem = f"{self.node} is back, but these are not healthy: {', '.join(broken)}"
             return Progress("failed", f"{problem}; see `edgectl ps`")

@@ -17,6 +17,7 @@ HANDOVER_SECONDS = 20
 @dataclass
 class FakeCoordinator:
     is_down: bool = False
+    has_failed_disk: bool = False
 
     async def find_blocker(self, **_):
         return ""

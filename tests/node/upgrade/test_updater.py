@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from edge.errors import StoreError
 from edge.install import system
+from edge.util import files
 from node.device import journal
 from node.upgrade.messages import Health, Request
 from tests.support.packaged_device import SOURCE, UNITS, Killed, PackagedDevice
@@ -176,3 +177,31 @@ def test_a_daemon_of_0_3_0_is_judged_by_its_warnings(device, faults, phase):
     )
     device.run_updater()
     assert device.record.phase == phase
+
+
+def test_reboots_although_nothing_can_be_saved_about_a_trial(device, monkeypatch):
+    """Each start of the updater would check the old release again, and fail to save the result."""
+    device.sign("offline")
+    device.request("stage")
+    monkeypatch.setattr(
+        device, "start_daemon", lambda: (PackagedDevice.start_daemon(device), device.fill_disk())
+    )
+    monkeypatch.setattr(files, "overwrite", files.write)  # a read-only disk allows neither
+    with pytest.raises(StoreError):
+        device.request("activate")
+    assert device.record.is_checking_health
+    device.request("reboot")
+    assert device.restarted.count("device") == 1
+    assert not device.exchange.request_file.exists()
+
+
+def test_takes_a_reboot_request_while_it_watches_a_trial(device, monkeypatch):
+    def sleep(seconds):
+        if not device.now:
+            device.exchange.write_request(Request(id="1", action="reboot"))
+        PackagedDevice.sleep(device, seconds)
+
+    device.sign("hangs")
+    monkeypatch.setattr(device, "sleep", sleep)
+    device.switch()
+    assert device.restarted[:2] == ["edge-node.service", "device"]
