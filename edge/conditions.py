@@ -65,6 +65,13 @@ UNVERIFIED_STOPPED = "stopped"
 """What a rollout shows in the place of that code for a replica that is stopped at its site."""
 NOT_EXCLUSIVE = "not-exclusive"
 """``unconfirmed``: a change to ``strict`` is incomplete, because of ``problem``. Set by the hub."""
+SICK = "sick"
+"""The replica's device is sick. The code is the `edge.sickness.Cause`. Set by the hub."""
+MAY_SERVE = "may-serve"
+"""The replica is ``unknown`` on a device that is alive, so it may well serve. Set by the hub.
+
+The code is ``sick``, ``tunnels`` (they carry no traffic) or ``uplink``.
+"""
 ADVICE = "advice"
 """``run``: the ``command`` helps to diagnose or repair the replica."""
 

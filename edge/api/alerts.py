@@ -56,12 +56,14 @@ AlertKind = Literal[
     "rollout-failed",
     "backup-stale",
     "backup-failed",
+    "device-sick",
 ]
 """The kinds of alert. Never rename or remove one, because external programs match on them."""
 CRITICAL_KINDS = frozenset(
     {
         "workload-down",
         "device-gone",
+        "device-sick",
         "hub-write-failed",
         "data-left-behind",
         "data-lost",

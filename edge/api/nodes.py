@@ -9,6 +9,7 @@ from typing import Annotated
 from msgspec import Meta, Struct
 from msgspec.structs import replace
 
+from edge import sickness
 from edge.api import doc
 from edge.api.conditions import ConditionRow, HasConditionsFlag, condition_rows
 from edge.api.upgrades import UpgradeStatusRow
@@ -32,6 +33,8 @@ NODE_STATES = (
     "ready",
 )
 """The states that a device can be in; docs/internals/protocol.md defines each."""
+UNREACHED_STATES = frozenset({"revoked", "relayed", "dead", "cut from hub", "offline", "leaving"})
+"""The states in which a device's last report is out of date."""
 Timestamp = Annotated[float, doc("seconds since the epoch, 0 for never")]
 
 
@@ -155,6 +158,23 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
     cdi_devices: Annotated[tuple[str, ...], doc("usable CDI names: `nvidia.com/gpu=all`")] = ()
     cdi_problems: Annotated[tuple[str, ...], doc("why some CDI spec files are unusable")] = ()
     problems: Annotated[tuple[DeviceProblemRow, ...], doc("fallbacks and faults")] = ()
+    has_resigned: Annotated[
+        bool, doc("whether the device is sick, and the hub schedules as if it were offline")
+    ] = False
+    kept_slots: Annotated[
+        tuple[str, ...], doc("the replicas that still work on a device whose Podman has failed")
+    ] = ()
+
+    @property
+    def sickness(self) -> DeviceProblem | None:
+        """Return why a device that is alive cannot do its work, if it cannot."""
+        return None if self.state in UNREACHED_STATES else sickness.find_problem(self.problems)
+
+    @property
+    def can_store_documents(self) -> bool:
+        """Return False if a sickness keeps the device from saving documents and votes."""
+        cause = sickness.cause_of(self.sickness) if self.sickness else ""
+        return cause in {"", sickness.Cause.PODMAN, sickness.Cause.TUNNELS}
 
     @property
     def is_online(self) -> bool:
@@ -219,7 +239,7 @@ class ReplicaRow(Struct, frozen=True, kw_only=True, gc=False):
         str,
         doc(
             "as reported by the device; `waiting` before the first report, "
-            "`unknown` once the device has stopped reporting"
+            "`unknown` once the device has stopped reporting, or is sick"
         ),
     ]
     healthy: bool

@@ -42,6 +42,7 @@ _CHECKS = (
     expiry.check_credentials,
     expiry.check_join_tokens,
     signers.check_documents,
+    devices.check_sickness,
     devices.check_states,
     devices.check_replacements,
     devices.check_faults,
@@ -88,6 +89,7 @@ _RECOMPUTED_ALERTS = frozenset(
         "data-lost",
         "volume-vanished",
         "device-degraded",
+        "device-sick",
         "work-unplaced",
         "job-failed",
     }

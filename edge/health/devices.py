@@ -1,13 +1,13 @@
-"""Devices that are unavailable, report a fault, keep reconnecting or have a wrong clock."""
+"""Devices that are unavailable or sick, report a fault, keep reconnecting or have a wrong clock."""
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 
-from edge import disk_space
+from edge import disk_space, sickness
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.health.problems import HUB, Kind, Problem, Severity, Subject, device_subject
 from edge.health.rows import FleetRows
-from edge.model import WELL
+from edge.model import WELL, DeviceProblem
 from edge.status import legacy_status
 from edge.upgrades.releases import REBOOTING_FEATURE
 from edge.util.text_utils import join_truncated
@@ -49,6 +49,21 @@ CLOCK_SKEW_RESOLVED = 10.0
 """Seconds of clock skew below which an alert ends."""
 
 
+def check_sickness(rows: FleetRows) -> Iterator[Problem]:
+    """Yield the sick devices. One that was sick when it was last reached keeps its alert."""
+    for name, row in rows.devices.items():
+        if row.state != "dead" and (fault := sickness.find_problem(row.problems)):
+            yield Problem(
+                Kind.DEVICE_SICK,
+                device_subject(row),
+                "error" if row.sickness else "uncertain",
+                f"{name} is sick: {fault.summary}",
+                fault.advice,
+                code=fault.kind,
+                can_start_alert=row.approved,
+            )
+
+
 def check_states(rows: FleetRows) -> Iterator[Problem]:
     """Yield one problem for each device that is not ready."""
     if not rows.devices:
@@ -57,6 +72,8 @@ def check_states(rows: FleetRows) -> Iterator[Problem]:
     lost = _lost_replicas(rows)
     stuck = {each.name for each in rows.upgrade.devices if each.is_stuck}
     for name, row in rows.devices.items():
+        if row.state == "not ready" and row.sickness:
+            continue  # `check_sickness` yields it
         if row.state == "not ready":
             summary = f"{name} is not ready: {row.trouble or row.reason}"
             advice = "fix the reported problem on the device"
@@ -127,11 +144,8 @@ def check_faults(rows: FleetRows) -> Iterator[Problem]:
             advice = f"edgectl node revoke {name}, then enrol the genuine device again"
             yield Problem(Kind.IDENTITY_ALARM, device_subject(row), "error", summary, advice)
         for fault in legacy_status.device_problems(row):
-            is_runtime = fault.kind == legacy_status.RUNTIME_PROBLEM
-            if fault.kind == disk_space.DISK_FULL_PROBLEM or (
-                is_runtime and row.state == "not ready"
-            ):
-                continue  # `disks.check_space` and `check_states` yield these
+            if _has_own_check(row, fault):
+                continue
             kind = KIND_BY_FAULT.get(fault.kind, Kind.DEVICE_DEGRADED)
             yield Problem(
                 Kind.DEVICE_LIMITED if fault.is_limitation else kind,
@@ -142,6 +156,14 @@ def check_faults(rows: FleetRows) -> Iterator[Problem]:
                 code=fault.kind,
                 can_start_alert=row.reporting and row.approved,
             )
+
+
+def _has_own_check(row: NodeRow, fault: DeviceProblem) -> bool:
+    """Return whether `check_sickness`, `check_states` or `disks.check_space` yields a fault."""
+    sick = sickness.find_problem(row.problems)
+    if fault.kind == legacy_status.RUNTIME_PROBLEM:
+        return row.state == "not ready" or sick is not None
+    return fault is sick or fault.kind == disk_space.DISK_FULL_PROBLEM
 
 
 def check_reconnects(rows: FleetRows) -> Iterator[Problem]:

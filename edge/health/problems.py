@@ -60,6 +60,7 @@ class Kind(Enum):
     REPLACEMENT_AWAITED = _Names("devices", "device-gone")
     IDENTITY_ALARM = _Names("devices")
     RUNTIME_FAILED = _Names("devices")
+    DEVICE_SICK = _Names("devices", "device-sick")
     DEVICE_DEGRADED = _Names("devices", "device-degraded")
     DEVICE_LIMITED = _Names("devices")
     DEVICE_FLAPPING = _Names("devices", "flapping")

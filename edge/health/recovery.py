@@ -117,7 +117,7 @@ def _can_recover(rows: FleetRows, row: ReplicaRow) -> bool:
         return True
     site = rows.devices_by_site[row.site]
     others = (each for each in site if each is not device and each.state not in GONE_STATES)
-    reports = (status for each in others for status in _data(rows, row, each))
+    reports = (status for each in others if not each.sickness for status in _data(rows, row, each))
     return any(each.role != "none" and not (each.hold or each.is_damaged) for each in reports)
 
 

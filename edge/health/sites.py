@@ -12,6 +12,7 @@ from edge.health.rows import FleetRows
 from edge.names import deployment_of, is_numbered_at_site
 from edge.placement import replicated
 from edge.quorum import quorum_size
+from edge.status import replicated_data
 from edge.util.text_utils import join_truncated
 
 
@@ -137,14 +138,16 @@ def _check_quorum(
 
 
 def check_redundancy(rows: FleetRows) -> Iterator[Problem]:
-    """Yield the devices that are down, and that leases or replicated data depend on.
+    """Yield the devices that are down or sick, and that leases or replicated data depend on.
 
     The device's own problem already needs attention, so these only add the consequence.
     """
     down = [
         row
         for row in rows.devices.values()
-        if row.state in DOWN_STATES or (row.state == "leaving" and not row.reporting)
+        if row.state in DOWN_STATES
+        or (row.state == "leaving" and not row.reporting)
+        or row.sickness
     ]
     if not down:
         return
@@ -153,14 +156,19 @@ def check_redundancy(rows: FleetRows) -> Iterator[Problem]:
     for row in down:
         losses = []
         voters = rows.ledger.voters.get(row.site)
-        if row.site in strict_sites and voters and row.id in voters.voters:
+        can_vote = row.sickness is not None and row.can_store_documents
+        if row.site in strict_sites and voters and row.id in voters.voters and not can_vote:
             losses.append("a voter")
-        if names := _replicated_deployments(rows, row):
+        names = _replicated_deployments(rows, row)
+        if row.sickness:
+            names = [each for each in names if _lacks_standby(rows, row, each)]
+        if names:
             losses.append(f"a device for the replicated data of {join_truncated(names)}")
-        if not losses and _is_needed_for_takeover(rows, row):
+        if not (losses or row.sickness) and _is_needed_for_takeover(rows, row):
             losses.append("a device without which replicated data cannot fail over")
         if losses:
-            summary = f"{row.name} is down, so site {row.site} has lost {' and '.join(losses)}"
+            state = "sick" if row.sickness else "down"
+            summary = f"{row.name} is {state}, so site {row.site} has lost {' and '.join(losses)}"
             if any(each.role == "primary" and each.copies for each in row.data or ()):
                 summary += "; any writes since its last sync are only on its disk"
             yield Problem(
@@ -169,9 +177,21 @@ def check_redundancy(rows: FleetRows) -> Iterator[Problem]:
                 # A site without power or uplink needs no replacement.
                 "notice" if rows.connected_devices(row.site) else "uncertain",
                 summary,
-                REPLACE_ADVICE.format(name=row.name),
+                row.sickness.advice if row.sickness else REPLACE_ADVICE.format(name=row.name),
                 can_start_alert=row.name not in rows.upgrading or row.name in stuck,
             )
+
+
+def _lacks_standby(rows: FleetRows, sick: NodeRow, deployment: str) -> bool:
+    """Return whether too few working devices have some data that a sick device has too."""
+    working = [each for each in rows.connected_devices(sick.site) if not each.sickness]
+    for unit in (each for each in sick.data or () if deployment_of(each.slots[0]) == deployment):
+        slot = unit.slots[0]
+        versions = (e for row in working for e in row.data or () if slot in e.slots)
+        count = sum(e.role != "none" and not (e.hold or e.is_damaged) for e in versions)
+        if count <= replicated_data.required_copies(rows.effective, slot):
+            return True
+    return False
 
 
 def _is_needed_for_takeover(rows: FleetRows, down: NodeRow) -> bool:

@@ -264,6 +264,8 @@ def _device_data(rows: FleetRows, devices: Iterable[NodeRow]) -> list[DeviceData
             is_reporting=row.reporting,
             report_age=rows.now - rows.reported_at.get(row.name, row.last_seen),
             data=row.data or (),
+            is_sick=row.sickness is not None,
+            kept_slots=row.kept_slots,
         )
         for row in devices
     ]

@@ -390,6 +390,8 @@ def _holds_data(ask: Ask, slot: Slot, node: NodeView) -> bool:
     group = _colocated_workloads(ask)
     # A replicated workload never starts empty, so it would only wait on another device.
     is_kept = data_moves.is_moved_by_device(node, group) or any(e.replication for e in group)
+    if slot in node.kept_slots:  # it still works, so it waits until its device can move the data
+        is_kept |= data_moves.drain_moves_data(node.scheduling, node.labels, group)
     if not is_kept and (volumes.may_leave_data_behind(node) or not _needs_its_data(ask, node)):
         return False
     members = colocation.colocated_replicas(ask, slot)
@@ -483,7 +485,7 @@ def _place_at_data(
 ) -> None:
     name = location.node
     node = fleet.nodes[name]
-    if not node.reporting and ask.workload.failover != "none":
+    if not node.is_serving([slot]) and ask.workload.failover != "none":
         # The standby still applies `failover_after` and `max_lag` before it starts.
         for standby in location.standbys:
             if not fleet.reason(ask, standby):
@@ -512,7 +514,7 @@ def _place_at_data(
 def _with_replicated_remedy(fleet: _Fleet, ask: Ask, waiting: Unplaced, node: NodeView) -> Unplaced:
     if not any(each.replication for each in _colocated_workloads(ask)):
         return waiting
-    if node.reporting and node.scheduling != "active":
+    if node.is_working and node.scheduling != "active":
         command = f"edgectl node uncordon {node.name}"
         return replace(waiting, remedy=f"run `{command}`", conditions=(conditions.advise(command),))
     if recovery := fleet.data.find_recovery(ask, waiting.slot):

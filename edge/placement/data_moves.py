@@ -49,8 +49,8 @@ def drain_moves_data(
 
 
 def is_moved_by_device(node: NodeView, group: Collection[Workload]) -> bool:
-    """Return whether a drained device is online, and moves co-located workloads' data itself."""
-    is_able = node.reporting and node.data is not None
+    """Return whether a drained device works, and moves co-located workloads' data itself."""
+    is_able = node.is_working and node.data is not None
     return is_able and drain_moves_data(node.scheduling, node.labels, group)
 
 

@@ -191,7 +191,7 @@ def _is_reporting(ask: Ask, node: NodeView) -> str | None:
     # A per-device replica cannot go elsewhere, so it waits for its device.
     if node.reporting or ask.stays or slot_kinds.is_per_device(ask.workload):
         return None
-    return "not heard from"
+    return node.trouble if node.has_resigned and node.trouble else "not heard from"
 
 
 def _can_run_containers(ask: Ask, node: NodeView) -> str | None:

@@ -169,13 +169,13 @@ def _is_managed(
     if any((names and each.hold) or _is_followed_by_data(node, each, target) for each in own):
         return True
     # While the original is offline, another version is a restored backup that awaits promotion.
-    lost = target.data if target and not target.reporting else None
+    lost = target.data if target and not target.is_working else None
     return any(e.role == "primary" and replicated.describes(e, slot, names) for e in lost or ())
 
 
 def _is_followed_by_data(node: NodeView, data: DataStatus, target: NodeView | None) -> bool:
     """Return whether a device replicates or moves the original, so that it follows its replicas."""
-    is_moving = data.move not in {"", "failed"} if node.reporting else data.move == "handed-over"
+    is_moving = data.move not in {"", "failed"} if node.is_working else data.move == "handed-over"
     if data.move == "copying" and target and _has_own_data(target, data.slots):
         is_moving = False  # the replicas failed over, and their new device refuses the original
     return data.role == "primary" and (bool(data.copies) or is_moving)

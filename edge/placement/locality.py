@@ -60,7 +60,9 @@ class VolumeIndex:
         self._used_by: dict[str, list[NodeName]] = {}
         self._named: dict[tuple[NodeName, str], list[VolumeStatus]] = {}
         self._reports = replicated.ReportIndex(
-            Holder(node=name, site=node.site, is_online=node.reporting, status=status)
+            Holder(
+                node=name, site=node.site, is_online=node.is_serving(status.slots), status=status
+            )
             for name, node in nodes.items()
             for status in node.data or ()
         )
@@ -231,7 +233,7 @@ class VolumeIndex:
         return locations
 
     def _is_online(self, name: NodeName) -> bool:
-        return name in self._nodes and self._nodes[name].reporting
+        return name in self._nodes and self._nodes[name].is_working
 
     def _history(self, members: Members) -> Iterator[ReplicaDataLocation]:
         if locations := self._replicated(members):

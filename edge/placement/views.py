@@ -5,7 +5,7 @@ device, and is not part of the result.
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Literal
@@ -44,6 +44,10 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """Whether the device may run workloads; False while it awaits an operator's approval."""
     reporting: bool = True
     """Whether the device has sent a status report recently."""
+    has_resigned: bool = False
+    """Whether the device is sick, so that it can neither take nor hand over replicas or data."""
+    kept_slots: tuple[Slot, ...] = ()
+    """The replicas that still work on a sick device, and that it has therefore not given up."""
     architecture: str = ""
     """The device's CPU architecture, such as ``arm64``."""
     memory: int = 0
@@ -72,6 +76,15 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """The optional features that the device supports; only `edgectl` fills this in."""
     data: tuple[DataStatus, ...] | None = None
     """The device's replicated or moving volumes; None if it is too old to move any."""
+
+    @property
+    def is_working(self) -> bool:
+        """Return whether the device is neither offline nor sick."""
+        return self.reporting and not self.has_resigned
+
+    def is_serving(self, slots: Iterable[str]) -> bool:
+        """Return whether the device is online, and has not given up all of these replicas."""
+        return self.is_working or (self.reporting and any(e in self.kept_slots for e in slots))
 
     @property
     def is_known(self) -> bool:

@@ -1,8 +1,9 @@
 """The state of replicated volumes, as shown by alerts, metrics, the dashboard and `doctor`."""
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from edge import control_labels
 from edge.api.nodes import ReplicaRow
@@ -25,6 +26,14 @@ class DeviceData(Struct, frozen=True, kw_only=True):
     report_age: float
     """Seconds since the hub received the report."""
     data: Sequence[DataStatus] = ()
+    is_sick: bool = False
+    kept_slots: Sequence[str] = ()
+    """The replicas that still work on a sick device."""
+
+    def can_serve(self, status: DataStatus) -> bool:
+        """Return whether replicas can run on this device's version of some data."""
+        is_kept = any(slot in self.kept_slots for slot in status.slots)
+        return self.is_reporting and (is_kept or not self.is_sick)
 
 
 class ReplicatedUnit(Struct, frozen=True, kw_only=True):
@@ -76,7 +85,7 @@ def uses_replication(deployments: Iterable[Deployment]) -> bool:
 
 def find_replicated_units(
     deployments: Mapping[str, Deployment],
-    devices: Iterable[DeviceData],
+    devices: Sequence[DeviceData],
     places: Mapping[Slot, NodeName],
     previous: Mapping[str, Deployment],
 ) -> Iterator[ReplicatedUnit]:
@@ -84,8 +93,9 @@ def find_replicated_units(
 
     ``places`` maps each replica to its assigned device. After a failover, it shows that the failed
     device's last report is out of date. ``previous`` has the old revision of each unfinished
-    rollout, which counts for the replicas that are still assigned.
+    rollout, which counts for the replicas that are still assigned. A sick standby does not count.
     """
+    sick = {each.name for each in devices if each.is_sick}
     for device in devices:
         for status in (each for each in device.data if each.role == "primary"):
             if status.has_local_copy:
@@ -94,13 +104,35 @@ def find_replicated_units(
             owners += [e for e in status.slots if e in places and _sets_replicate(previous, e)]
             slot = next(iter(owners), None)
             if slot is not None and places.get(Slot(slot), device.name) == device.name:
-                yield ReplicatedUnit(
+                unit = ReplicatedUnit(
                     slot=_slot_before_stop(deployments, slot, device.site),
                     device=device,
                     copies=_current_copies(status, device),
                     is_behind=status.is_behind or not status.copies,
                     problem=status.problem,
                 )
+                yield _without_sick_copies(unit, sick, deployments)
+
+
+def _without_sick_copies(
+    unit: ReplicatedUnit, sick: Container[str], deployments: Mapping[str, Deployment]
+) -> ReplicatedUnit:
+    lost = [each.node for each in unit.copies if each.node in sick]
+    if not lost:
+        return unit
+    copies = tuple(each for each in unit.copies if each.node not in sick)
+    if len(copies) >= required_copies(deployments, unit.slot):
+        return replace(unit, copies=copies)
+    problem = f"the standby on {join_truncated(lost)} is sick"
+    return replace(unit, copies=copies, is_behind=True, problem=problem)
+
+
+def required_copies(deployments: Mapping[str, Deployment], slot: str) -> int:
+    """Return how many standbys a replica's data should have."""
+    deployment = deployments.get(deployment_of(slot))
+    workload = deployment.workloads_by_name.get(workload_of(slot)) if deployment else None
+    owner = replicating_workload(deployment, workload) if deployment and workload else None
+    return owner.replicate.copies if owner and owner.replicate else 0
 
 
 def _slot_before_stop(deployments: Mapping[str, Deployment], slot: str, site: str) -> str:
@@ -143,9 +175,9 @@ def find_expected_units(
 def list_reports(devices: Iterable[DeviceData]) -> list[Holder]:
     """Return every data status of these devices."""
     return [
-        Holder(node=NodeName(each.name), site=each.site, is_online=each.is_reporting, status=status)
+        Holder(node=NodeName(each.name), site=each.site, is_online=each.can_serve(e), status=e)
         for each in devices
-        for status in each.data
+        for e in each.data
     ]
 
 

@@ -125,7 +125,9 @@ def _delay(problem: Problem, rows: FleetRows) -> float:
         workloads = (w for each in rows.ledger.deployments.values() for w in each.workloads)
         return delay + max((each.busy.at_most for each in workloads if each.busy), default=0.0)
     if problem.kind is Kind.REDUNDANCY_LOST:
-        is_rebooting = REBOOTING_FEATURE in rows.devices[problem.subject.node].features
-        return DELAYS[Kind.DEVICE_REBOOTING] if is_rebooting else delay
+        device = rows.devices[problem.subject.node]
+        if device.sickness:
+            return MINUTE  # for the original to choose another standby
+        return DELAYS[Kind.DEVICE_REBOOTING] if REBOOTING_FEATURE in device.features else delay
     is_new = all(deployments.is_starting_first(row, rows.now) for row in problem.replicas)
     return DELAYS[Kind.WORKLOAD_STARTING] if problem.kind is Kind.JOB_MISSED and is_new else delay

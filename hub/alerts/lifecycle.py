@@ -58,7 +58,7 @@ GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = {
     "address-conflict": ("sites have a conflict over their floating address", "edgectl doctor"),
     "address-down": ("sites have no device that holds their floating address", "edgectl doctor"),
     "voter-lost": ("sites have a voter that can no longer vote", "edgectl doctor"),
-    "redundancy-lost": ("voters or standbys are down", "edgectl doctor"),
+    "redundancy-lost": ("voters or standbys are down or sick", "edgectl doctor"),
     "work-unplaced": ("replicas cannot be scheduled", "edgectl ps"),
     "data-left-behind": (
         "replicas or volumes have data that was left behind or has diverged",
@@ -72,6 +72,7 @@ GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = {
     "disk-filling": ("devices are low on disk space", "edgectl get nodes -o wide"),
     "flapping": ("devices or replicas are flapping", "edgectl events"),
     "certificate-ending": ("certificates or keys need renewal", "edgectl doctor"),
+    "device-sick": ("devices are online, but cannot do their work", "edgectl doctor"),
     "device-degraded": ("devices report a fault or a fallback", "edgectl doctor"),
     "clock-wrong": ("devices have a wrong clock", "edgectl get nodes"),
     "rollout-failed": ("revisions have failed", "edgectl status"),

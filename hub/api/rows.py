@@ -7,6 +7,8 @@
   and to a device that is back online but has not reported since.
   If no neighbour can take a replica over, the row says why. Replicas of revoked devices
   are not listed.
+- A sick device's replicas are "unknown" too, unless it reports that they have failed, or that they
+  work although Podman does not. So are the replicas whose clients need tunnels that fail.
 """
 
 from collections import Counter
@@ -14,7 +16,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 
 from msgspec import convert, structs, to_builtins
 
-from edge import conditions, placement, secret_rotation
+from edge import conditions, placement, secret_rotation, sickness
 from edge.api import deployments
 from edge.api.conditions import condition_rows
 from edge.api.deployments import DeploymentRow, Expected, FailureRow, Status, UnplacedRow
@@ -42,7 +44,7 @@ from edge.status.replicated_data import replicating_workload
 from edge.trust import approvers
 from edge.upgrades.states import UpgradeState
 from edge.util.text_utils import join_truncated
-from hub.api import takeover_reasons
+from hub.api import takeover_reasons, tunnel_faults
 from hub.api.backup_conditions import with_backups
 from hub.api.exclusivity import with_exclusivity
 from hub.api.takeover_reasons import FailoverCandidates
@@ -55,6 +57,9 @@ from hub.upgrades.models import UpgradePlan
 
 FAILOVER_STATES = frozenset({"dead", "leaving"})
 """Connection states in which neighbours take over a device's replicas."""
+NO_UPLINK_STATES = frozenset({"relayed", "cut from hub"})
+"""Connection states of a device that is alive, but not connected to the hub."""
+LIVE_REPLICA_STATES = frozenset({"starting", "running", "stopping"})
 DEFAULT_CONNECTIVITY = {True: Connectivity(state="heard"), False: Connectivity(state="offline")}
 """Default connection state of a device, keyed by whether it is sending status reports.
 
@@ -124,6 +129,8 @@ def brief_node_row(view: FleetView, device: DeviceStatus) -> NodeRow:
     """Return the part of `node_row` that `edge.health` reads, which the hub builds all the time."""
     facts = device.facts
     link = device_connectivity(view, device)
+    sick_reason = _sick_reason(device, link)
+    alarm = view.alarms.get(device.device, "")
     return NodeRow(
         name=device.name,
         id=device.device,
@@ -133,14 +140,14 @@ def brief_node_row(view: FleetView, device: DeviceStatus) -> NodeRow:
         state=device_state(device, link),
         last_seen=device.last_seen,
         cdi_problems=facts.cdi_problems if facts else (),
-        trouble=device.not_ready_reason,
+        trouble=device.not_ready_reason or sick_reason,
         firewall=facts.firewall if facts else "",
         scheduling=device.scheduling,
         approved=device.is_approved,
         reporting=device.is_reporting,
         sealed=tuple(sorted(view.sealed.get(device.device, ()))),
-        alarm=view.alarms.get(device.device, ""),
-        reason=link.reason or view.alarms.get(device.device, "") or device.not_ready_reason,
+        alarm=alarm,
+        reason=sick_reason or link.reason or alarm or device.not_ready_reason,
         schema=device.schema,
         volumes=_volumes(device),
         features=device.features,
@@ -148,6 +155,8 @@ def brief_node_row(view: FleetView, device: DeviceStatus) -> NodeRow:
         tails=_tails(device),
         lost_volumes=view.lost_volumes.get(device.device, ()),
         problems=tuple(DeviceProblemRow(**structs.asdict(each)) for each in device.problems),
+        has_resigned=device.has_resigned,
+        kept_slots=device.kept_slots,
     )
 
 
@@ -223,6 +232,7 @@ def replica_rows(view: FleetView, deployment: str = "") -> tuple[ReplicaRow, ...
         for workload in secret_rotation.services_with_secrets(document)
     }
     rows = [row for e in devices for row in _replicas_on(view, e, prefix, candidates, rotating)]
+    rows = tunnel_faults.with_unknown_reachability(rows, view)
     duplicates_first = sorted(view.left_behind, key=lambda each: not each.is_duplicate)
     left_on = {(each.slot, each.runs_on): each for each in duplicates_first}
     for index, row in enumerate(rows):
@@ -263,7 +273,7 @@ def deployment_status(view: FleetView, name: str) -> Status | None:
 def _failure_rows(view: FleetView, name: str, version: int) -> Iterator[FailureRow]:
     """Yield the failures that devices report for a revision of a deployment."""
     for device in view.statuses.values():
-        if device.latest is None or device.is_revoked:
+        if device.latest is None or device.is_revoked or device.has_resigned:
             continue
         for failure in device.latest.report.failures:
             if (failure.deployment, failure.version) == (name, version):
@@ -282,8 +292,11 @@ def deployment_rows(view: FleetView) -> tuple[DeploymentRow, ...]:
             continue
         for place in device.assigned_replicas(view.assignments):
             expected[place.deployment] += 1
-        if not _is_unreachable(device, device_connectivity(view, device)):
-            for slot, status in _reported(device).items():
+        if _is_unreachable(device, device_connectivity(view, device)):
+            continue
+        cut_off = tunnel_faults.find_cut_off_replicas(view, device)
+        for slot, status in _reported(device).items():
+            if slot not in cut_off and not _is_in_doubt(device, status):
                 healthy[deployment_of(slot), status.version] += status.healthy
     return tuple(
         DeploymentRow(
@@ -306,11 +319,33 @@ def _is_unreachable(device: DeviceStatus, link: Connectivity) -> bool:
     return not device.is_reporting or link.state in {"dead", "offline"}
 
 
+def _sick_reason(device: DeviceStatus, link: Connectivity) -> str:
+    """Return why a device is sick, or "" if it is not, or has been switched off since."""
+    is_gone = link.state in FAILOVER_STATES
+    return device.sickness.summary if device.sickness and not is_gone else ""
+
+
+def _is_in_doubt(device: DeviceStatus, status: ReplicaStatus) -> bool:
+    """Return whether a sick device's report may no longer describe a replica.
+
+    Only a device that can report its own sickness would also report that a replica has recovered.
+    """
+    if device.sickness is None:
+        return False
+    is_current = device.is_reporting and device.report and device.sickness in device.report.problems
+    if not is_current:
+        return True
+    return (status.healthy or status.old_running) and status.slot not in device.kept_slots
+
+
 def device_state(device: DeviceStatus, link: Connectivity) -> str:
     """Return a device's displayed state. "revoked" and "pending" override its connection state."""
     own = device.state
-    is_settled = link.state == "heard" or own in {"revoked", "pending"}
-    return own if is_settled else link.state
+    if own in {"revoked", "pending"}:
+        return own
+    if _sick_reason(device, link):  # a blocked daemon looks like a failed uplink
+        return "not ready" if device.scheduling == "active" else device.scheduling
+    return own if link.state == "heard" else link.state
 
 
 def device_connectivity(view: FleetView, device: DeviceStatus) -> Connectivity:
@@ -374,16 +409,47 @@ def _replicas_on(
             row = row.with_note(compatible.RUNS_COPY_REASON, runs_copy)
         if alarm and slot not in reported:
             row = structs.replace(row, reason=alarm, conditions=())
-        if is_unreachable:
-            is_gone = link.state in FAILOVER_STATES
-            stuck = _takeover_problem(candidates[device.site], Slot(slot)) if is_gone else ""
-            connection = "offline" if link.state == "heard" else link.state
-            row = _with_boot_wait(view, _mark_unknown(row, connection, stuck), link)
-        elif device.is_report_outdated and slot in reported:
-            row = _mark_unknown(row, "back online, but has not reported yet", "")
-        elif device.scheduling == "drained" and slot in wanted:
-            row = _with_drain_problem(view, row, device, candidates[device.site])
-        yield row
+        if not _sick_reason(device, link):
+            yield _with_device_state(view, row, device, candidates, is_reported=slot in reported)
+        elif row.wanted or status.state in LIVE_REPLICA_STATES or status.old_running:
+            yield _with_sickness(row, device, status)  # the device may never forget the others
+
+
+def _with_device_state(
+    view: FleetView,
+    row: ReplicaRow,
+    device: DeviceStatus,
+    candidates: Mapping[str, FailoverCandidates],
+    *,
+    is_reported: bool,
+) -> ReplicaRow:
+    link = device_connectivity(view, device)
+    if _is_unreachable(device, link):
+        is_gone = link.state in FAILOVER_STATES
+        stuck = _takeover_problem(candidates[device.site], Slot(row.slot)) if is_gone else ""
+        connection = "offline" if link.state == "heard" else link.state
+        row = _mark_unknown(row, connection, stuck)
+        if link.state in NO_UPLINK_STATES:
+            row = row.with_note("", conditions.create(conditions.MAY_SERVE, "uplink"))
+        return _with_boot_wait(view, row, link)
+    if device.is_report_outdated and is_reported:
+        return _mark_unknown(row, "back online, but has not reported yet", "")
+    if device.scheduling == "drained" and row.wanted:
+        return _with_drain_problem(view, row, device, candidates[device.site])
+    return row
+
+
+def _with_sickness(row: ReplicaRow, device: DeviceStatus, status: ReplicaStatus) -> ReplicaRow:
+    assert device.sickness  # noqa: S101 - the caller has checked it
+    if row.slot in device.kept_slots and not _is_in_doubt(device, status):
+        return row
+    note = f"{row.node} is sick: {device.sickness.summary}"
+    cause = conditions.create(conditions.SICK, sickness.cause_of(device.sickness))
+    if row.wanted and not _is_in_doubt(device, status):
+        return row.with_note(note, cause)
+    may_serve = conditions.create(conditions.MAY_SERVE, "sick")
+    unknown = structs.replace(_mark_unknown(row, "sick", ""), reason="", old_running=False)
+    return unknown.with_note(note, cause, may_serve)
 
 
 def _with_drain_problem(
@@ -475,7 +541,7 @@ def _takeover_candidates(view: FleetView) -> dict[str, FailoverCandidates]:
     if not remaining:
         return {}
     for name, device in view.statuses.items():
-        is_online = device.is_reporting and not device.is_revoked
+        is_online = device.is_working and not device.is_revoked
         if is_online and device.site in remaining and name not in gone:
             remaining[device.site].append(device)
     inputs = takeover_reasons.FailoverCheckInput(

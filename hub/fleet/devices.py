@@ -7,6 +7,9 @@
 - A device is offline if it never reported, its last will arrived, it has been silent for longer
   than the slowest uplink profile allows, or it did not reconnect to a restarted broker. The
   broker's information is only a hint and never causes a replica to be removed.
+- A device is sick if it reports so, or if a neighbour has reported so since its own last report.
+  The hub shows every sickness, but acts only on a confirmed one. It then treats the device like an
+  offline one, except for the replicas that still work without Podman.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -16,6 +19,7 @@ from typing import Literal, Protocol, TypeVar
 import msgspec
 from msgspec import Struct, field
 
+from edge import sickness
 from edge.documents import Assignment, Member, Report, Scheduling, schemas
 from edge.model import (
     DeviceProblem,
@@ -32,6 +36,7 @@ from edge.placement import NodeView, facts_labels
 from edge.quorum import quorum_size
 from edge.status import legacy_status
 from edge.trust import Ledger
+from edge.util.text_utils import join_truncated
 from edge.util.units import HOUR
 from hub.fleet.lapsed_revisions import LapsedRevisions, unverifiable_deployments
 
@@ -49,6 +54,8 @@ QUEUED_MESSAGE_DELAY = 2.0
 """Seconds for which a restarted broker may still deliver messages from before its restart."""
 FIRST_REPORT_TIMEOUT = 60.0
 """Seconds for a device that has come back online to send a new status report."""
+SICKNESS_WITNESSES_MIN = 2
+"""Neighbours that must agree before the hub acts against a connected device. One may lie."""
 NEIGHBOUR_CACHE_SIZE = 16_384
 """How many neighbour entries from status reports are cached, so that equal ones share memory."""
 
@@ -79,6 +86,7 @@ class ReceivedReport(Struct, frozen=True, kw_only=True, gc=False):
     """The neighbouring devices that the report lists in any state other than alive."""
     suspected_since: tuple[float, ...] = ()
     """For each of `suspects`: when the first report in a row that lists it arrived."""
+    sick_neighbours: tuple[Neighbour, ...] = ()
 
     @property
     def schema(self) -> int:
@@ -136,6 +144,23 @@ class DeviceStatus(Struct, frozen=True, kw_only=True, gc=False):
     """When the device last went offline or came back; 0.0 if it did neither."""
     is_too_old_for_site: bool = False
     """Whether the device is left out of its site's failover plan, and gets no replicas."""
+    sickness: DeviceProblem | None = None
+    """Why the device cannot do its work although it is alive, according to it or a neighbour."""
+    has_resigned: bool = False
+    """Whether that sickness is confirmed, so that the hub may act on it."""
+
+    @property
+    def is_working(self) -> bool:
+        """Return whether the device is online and can carry out its assignment."""
+        return self.is_reporting and not self.has_resigned
+
+    @property
+    def kept_slots(self) -> tuple[Slot, ...]:
+        """Return the replicas that a sick device keeps, because they work without Podman."""
+        if self.sickness is None or sickness.cause_of(self.sickness) != sickness.Cause.PODMAN:
+            return ()
+        working = (e for e in self.replicas if e.healthy and e.state in {"running", "done"})
+        return tuple(Slot(each.slot) for each in working)
 
     @property
     def state(self) -> NodeState:
@@ -178,12 +203,18 @@ class DeviceStatus(Struct, frozen=True, kw_only=True, gc=False):
         """Return why the device cannot run containers, or "" if it can."""
         if self.is_too_old_for_site:
             return TOO_OLD_FOR_SITE
+        if self.sickness and self.has_resigned:
+            return self.sickness.summary
         return self.facts.trouble if self.facts else ""
 
     @property
     def problems(self) -> tuple[DeviceProblem, ...]:
-        """Return the fallbacks and faults in the device's last report."""
-        return self.latest.report.problems if self.latest else ()
+        """Return the device's sickness, and the fallbacks and faults in its last report."""
+        reported = self.latest.report.problems if self.latest else ()
+        if self.sickness is None:
+            return reported
+        others = (e for e in reported if not e.kind.startswith(sickness.SICK_PROBLEM_PREFIX))
+        return (self.sickness, *others)
 
     @property
     def schema(self) -> int:
@@ -273,6 +304,7 @@ def to_received_report(
         labels=labels,
         suspects=suspects,
         suspected_since=tuple(earlier.get(each.device, at) for each in suspects),
+        sick_neighbours=tuple(each for each in neighbours if each.sickness),
     )
 
 
@@ -294,7 +326,40 @@ def device_statuses(
         for device, enrolled in ledger.members.items()
         if ledger.names.get(enrolled.member.name, device) == device
     )
-    return {each.name: each for each in sorted(statuses, key=lambda each: each.name)}
+    by_name = {each.name: each for each in sorted(statuses, key=lambda each: each.name)}
+    return by_name | {each.name: each for each in _sick_according_to_neighbours(by_name)}
+
+
+def _sick_according_to_neighbours(
+    statuses: Mapping[NodeName, DeviceStatus],
+) -> Iterator[DeviceStatus]:
+    """Yield the devices that are too sick to report it, with the cause that neighbours pass on.
+
+    One witness confirms the sickness of an offline device, which the hub does not rely on anyway.
+    """
+    causes: dict[NodeName, dict[NodeName, str]] = {}
+    for witness in statuses.values():
+        for neighbour in witness.latest.sick_neighbours if witness.latest else ():
+            subject = statuses.get(NodeName(neighbour.name))
+            if subject and subject.device == neighbour.device and _can_testify(witness, subject):
+                causes.setdefault(subject.name, {})[witness.name] = neighbour.sickness
+    for name, by_witness in causes.items():
+        subject = statuses[name]
+        source = f"according to {join_truncated(by_witness)}"
+        problem = sickness.describe(next(iter(by_witness.values())), name, source)
+        is_confirmed = len(by_witness) >= SICKNESS_WITNESSES_MIN or not subject.is_reporting
+        yield msgspec.structs.replace(subject, sickness=problem, has_resigned=is_confirmed)
+
+
+def _can_testify(witness: DeviceStatus, subject: DeviceStatus) -> bool:
+    """Return whether a neighbour's report counts. A connected device's own later one wins."""
+    if subject.sickness or subject.is_revoked or subject is witness or subject.site != witness.site:
+        return False
+    if witness.is_revoked or not (witness.is_approved and witness.is_reporting):
+        return False
+    if not (subject.is_reporting and subject.latest and witness.latest):
+        return True
+    return witness.latest.received_at >= subject.latest.received_at
 
 
 def liveness_known_at(ledger: Ledger, signals: LivenessData) -> float:
@@ -312,7 +377,7 @@ def liveness_known_at(ledger: Ledger, signals: LivenessData) -> float:
 def device_status(
     ledger: Ledger, signals: LivenessData, name: str, now: float
 ) -> DeviceStatus | None:
-    """Return the status of the device with this name, if any."""
+    """Return the status of the device with this name, if any, without its neighbours' view."""
     enrolled = ledger.member_named(name)
     return _build_status(ledger, enrolled.member, signals, now) if enrolled else None
 
@@ -340,6 +405,8 @@ def to_scheduler_node(
         scheduling=status.scheduling,
         ready=status.is_approved,
         reporting=status.is_reporting,
+        has_resigned=status.has_resigned,
+        kept_slots=status.kept_slots,
         sealed=secrets,
         unverifiable=unverifiable_deployments(status.report, lapsed or {}),
         schema=status.schema,
@@ -379,6 +446,9 @@ def _build_status(
     is_expected = signals.broker_since and last_seen < signals.broker_since + QUEUED_MESSAGE_DELAY
     reconnect_by = signals.broker_since + RECONNECT_TIMEOUT if is_expected else 0.0
     is_reporting = is_online and _is_recently_seen(last_seen, signals.broker_since, now)
+    own_sickness = None
+    if latest and is_reporting and not is_outdated:
+        own_sickness = sickness.find_problem(latest.report.problems)
     return DeviceStatus(
         name=NodeName(member.name),
         device=member.device,
@@ -396,6 +466,8 @@ def _build_status(
         is_reconnecting=not is_reporting and now < reconnect_by,
         presence_since=presence.at if presence and not presence.is_online else returned_at,
         is_too_old_for_site=_is_too_old_for_site(ledger, member.device, signals.reports),
+        sickness=own_sickness,
+        has_resigned=own_sickness is not None,
     )
 
 

@@ -1,7 +1,7 @@
 """Collects what the devices last reported about replicated and diverged volumes."""
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -44,6 +44,8 @@ def device_data(devices: Iterable[DeviceStatus], now: float) -> list[DeviceData]
             name=device.name,
             site=device.site,
             is_reporting=device.is_reporting,
+            is_sick=device.sickness is not None,
+            kept_slots=device.kept_slots,
             report_age=now - device.latest.received_at,
             data=device.data or (),
         )
@@ -59,16 +61,17 @@ def with_recovery_advice(
     history: RevisionHistory,
 ) -> list[ReplicaRow]:
     """Add the command that starts a replica whose current data has no online original."""
-    stranded = [at for at, e in enumerate(rows) if e.wanted and e.state in {"unknown", "waiting"}]
+    sick = {each.name for each in devices.values() if each.sickness}
+    stranded = [at for at, e in enumerate(rows) if e.wanted and _may_be_stranded(e, sick)]
     if not stranded:
         return rows
     holders = device_data((each for each in devices.values() if each.data), now=0.0)
     reports = replicated.ReportIndex(replicated_data.list_reports(holders))
-    online = [each for each in devices.values() if each.data and each.is_reporting]
+    online = [each for each in devices.values() if each.data and each.is_working]
     reconnecting = {each.name for each in devices.values() if each.is_reconnecting}
     rows = list(rows)
     for at in stranded:
-        row = _with_device_names(rows[at], ledger)
+        row = _without_promotion_on(sick, _with_device_names(rows[at], ledger))
         assigned = history.deployment(row.deployment, row.wanted)
         deployment = assigned or ledger.deployments.get(row.deployment)
         nearby = reports.for_replica(row.slot)
@@ -86,6 +89,22 @@ def with_recovery_advice(
             row = _with_recovery(row, recovery, nearby) if recovery else row
         rows[at] = row
     return rows
+
+
+def _may_be_stranded(row: ReplicaRow, sick: Container[str]) -> bool:
+    """Return False for a replica that may serve: a promotion would set its writes aside."""
+    if conditions.find(row, conditions.MAY_SERVE):
+        return False
+    return row.state in {"unknown", "waiting"} or (row.node in sick and not row.healthy)
+
+
+def _without_promotion_on(sick: Container[str], row: ReplicaRow) -> ReplicaRow:
+    """Drop a device's advice to promote a copy that is on a sick device."""
+    promotion = conditions.find_promotion(row)
+    if promotion is None or promotion.node not in sick:
+        return row
+    others = tuple(each for each in row.conditions if each.kind not in REMEDY_CONDITIONS)
+    return replace(row, reason=f"{promotion.node} is sick", data_note="", conditions=others)
 
 
 def _with_advice_to_wait(recovery: Recovery, nodes: Iterable[str]) -> Recovery:
@@ -123,7 +142,7 @@ def _with_device_names(row: ReplicaRow, ledger: Ledger) -> ReplicaRow:
 def _fails_over(deployment: Deployment, row: ReplicaRow) -> bool:
     """Return whether a row is that of a lost replica, which a standby may still take over."""
     workload = deployment.workloads_by_name.get(row.workload)
-    return row.state == "unknown" and workload is not None and workload.failover != "none"
+    return row.state != "waiting" and workload is not None and workload.failover != "none"
 
 
 def _with_recovery(row: ReplicaRow, recovery: Recovery, reports: Sequence[Holder]) -> ReplicaRow:

@@ -16,7 +16,7 @@ from typing import TypeVar
 
 from msgspec import Struct, field, structs
 
-from edge import topics
+from edge import sickness, topics
 from edge.api.hub import Event
 from edge.documents import Report, schemas
 from edge.events.details import EVENT_BYTES_MAX, DeviceEvent, rate_limit_group
@@ -30,7 +30,7 @@ from edge.trust import Accepted, Known, Refused, Verdict, judge
 from edge.util import decoding, text_utils
 from edge.util.rate_limit import RateLimit
 from hub.fleet import neighbours
-from hub.fleet.devices import DevicePresence
+from hub.fleet.devices import DevicePresence, ReceivedReport
 from hub.fleet.rate_limits import RateLimiter
 from hub.intake import device_events
 from hub.keys import enrolment
@@ -246,6 +246,7 @@ class MessageHandler(Struct, kw_only=True):
             or site_plans.awaits_report(plan, report.device)
             or state.is_handing_over
             or _data_roles(previous) != _data_roles(report)
+            or _affects_sickness(before, after)
             or any(
                 takeovers.reported_failovers(state.ledger, state.slot_owners, report, state.targets)
             )
@@ -450,6 +451,13 @@ def _affects_upgrade(state: HubState, before: Report | None, report: Report) -> 
     # The hub may be waiting for the receipt of a withdrawn permit, or of a new gateway.
     awaits_receipt = bool(plan.rebooting or (permit and permit.granted_at))
     return old != new or (awaits_receipt and before.held != report.held)
+
+
+def _affects_sickness(before: ReceivedReport | None, after: ReceivedReport) -> bool:
+    """Return whether a report may change which devices and replicas have resigned."""
+    old = [(each.device, each.sickness) for each in before.sick_neighbours] if before else []
+    new = [(each.device, each.sickness) for each in after.sick_neighbours]
+    return old != new or sickness.find_problem(after.report.problems) is not None
 
 
 def _is_upgrading(state: HubState, device: str) -> bool:

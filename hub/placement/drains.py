@@ -105,11 +105,11 @@ def _removed_replicas(
 
 
 def _is_draining(inputs: DrainInput, status: DeviceStatus, now: float) -> bool:
-    """Return whether a device is online and was drained recently."""
+    """Return whether a device works and was drained recently."""
     if status.scheduling != "drained" or status.is_revoked:
         return False
     since = inputs.drained_at.get(status.device, 0.0)
-    return status.is_reporting and now < since + REPLICA_HANDOVER_TIMEOUT
+    return status.is_working and now < since + REPLICA_HANDOVER_TIMEOUT
 
 
 def _spec_for(inputs: DrainInput, slot: Slot, holder: DeviceStatus) -> moves.WorkloadSpec | None:
@@ -158,7 +158,7 @@ def _neighbours(inputs: DrainInput, holder: DeviceStatus) -> Iterator[DeviceStat
     for other in inputs.statuses.values():
         if other.site != holder.site or other.device == holder.device:
             continue
-        is_online = other.is_reporting and not other.is_revoked
+        is_online = other.is_working and not other.is_revoked
         if is_online and any(document.stream == stream for document in other.held):
             yield other
 

@@ -262,7 +262,7 @@ def _unknown_facts(workload: Workload, node: DeviceStatus) -> dict[str, str]:
 
 
 def _is_healthy(successor: DeviceStatus, slot: str, version: int) -> bool:
-    return successor.is_reporting and any(
+    return successor.is_working and any(
         each.slot == slot and each.version >= version and (each.healthy or _has_failed_run(each))
         for each in successor.replicas
     )

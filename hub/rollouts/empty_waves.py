@@ -98,7 +98,7 @@ def _movable(
         # A move in an offline bundle would ignore the maintenance window. And an offline device
         # that last reported one of the deployment's replicas may be dead.
         has_window = newest.rollout is not None and newest.rollout.window is not None
-        if not device.is_reporting and (has_window or newest.name in map(deployment_of, reported)):
+        if not device.is_working and (has_window or newest.name in map(deployment_of, reported)):
             return
         ask = colocation.ask(
             *spec, schemas.required_schema(newest), colocation.replica_number(slot)

@@ -265,7 +265,7 @@ def _unit(
         unverified=unverified_code(status) if status and running == newest.version else "",
         proved=is_proved and failure is None,
         bad=failure is not None,
-        online=device.is_reporting,
+        online=device.is_working,
         reconnect_by=device.reconnect_by,
         presence_since=device.presence_since,
         has_replaced=status is None and _has_removed_replica(newest, snapshot, source),
@@ -385,7 +385,7 @@ def _strays(
     newest = spec.newest
     unit_keys = {(unit.slot, unit.node) for unit in units}
     online = {
-        node: snapshot.statuses[NodeName(node)].is_reporting
+        node: snapshot.statuses[NodeName(node)].is_working
         for slot, node in snapshot.replicas_at_revision(newest.name, newest.version)
         if (slot, node) not in unit_keys
     }
@@ -434,9 +434,10 @@ def _can_roll_back(spec: RolloutSpec, slot: Slot, status: DeviceStatus, *, is_ne
 
 def _reported(status: DeviceStatus | None) -> _Reported:
     report = status.report if status and not status.is_revoked else None
-    if report is None:
+    if status is None or report is None:
         return _Reported({}, {})
+    failures = () if status.has_resigned else report.failures  # they say nothing about a revision
     return _Reported(
         {each.slot: each for each in report.replicas},
-        {(each.slot, each.version): each for each in report.failures},
+        {(each.slot, each.version): each for each in failures},
     )

@@ -4,7 +4,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from edge import health
+from edge import health, sickness
 from edge.api.alerts import AlertRow
 from edge.ctl import diagnostics
 from edge.ctl.diagnostics import LocalState
@@ -54,6 +54,16 @@ def kill_n1(state: HubState, *replicas: Any) -> None:
     disconnect(state, N1)
     dead = Neighbour(device=N1.id, name="n1", state="dead")
     state.reports[N2.id] = received_report(N2, neighbours=(dead,), replicas=replicas)
+
+
+def sick_report(cause: str) -> dict[str, Any]:
+    """Return the fields with which a device reports that it is sick."""
+    problem = sickness.describe(cause, "n1")
+    return {"problems": (problem,), "facts": builders.facts(trouble=problem.summary)}
+
+
+def sick_neighbour(device: Device, cause: str = sickness.Cause.HUNG_DISK) -> Neighbour:
+    return Neighbour(device=device.id, name=device.name, state="alive", sickness=cause)
 
 
 def detected(

@@ -61,6 +61,9 @@ class Fleet:
         """Sign a device's labels and scheduling."""
         self._sign(builders.node(self.devices[name], self._next(name), **changes))
 
+    def revoke(self, name):
+        self._sign(builders.revocation(devices=(self.devices[name].id,)))
+
     def set_online(self, name, *, is_online):
         """Connect or disconnect a device."""
         presence = DevicePresence(is_online=is_online, at=NOW)

@@ -243,6 +243,10 @@ def _alert(row: AlertRow) -> Item:
 
 
 def _device(row: NodeRow, problems: Sequence[Problem], now: float) -> Item:
+    if row.sickness:
+        state = "degraded" if row.state in {"ready", *INTENDED_STATES} else row.state
+        detail = f"{row.sickness.summary}; {row.sickness.advice}"
+        return Item(name=row.name, state=state, ok=False, detail=detail)
     fault = next((each.summary for each in problems if each.code != row.state), "")
     fault = fault.removeprefix(f"{row.name}: ")
     if row.state not in {"ready", *INTENDED_STATES}:
@@ -279,7 +283,17 @@ def _deployment(
     detail += f"; {problems[0].summary.removeprefix(f'{name}/')}"
     if any(row.job is None for row in replicas):
         healthy -= {row.slot for row in replicas if row.state == "done"}  # jobs serve nobody
-    return Item(name=name, state="degraded" if healthy else "down", ok=False, detail=detail)
+    state = "degraded" if healthy else _state_without_healthy_replica(replicas)
+    return Item(name=name, state=state, ok=False, detail=detail)
+
+
+def _state_without_healthy_replica(replicas: Sequence[ReplicaRow]) -> str:
+    """Return "down" only if none of a deployment's replicas may be serving."""
+    services = [row for row in replicas if row.wanted and row.state != "done"]
+    may_serve = [conditions.find(row, conditions.MAY_SERVE) for row in services]
+    if not any(may_serve):
+        return "down"
+    return "unknown" if all(may_serve) else "degraded"
 
 
 def _rollout(

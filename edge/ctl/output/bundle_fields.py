@@ -53,7 +53,7 @@ CONDITION_FIELDS = _fields("kind code", values=MappingRedactionRule(FREE_TEXT))
 NODE_FIELDS = _fields(
     """name id site state address last_seen scheduling approved reporting sealed voucher
     member node_version approved_scopes joined_at schema version device_marks unlimited firewall
-    features former_slots cdi_devices""",
+    features former_slots cdi_devices has_resigned kept_slots""",
     volumes=_fields("deployment volume slot from_image replaced seed created_term since_term"),
     data=_fields(
         """slots role is_behind move target request hand_to term is_damaged generation sync

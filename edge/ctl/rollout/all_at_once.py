@@ -102,6 +102,7 @@ def _unit(
     """Return a replica's rollout progress; without a health check, running counts as healthy."""
     is_up = row.revision == version and row.state in WELL and row.healthy
     is_current = row.revision == row.wanted == version and row.node != ""
+    is_current &= not conditions.find(row, conditions.SICK)  # the revision is not at fault
     # A device that missed a revision or a deletion rolls back even without a rollback target.
     is_rolled_back = 0 < row.revision < row.wanted == version and (row.slot, row.node) in failing
     failure = None if row.healthy and not is_rolled_back else failing.get((row.slot, row.node))

@@ -29,6 +29,11 @@ class _SiteStep(RevisionStep, kw_only=True):
         return Progress("done", f"{self.deployment.name}: {verb} at site {self.site}")
 
 
+def _is_reported(row: ReplicaRow) -> bool:
+    """A replica behind failed tunnels is unknown, but its device still reports a stop."""
+    return row.state != "unknown" or bool(conditions.find(row, conditions.MAY_SERVE, "tunnels"))
+
+
 def _still_waiting(pending: list[ReplicaRow]) -> Progress:
     lines = (f"{e.replica} on {e.node or '-'}: {e.state} {e.reason}".rstrip() for e in pending)
     return Progress("running", lines=list(lines))
@@ -45,7 +50,7 @@ class SiteStopped(_SiteStep, kw_only=True):
     def progress(self, rows: DeploymentRows, _elapsed: float, /) -> Progress:
         local = sites.replicas_at(rows.status.replicas, self.site)
         replicas = [each for each in local if each.node and self.stop.stops(each.slot)]
-        online = (each for each in replicas if each.state != "unknown")
+        online = filter(_is_reported, replicas)
         if pending := [
             e for e in online if not conditions.is_stopped(e) or e.state in RUNNING_STATES
         ]:

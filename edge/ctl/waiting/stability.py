@@ -63,6 +63,7 @@ class StabilityTracker(Struct, kw_only=True):
             (row.slot, row.node): row
             for row in status.replicas
             if row.workload in services and row.revision == row.wanted == status.version
+            if not conditions.find(row, conditions.SICK)
         }
         finished = self._exiting_with_zero(rows, failures)
         units = []

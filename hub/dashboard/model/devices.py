@@ -157,7 +157,8 @@ def _summarise(
 ) -> DeviceSummary:
     device = view.statuses[NodeName(row.name)]
     state = row.state
-    badge = "warning" if row.alarm and state != "revoked" else DEVICE_BADGES.get(state, "offline")
+    has_fault = row.sickness or (row.alarm and state != "revoked")
+    badge = "warning" if has_fault else DEVICE_BADGES.get(state, "offline")
     # A failed run says nothing about the device's services.
     is_down = any(
         e.badge == "down" and not (e.row.job and e.row.state == "failed") for e in assigned

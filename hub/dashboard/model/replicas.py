@@ -1,7 +1,7 @@
 """Builds the dashboard's summary of each replica, with its status badge.
 
 While a replica moves, two devices briefly have it; the device that serves traffic is shown. A dead
-device's replica is down unless it failed over. An offline device's replica is assumed to be still
+device's replica is down unless it failed over. An offline or sick device's replica may still be
 running.
 """
 
@@ -9,9 +9,9 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec import Struct
 
+from edge import conditions
 from edge.api.alerts import AlertRow
 from edge.api.nodes import ReplicaRow
-from edge.conditions import unverified_code
 from edge.health import Kind, Problem
 from edge.health.replicas import FAILURE_KINDS
 from hub.dashboard.model.badges import DEVICE_BADGES, REPLICA_BADGES, Badge
@@ -48,11 +48,13 @@ class ReplicaSummary(Struct, frozen=True, kw_only=True, gc=False):
     @property
     def state(self) -> str:
         """Return the status text that is shown next to the replica's badge."""
+        if self.badge == "offline" and conditions.find(self.row, conditions.MAY_SERVE):
+            return "unknown"
         return "not verified" if self.is_unverified else REPLICA_LABELS[self.badge]
 
     @property
     def is_unverified(self) -> bool:
-        return self.badge == "ok" and bool(unverified_code(self.row))
+        return self.badge == "ok" and bool(conditions.unverified_code(self.row))
 
     @property
     def is_bound(self) -> bool:
@@ -107,4 +109,6 @@ def _badge(row: ReplicaRow, states: Mapping[str, str]) -> Badge:
     if row.state != "unknown":
         return REPLICA_BADGES.get(row.state, "offline")
     badge = DEVICE_BADGES.get(states.get(row.node, ""), "offline")
+    if badge != "isolated" and conditions.find(row, conditions.MAY_SERVE):
+        return "offline"
     return {"warning": "down", "ok": "offline", "new": "offline"}.get(badge, badge)  # type: ignore[return-value]

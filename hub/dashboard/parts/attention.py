@@ -107,7 +107,8 @@ def _add_item(items: list[AttentionItem], new: AttentionItem) -> None:
     """Append an item, or add its text to one that already lists all of its devices."""
     for index, item in enumerate(items):
         if new.devices and new.devices <= item.devices:
-            items[index] = replace(item, text=f"{item.text} {new.text}")
+            text = f"{item.text} {new.text}"
+            items[index] = replace(item, text=text, advice=item.advice or new.advice)
             return
     items.append(new)
 

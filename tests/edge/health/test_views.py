@@ -16,6 +16,7 @@ from edge.health import Kind
 from edge.model import MIB, DeviceProblem, Run
 from edge.model.jobs import JobStatus
 from edge.services.floating_address import AddressStatus, encode_status
+from edge.sickness import Cause
 from edge.upgrades import releases
 from hub.alerts import lifecycle
 from hub.api import health_rows
@@ -38,6 +39,8 @@ from tests.support.health import (
     doctor_findings,
     hub,
     kill_n1,
+    sick_neighbour,
+    sick_report,
 )
 
 FULL = DeviceProblem("disk-full", "the disk of / is full", "remove a volume")
@@ -53,6 +56,12 @@ def offline(state, *devices):
 def dead(*taken_over):
     state = fleet({})
     kill_n1(state, *taken_over)
+    return state
+
+
+def blocked():
+    state = offline(fleet({}), N1)
+    state.reports[N2.id] = received_report(N2, neighbours=(sick_neighbour(N1),))
     return state
 
 
@@ -144,6 +153,8 @@ STATES = {
     "device dead": (dead, "error", "device-gone workload-down"),
     "failed over": (lambda: dead(builders.status("web/web.1", term=2)), "warning", ""),
     "not ready": (lambda: hub(facts=builders.facts(trouble="no Podman")), "error", ""),
+    "sick": (lambda: hub(**sick_report(Cause.READ_ONLY_DISK)), "error", "device-sick"),
+    "blocked": (blocked, "error", "device-sick"),
     "firewall": (lambda: hub(facts=builders.facts(firewall="ufw")), "error", "device-degraded"),
     "fault": (lambda: hub(problems=(DeviceProblem("dns", "fails"),)), "error", "device-degraded"),
     "bad CDI spec": (lambda: hub(facts=builders.facts(cdi_problems=("bad; fix",))), "notice", ""),

@@ -1,0 +1,281 @@
+"""What the hub shows and decides about a device that is alive, but cannot do its work."""
+
+import pytest
+
+from edge import conditions, control_labels
+from edge.conditions import Promotion
+from edge.ctl.fleet import overview
+from edge.ctl.rollout import all_at_once
+from edge.documents import schemas
+from edge.model import DeviceProblem, Failure, Neighbour, Port, Serve, VolumeStatus
+from edge.model.replication import REPLICATION_FEATURE, CopyStatus, DataStatus, Replicate
+from edge.services.floating_address import AddressStatus, encode_status
+from edge.sickness import Cause
+from hub.api import rows
+from hub.dashboard.model import snapshot
+from hub.dashboard.parts import attention, headline
+from tests.support import builders, rollout_hub
+from tests.support.builders import NOW
+from tests.support.fleets import received_report
+from tests.support.health import (
+    api_rows,
+    detected,
+    disconnect,
+    doctor_findings,
+    sick_neighbour,
+    sick_report,
+)
+from tests.support.stateful import Fleet, database
+
+DB = "notes/db.1"
+WEB = "notes/web.1"
+FEATURES = (REPLICATION_FEATURE, conditions.FEATURE)
+STORED = (VolumeStatus(deployment="notes", volume="data", slot=DB),)
+COPY = DataStatus(slots=(DB,), role="copy", volumes=("data",))
+TUNNEL_TRAFFIC = (DeviceProblem("tunnel-traffic", "no answer"),)
+
+
+class Site(Fleet):
+    """Runs a workload on n1, with devices that report the fields that a test sets."""
+
+    def __init__(self, workload):
+        self.reported = {"n1": {}, "n2": {}, "n3": {}}
+        super().__init__()
+        self.deploy(workload)
+        self.slot = f"notes/{workload.name}.1"
+        self.run()
+
+    def _report(self):
+        capabilities = schemas.encode_capabilities(schemas.newest_schema(), "", FEATURES)
+        for name, device in self.devices.items():
+            fields = {"volumes": (), "schemas": capabilities, **self.reported[name]}
+            self.state.reports[device.id] = received_report(device, **fields)
+
+    def report(self, name, **fields):
+        self.reported[name] |= fields
+        self.settle()
+
+    def run(self, **status):
+        self.report("n1", replicas=(builders.status(self.slot, 1, **status),))
+
+    def accuse_n1(self, *witnesses):
+        for name in witnesses:
+            self.report(name, neighbours=(sick_neighbour(self.devices["n1"]),))
+
+    def node_row(self, name="n1"):
+        return api_rows(self.state).devices[name]
+
+    def row(self):
+        return next(e for e in api_rows(self.state).replicas if e.slot == self.slot and e.wanted)
+
+    def alerts(self):
+        return {each.kind for each in detected(self.state) if not each.only_sustains}
+
+    def status(self):
+        return overview.summarise(api_rows(self.state), ())
+
+    def healthy_count(self):
+        return rows.deployment_rows(self.state.view(NOW))[0].healthy
+
+
+def stateless(**changes):
+    return Site(builders.workload(**changes))
+
+
+def original(*standbys):
+    copies = tuple(CopyStatus(node=each, age=5.0) for each in standbys)
+    return DataStatus(slots=(DB,), role="primary", volumes=("data",), copies=copies)
+
+
+def replicated(failover="available"):
+    site = Site(database(replicate=Replicate(), failover=failover))
+    site.report("n1", data=(original("n2"),), volumes=STORED)
+    site.report("n2", data=(COPY,))
+    assert site.alerts() == set()
+    return site
+
+
+@pytest.mark.parametrize("cause", [*Cause, "a-later-cause"])
+def test_every_view_names_the_remedy_and_the_alert_has_no_delay(cause):
+    site = stateless()
+    site.report("n1", **sick_report(cause))
+    advice = site.node_row().sickness.advice
+    (alert,) = detected(site.state, "device-sick")
+    assert (alert.delay, alert.advice, site.alerts()) == (0, advice, {"device-sick"})
+    assert advice in site.status().devices[0].detail
+    assert advice in [each.advice for each in doctor_findings(api_rows(site.state))]
+    taken = snapshot.take_snapshot(site.state, snapshot.DashboardExtras(), NOW)
+    assert any(advice[1:] in each.advice for each in attention.list_items(taken))
+
+
+@pytest.mark.parametrize("cause", sorted(set(Cause) - {Cause.PODMAN}))
+def test_a_replica_that_was_healthy_is_unknown_and_not_down(cause):
+    site = stateless()
+    site.report("n1", **sick_report(cause))
+    assert (site.row().state, site.row().healthy, site.healthy_count()) == ("unknown", False, 0)
+    assert site.status().deployments[0].state == "unknown"
+    taken = snapshot.take_snapshot(site.state, snapshot.DashboardExtras(), NOW)
+    assert taken.replicas[WEB].state == "unknown"
+    assert headline.fleet_headline(taken).tab == "unreachable"
+
+
+def test_a_replica_that_works_without_podman_stays_healthy():
+    site = stateless()
+    site.report("n1", **sick_report(Cause.PODMAN))
+    assert (site.row().healthy, site.healthy_count(), site.status().ok) == (True, 1, False)
+
+
+@pytest.mark.parametrize("cause", [Cause.READ_ONLY_DISK, Cause.PODMAN])
+def test_an_exited_replica_is_down_but_does_not_fail_the_deploy(cause):
+    site = stateless()
+    site.report("n1", **sick_report(cause))
+    site.run(state="failed", healthy=False)
+    assert site.alerts() == {"device-sick", "workload-down"}
+    assert site.status().deployments[0].state == "down"
+    status = rows.deployment_status(site.state.view(NOW), "notes")
+    workloads = site.state.ledger.deployments["notes"].workloads
+    assert all_at_once.rollout_from_status(status, workloads).phase == "rolling"
+
+
+def test_an_exited_replica_that_has_failed_over_is_no_longer_listed():
+    site = stateless(failover="available")
+    site.report("n1", **sick_report(Cause.READ_ONLY_DISK))
+    site.run(state="failed", healthy=False)
+    site.report("n2", replicas=(builders.status(WEB, 1, term=2),))
+    assert [each.node for each in api_rows(site.state).replicas] == ["n2"]
+    assert site.status().deployments[0].state == "healthy"
+
+
+@pytest.mark.parametrize("is_connected", [True, False])
+def test_a_blocked_device_is_sick_and_not_cut_from_the_hub(is_connected):
+    site = stateless()
+    site.set_online("n1", is_online=is_connected)
+    site.accuse_n1("n2")
+    assert (site.node_row().state, site.row().state) == ("not ready", "unknown")
+    assert site.alerts() == {"device-sick"}
+
+
+@pytest.mark.parametrize(
+    ("witnesses", "is_connected", "has_resigned"),
+    [(["n2"], True, False), (["n2", "n3"], True, True), (["n2"], False, True)],
+)
+def test_one_neighbour_alone_changes_no_decision(witnesses, is_connected, has_resigned):
+    site = stateless()
+    site.set_online("n1", is_online=is_connected)
+    site.accuse_n1(*witnesses)
+    site.deploy(builders.workload(replicas=3), name="new")
+    used = {node for number in (1, 2, 3) for node in site.where(f"new/web.{number}")}
+    assert ("n1" not in used, site.node_row().has_resigned) == (has_resigned, has_resigned)
+    assert site.where(WEB) == ["n1"]
+
+
+def test_a_device_refutes_its_neighbours_with_a_later_report():
+    site = stateless()
+    site.accuse_n1("n2", "n3")
+    n1 = site.devices["n1"]
+    site.state.reports[n1.id] = received_report(n1, at=NOW + 1)
+    assert site.node_row().state == "ready"
+
+
+@pytest.mark.parametrize("flaw", ["offline", "other site", "revoked"])
+def test_only_a_connected_member_of_the_site_is_a_witness(flaw):
+    site = stateless()
+    if flaw == "offline":
+        site.set_online("n2", is_online=False)
+    elif flaw == "other site":
+        site.node("n2", site="elsewhere")
+    else:
+        site.revoke("n2")
+    site.accuse_n1("n2")
+    assert site.node_row().sickness is None
+
+
+def test_a_sick_device_that_is_switched_off_is_dead():
+    site = stateless()
+    site.report("n1", **sick_report(Cause.READ_ONLY_DISK))
+    disconnect(site.state, site.devices["n1"])
+    assert [each.only_sustains for each in detected(site.state, "device-sick")] == [True]
+    site.report(
+        "n2", neighbours=(Neighbour(device=site.devices["n1"].id, name="n1", state="dead"),)
+    )
+    assert site.alerts() == {"device-gone", "workload-down"}
+
+
+def test_a_replica_without_an_uplink_is_unknown_and_no_promotion_is_suggested():
+    site = replicated()
+    site.set_online("n1", is_online=False)
+    assert conditions.find_promotion(site.row())
+    alive = Neighbour(device=site.devices["n1"].id, name="n1", state="alive")
+    site.report("n2", neighbours=(alive,))
+    assert conditions.find_promotion(site.row()) is None
+    assert site.status().deployments[0].state == "unknown"
+
+
+def test_a_promotion_is_suggested_only_once_the_process_has_exited():
+    site = replicated(failover="none")
+    site.report("n1", **sick_report(Cause.READ_ONLY_DISK))
+    assert conditions.find_promotion(site.row()) is None
+    site.run(state="failed", healthy=False)
+    assert conditions.find_promotion(site.row()) == Promotion("notes/data", "n2")
+
+
+def test_a_sick_standby_is_no_redundancy_until_it_is_replaced():
+    site = replicated()
+    site.report("n2", **sick_report(Cause.READ_ONLY_DISK))
+    assert site.alerts() == {"device-sick", "redundancy-lost", "replication-lag"}
+    site.report("n1", data=(original("n2", "n3"),))
+    site.report("n3", data=(COPY,))
+    assert site.alerts() == {"device-sick"}
+
+
+def test_the_copy_of_a_sick_standby_is_never_suggested():
+    site = replicated()
+    site.report("n2", **sick_report(Cause.READ_ONLY_DISK))
+    site.set_online("n1", is_online=False)
+    assert conditions.find_promotion(site.row()) is None
+    advice = Promotion("notes/data", "n2").to_condition()
+    waiting = builders.status(DB, 1, state="waiting", healthy=False, conditions=(advice,))
+    site.set_online("n1", is_online=True)
+    site.report("n1", replicas=(waiting,), data=())
+    assert conditions.find_promotion(site.row()) is None
+
+
+def test_a_rollout_ignores_the_failure_of_a_sick_device():
+    hub = rollout_hub.past_canary()
+    slot = "web/web@n3"
+    failure = Failure(slot=slot, deployment="web", version=2, reason="it exits")
+    status = builders.status(slot, 2, state="failed", healthy=False)
+    hub.report(rollout_hub.N3, status, failures=(failure,), **sick_report(Cause.READ_ONLY_DISK))
+    hub.prove(2, rollout_hub.N2)
+    hub.decide()
+    assert (hub.phase, hub.versions()[:2]) == ("done", [2, 2])
+
+
+@pytest.mark.parametrize(("cause", "stays"), [(Cause.PODMAN, True), (Cause.HUNG_DISK, False)])
+def test_a_drain_takes_only_a_resigned_replica_from_its_data(cause, stays):
+    site = Site(database(failover="available"))
+    site.report("n1", volumes=STORED, **sick_report(cause))
+    labels = {control_labels.DRAIN_MOVE_DATA_LABEL: control_labels.MOVE_ALL}
+    site.node("n1", scheduling="drained", labels=labels)
+    assert (site.where(DB) == ["n1"]) == stays
+
+
+@pytest.mark.parametrize(
+    ("publish", "address", "is_healthy"),
+    [("site", "standby", False), ("site", "holding", True), ("node", "standby", True)],
+)
+def test_failed_tunnels_cut_off_a_port_that_the_site_publishes(publish, address, is_healthy):
+    site = stateless(ports=(Port(host=80, container=80),), publish=publish)
+    feature = encode_status(AddressStatus("192.168.1.250", address))
+    capabilities = schemas.encode_capabilities(schemas.newest_schema(), "", [feature])
+    site.report("n1", problems=TUNNEL_TRAFFIC, schemas=capabilities)
+    assert (site.row().healthy, site.healthy_count()) == (is_healthy, is_healthy)
+    assert site.alerts() == {"device-degraded"}
+
+
+def test_failed_tunnels_cut_off_a_service_only_from_a_caller_on_another_device():
+    site = stateless(serves=(Serve(port=80),))
+    site.report("n1", problems=TUNNEL_TRAFFIC)
+    assert site.row().healthy
+    site.deploy(builders.workload(calls=("notes/web",)), name="caller")
+    assert site.row().state == "unknown"
