@@ -115,7 +115,7 @@ def _select_replicas(
 def _warn_of_unreachable_copies(rows: FleetStatus, unit: Sequence[Slot], source: str) -> None:
     for row in rows.replicas:
         if row.slot in unit and row.node not in {"", source} and row.state == "unknown":
-            problem = f"{row.node} is unreachable and may still run {row.slot}"
+            problem = f"{row.node} is unreachable or sick, and may still run {row.slot}"
             terminal.print_message(f"warning: {problem}; when it returns, `rejoin` can undo a move")
 
 
@@ -127,7 +127,7 @@ def _running_move(rows: FleetStatus, unit: Sequence[Slot], target: str) -> MoveT
     running = [
         (row.name, status)
         for row in rows.nodes
-        if row.reporting
+        if row.reporting and not row.has_resigned
         for status in row.data or ()
         if moves.is_in_progress(status) and deployment_of(status.slots[0]) == deployment_of(unit[0])
     ]
@@ -160,6 +160,7 @@ def _await_arrival(
 def _check_move(fleet: PlacementSnapshot, unit: Sequence[Slot], target: str) -> None:
     why = (
         move_checks.immovable_reason(fleet, unit)
+        or move_checks.sick_source_problem(fleet, unit)
         or move_checks.device_problem(fleet, fleet.device_of(unit[0]))
         or move_checks.target_problem(fleet, unit, fleet.nodes[target])
     )

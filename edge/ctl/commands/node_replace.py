@@ -156,7 +156,7 @@ def _require_predecessor(fleet: Fleet, name: str, former: Sequence[EnrolledDevic
 
 def _is_running(fleet: Fleet, device: EnrolledDevice) -> bool:
     rows = (row for row in fleet.snapshot.nodes() if row.id == device.id)
-    return any(row.is_online or row.state in RUNNING_WITHOUT_HUB for row in rows)
+    return any(row.is_online or row.sickness or row.state in RUNNING_WITHOUT_HUB for row in rows)
 
 
 def _is_outgoing(fleet: Fleet, request: ReplaceRequest, device: EnrolledDevice) -> bool:
@@ -255,6 +255,8 @@ def _confirm_revocation(fleet: Fleet, request: ReplaceRequest, old: EnrolledDevi
         )
     if _is_running(fleet, old):
         advice = f"move its data with `edgectl node drain {old.name} --wait`, and switch it off"
+        if any(row.sickness for row in rows if row.id == old.id):
+            advice = "switch it off, because it may not stop its replicas by itself"
         if is_needed or request.powered_off:
             raise CommandExit(ExitCode.FAILURE, f"cannot replace a running {old.name}; {advice}")
         terminal.print_message(f"warning: {old.name} is still running; first {advice}")

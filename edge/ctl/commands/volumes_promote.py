@@ -1,6 +1,6 @@
 """`edgectl volumes promote`: makes a copy the original, and starts its replica there."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -69,6 +69,7 @@ def fetch_volume_revision(
 
 def prepare_promotion(fleet: Fleet, request: PromoteVolumeRequest, node: str) -> PreparedPromotion:
     """Check a promotion and describe its effects, without changing anything."""
+    refuse_sick_device(fleet.snapshot.nodes(), node, f"cannot promote {request.title} on {node}")
     listing = volumes.list_volumes(fleet, [node], has_sizes=False)
     deployment, rows = fetch_volume_revision(fleet, request, node)
     holders = data_holders.find_holders(fleet, request, node, deployment)
@@ -123,6 +124,17 @@ def prepare_promotion(fleet: Fleet, request: PromoteVolumeRequest, node: str) ->
         services=frozenset(tracker.moving),
         draft=draft,
     )
+
+
+def refuse_sick_device(nodes: Iterable[NodeRow], node: str, problem: str) -> None:
+    """Refuse to make a sick device's data the original, because no replica could start on it."""
+    for row in nodes:
+        if row.name == node and row.has_resigned and row.sickness:
+            advice = (
+                f"choose a copy on another device in `edgectl volumes`, or {row.sickness.advice}"
+            )
+            why = f"{node} is sick: {row.sickness.summary}"
+            raise CommandExit(ExitCode.FAILURE, f"{problem}: {why}; {advice}")
 
 
 def _without_unrestored(listing: FleetVolumes, replicas: Sequence[ReplicaRow]) -> FleetVolumes:

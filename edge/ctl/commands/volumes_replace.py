@@ -158,7 +158,13 @@ def _prepare(
     node = unit.node.name
     current = unit.current
     volumes.require_versions(unit.status.nodes, node, problem)
-    data_follows = unit.is_replicated and current is not None and current.reporting
+    volumes_promote.refuse_sick_device(unit.status.nodes, node, problem)
+    if current and any(slot in current.kept_slots for slot in unit.slots):
+        why = f"the workload still runs on {current.name}, whose Podman cannot stop it"
+        advice = f"repair {current.name} as `edgectl doctor` advises, or switch it off"
+        raise CommandExit(ExitCode.FAILURE, f"{problem}: {why}; {advice}")
+    is_working = current is not None and current.reporting and not current.has_resigned
+    data_follows = unit.is_replicated and is_working
     if current and data_follows:
         volumes.require_versions(unit.status.nodes, current.name, problem)
         if current.site != unit.node.site:
@@ -214,7 +220,8 @@ def _describe_change(
     current = (unit.current or unit.node).name
     chosen_at = versions.version_time(listing, row.id, unit.volumes)
     members = {each.version_of for each in listing.versions if each.id == row.id} & unit.volumes
-    if all(each.node != current for each in listing.volumes):
+    is_sick = (unit.current or unit.node).has_resigned
+    if not is_sick and all(each.node != current for each in listing.volumes):
         listing = volumes.list_volumes(fleet, [current], has_sizes=True)
     local = (e for e in listing.volumes if (e.deployment, e.node) == (row.deployment, current))
     present = next((each.id for each in local if not (each.key or each.is_copy)), "")

@@ -44,7 +44,8 @@ NextStep = VoterStep | Literal["wait", "confirm-off", "done"]
 
 def held_versions(current: Voters, rows: Iterable[NodeRow]) -> dict[str, int]:
     """Return the ID of each online device → its version of a site's list of voters."""
-    return {row.id: row.held.get(current.stream, 0) for row in rows if row.is_online}
+    online = (row for row in rows if row.is_online and row.can_store_documents)
+    return {row.id: row.held.get(current.stream, 0) for row in online}
 
 
 def is_majority(current: Voters, devices: Collection[str]) -> bool:

@@ -62,8 +62,14 @@ def _best_holder(unit: DataStatus, others: Sequence[NodeRow]) -> tuple[NodeRow, 
         if status.role in {"primary", "copy"} and not status.is_damaged
         if not set(status.slots).isdisjoint(unit.slots)
     )
-    return max(holders, key=lambda e: (e[0].is_online, e[1].role == "primary"), default=None)
+    return max(holders, key=lambda e: (_is_working(e[0]), e[1].role == "primary"), default=None)
+
+
+def _is_working(row: NodeRow) -> bool:
+    return row.is_online and not row.sickness
 
 
 def _describe_holder(row: NodeRow) -> str:
+    if row.sickness:
+        return f"{row.name}, which is sick,"
     return row.name if row.is_online else f"{row.name}, which is offline too,"

@@ -103,9 +103,11 @@ def running_workloads(
 
 
 def unavailable_devices(rows: Iterable[NodeRow]) -> frozenset[str]:
-    """Return the devices that are down or unreachable, even if the scheduler still uses them."""
+    """Return the devices that are down, unreachable or sick, even if the scheduler uses them."""
     connected = {"ready", "not ready", "cordoned", "drained", "pending"}
-    return frozenset(row.name for row in rows if not row.reporting or row.state not in connected)
+    return frozenset(
+        row.name for row in rows if row.sickness or not row.reporting or row.state not in connected
+    )
 
 
 def free_disk_space(rows: Iterable[NodeRow]) -> Mapping[NodeName, int]:
@@ -131,6 +133,8 @@ def _view(row: NodeRow, device: approval.EnrolledDevice | None, held: Iterable[s
         scheduling=node.scheduling if node else _scheduling(row, device),
         ready=row.approved,
         reporting=row.reporting,
+        has_resigned=row.has_resigned,
+        kept_slots=tuple(map(Slot, row.kept_slots)),
         schema=row.schema,
         features=row.features,
         architecture=facts.architecture if facts else "",

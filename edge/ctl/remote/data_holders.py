@@ -22,6 +22,7 @@ class DataHolder(Struct, frozen=True, kw_only=True):
     node: str
     is_primary: bool
     is_online: bool
+    """False also if the device is sick, unless a replica still works on this data."""
     slots: tuple[str, ...]
     is_damaged: bool = False
     rank: tuple[int, int] = UNKNOWN_RANK
@@ -49,7 +50,7 @@ def find_holders(
         DataHolder(
             node=view.name,
             is_primary=data.role == "primary",
-            is_online=view.reporting,
+            is_online=view.is_serving(data.slots),
             slots=data.slots,
             is_damaged=data.is_damaged,
             rank=data.rank,

@@ -71,7 +71,11 @@ def list_volumes(fleet: Fleet, nodes: Collection[str], *, has_sizes: bool) -> Fl
     selected = {*nodes} or own
     offline = selected - {each.name for each in rows if each.reporting}
     body = ListVolumesRequest(has_sizes=has_sizes)
-    result = fanout.query_devices_in_parallel(fleet, sorted(selected - offline), "volumes", body)
+    # A sick device may not answer at all, so it is asked only if the user names it.
+    sick = {e.name for e in rows if e.has_resigned and e.name in selected and not nodes}
+    asked = sorted(selected - offline - sick)
+    result = fanout.query_devices_in_parallel(fleet, asked, "volumes", body)
+    result = replace(result, errors={**result.errors, **dict.fromkeys(sick, "it is sick")})
     listing = merge_device_volume_lists(result, offline, ledger, fleet.now())
     listing = mark_held(listing, rows)
     if all(each.state != "unused" for each in listing.volumes):

@@ -106,7 +106,7 @@ def plan_drain(
         unit = replicas_sharing_data(fleet, slot)
         is_tried = data_moves.is_moved_by_device(source, fleet.workloads(unit))
         if not is_tried:
-            staying[str(slot)] = _why_not_tried(fleet, source)
+            staying[str(slot)] = _why_not_tried(fleet, unit)
         elif why := immovable_reason(fleet, unit) or _missing_target_reason(fleet, unit):
             staying[slot] = why
             if _has_approved_neighbour(fleet, slot):
@@ -167,6 +167,8 @@ def has_data(fleet: PlacementSnapshot, unit: Sequence[Slot]) -> bool:
 
 def device_problem(fleet: PlacementSnapshot, node: NodeView) -> str | None:
     """Return why a device cannot send or receive data now, or None."""
+    if node.has_resigned:
+        return f"{node.name} is sick: {node.trouble}"
     if not node.reporting:
         return f"{node.name} is offline"
     if node.data is not None:
@@ -263,10 +265,29 @@ def _missing_target_reason(fleet: PlacementSnapshot, unit: Sequence[Slot]) -> st
     return f"no other device at its site can take it ({join_truncated(problems, separator='; ')})"
 
 
-def _why_not_tried(fleet: PlacementSnapshot, source: NodeView) -> str:
+def sick_source_problem(fleet: PlacementSnapshot, unit: Sequence[Slot]) -> str | None:
+    """Return why replicas cannot be moved off their sick device, and how else they can leave."""
+    source = fleet.device_of(unit[0])
+    if not source.has_resigned:
+        return None
+    workloads = fleet.workloads(unit)
+    repair = f"repair {source.name} as `edgectl doctor` advises"
+    if unit[0] in source.kept_slots:
+        remedy = f"the replica still works there; first {repair}"
+    elif any(each.replication for each in workloads):
+        remedy = f"unless a standby takes over, run `edgectl volumes promote`, or {repair}"
+    elif has_data(fleet, unit):
+        remedy = f"{repair}, or run `edgectl node drain {source.name} --leave-data`"
+    else:
+        remedy = f"run `edgectl node drain {source.name}`, or {repair}"
+    return f"{device_problem(fleet, source)}; {remedy}"
+
+
+def _why_not_tried(fleet: PlacementSnapshot, unit: Sequence[Slot]) -> str:
+    source = fleet.device_of(unit[0])
     outdated = join_truncated(outdated_devices(fleet, source.site))
     mixed = f"it can fail over, so its data moves only after you upgrade edge-node on {outdated}"
-    return device_problem(fleet, source) or mixed
+    return sick_source_problem(fleet, unit) or device_problem(fleet, source) or mixed
 
 
 def _secrets(fleet: PlacementSnapshot, unit: Sequence[Slot], node: NodeView) -> frozenset[str]:

@@ -27,6 +27,7 @@ LEAVE_DATA_HINT = "use --leave-data to restart replicas elsewhere with empty vol
 KEEPS_DATA_HINT = "a workload with `replicate` moves only with its data"
 STRANDED_HINT = "keep the device, and see `edgectl volumes`"
 OFFLINE_HINT = "is offline, and may run replicas until it learns of the drain"
+SICK_HINT = "is sick, and may not be able to stop its containers"
 START_TIMEOUT = 30.0
 """Seconds to wait for a replica without data to start elsewhere. It only causes a warning."""
 RECONNECT_TIMEOUT = 30.0
@@ -58,7 +59,7 @@ class Drain(Operation[FleetRows], kw_only=True):
         self._add_late_replicas(rows.replicas)
         online = self.tracker.requests.keys() - device_rows.unavailable_devices(rows.nodes)
         self._online_at |= dict.fromkeys(online, elapsed)
-        moves = self.tracker.follow(rows, elapsed)
+        moves = self.tracker.follow(_without_leftovers(rows), elapsed)
         if self._moved_at is None:
             pending = [*pending_handovers(rows.nodes, self.tracker.requests)]
             if moves.is_finished and not moves.problems:
@@ -78,7 +79,8 @@ class Drain(Operation[FleetRows], kw_only=True):
     def _review_outcome(self, rows: FleetRows, waited: float) -> Progress:
         """Check the evicted replicas and their data, ``waited`` seconds after they left."""
         left = [] if self.leaves_data else self._review_volumes(rows)
-        if (self._unmoved or self._lacks_receipt) and waited < REPORT_TIMEOUT:
+        unstopped = self._unstopped_replicas(rows)
+        if (self._unmoved or self._lacks_receipt or unstopped) and waited < REPORT_TIMEOUT:
             return Progress("running", overtime=DEFAULT_TIMEOUT)
         starting = list(self._unhealthy_successors(rows.replicas, AWAITED_STATES))
         if starting and waited < START_TIMEOUT:
@@ -93,13 +95,34 @@ class Drain(Operation[FleetRows], kw_only=True):
         warnings += self._removal_warnings(rows.replicas)
         warnings += dict.fromkeys(self._copy_warnings(rows.nodes))
         offline = sorted(device_rows.unavailable_devices(rows.nodes) & names.keys())
-        warnings += [f"warning: {each} {OFFLINE_HINT}" for each in offline]
+        sick = {row.name for row in rows.nodes if row.sickness}
+        warnings += [f"warning: {e} {SICK_HINT if e in sick else OFFLINE_HINT}" for e in offline]
         stranded = [] if self.leaves_data else list(self._stranded_writes(rows))
         warnings += [f"warning: {text}; {STRANDED_HINT}" for text, fails in stranded if not fails]
         errors = (f"{text}; {STRANDED_HINT}" for text, fails in stranded if fails)
-        if problem := self._problem() or next(errors, ""):
+        if problem := self._problem() or unstopped or next(errors, ""):
             return Progress("failed", f"cannot finish draining: {problem}", notices=warnings)
         return Progress("done", f"{self._devices}: drained", notices=warnings)
+
+    def _unstopped_replicas(self, rows: FleetRows) -> str:
+        """Describe the evicted replicas that a sick device goes on serving, or return "".
+
+        It gives up a replica that can fail over, unless that still works without Podman.
+        """
+        serving = [
+            f"{row.slot} on {row.node}"
+            for row in _leftovers(rows)
+            if row.node in self.tracker.requests and (row.healthy or not self._can_fail_over(row))
+        ]
+        if not serving:
+            return ""
+        advice = "repair it as `edgectl doctor` advises, or switch it off"
+        return f"the device is sick, and has not stopped {join_truncated(serving)}; {advice}"
+
+    def _can_fail_over(self, row: ReplicaRow) -> bool:
+        deployment = self.ledger.deployments.get(row.deployment)
+        workload = deployment.workloads_by_name.get(row.workload) if deployment else None
+        return workload is not None and workload.failover != "none" and "@" not in row.slot
 
     @property
     def subject(self) -> str:
@@ -126,7 +149,7 @@ class Drain(Operation[FleetRows], kw_only=True):
         """
         since = elapsed - RECONNECT_TIMEOUT
         awaited = {e for e, at in self._online_at.items() if max(at, self.hub_missed_at) > since}
-        for row in (each for each in nodes if each.held and each.name in awaited):
+        for row in (e for e in nodes if e.held and e.name in awaited and not e.sickness):
             if row.held.get(f"node/{row.id}", 0) < self.tracker.requests.get(row.name, 0):
                 yield f"waiting for {row.name} to confirm the drain"
 
@@ -205,11 +228,12 @@ class Drain(Operation[FleetRows], kw_only=True):
                     " rollout ends"
                 )
 
-    def _copy_warnings(self, nodes: Iterable[NodeRow]) -> Iterator[str]:
+    def _copy_warnings(self, nodes: Sequence[NodeRow]) -> Iterator[str]:
         """Yield a warning for each original that the drain leaves without a complete copy."""
         drained = self.tracker.requests
+        unusable = {*drained, *(row.name for row in nodes if row.sickness)}
         for data in (e for row in nodes for e in row.data or () if e.role == "primary"):
-            if any(each.age is not None and each.node not in drained for each in data.copies):
+            if any(each.age is not None and each.node not in unusable for each in data.copies):
                 continue
             slot = data.slots[0]
             owner = self.ledger.deployments.get(deployment_of(slot))
@@ -236,8 +260,9 @@ class Drain(Operation[FleetRows], kw_only=True):
             slots = moved & {slot for each in kept for slot in each.slots}
             slots -= self.tracker.receipts.sources.keys()  # their receipts decide
             if slots and row.name in offline:
+                state = "sick" if row.sickness else "offline"
                 text = (
-                    f"{row.name} is offline and has not reported handing over the data of"
+                    f"{row.name} is {state} and has not reported handing over the data of"
                     f" {join_truncated(sorted(slots))}, so the latest writes may be only there"
                 )
                 yield text, is_retry
@@ -254,3 +279,14 @@ class Drain(Operation[FleetRows], kw_only=True):
         if self._staying.keys() - self.tracker.staying.keys():
             advice = "drain again to retry the move"
         return f"still running on {self._devices}: {format_problems(self._staying)}; {advice}"
+
+
+def _leftovers(rows: FleetRows) -> list[ReplicaRow]:
+    """Return the replicas that sick devices still list, although they are assigned elsewhere."""
+    sick = {row.name for row in rows.nodes if row.sickness}
+    return [row for row in rows.replicas if row.node in sick and not row.wanted]
+
+
+def _without_leftovers(rows: FleetRows) -> FleetRows:
+    leftovers = _leftovers(rows)
+    return FleetRows(nodes=rows.nodes, replicas=[e for e in rows.replicas if e not in leftovers])

@@ -69,10 +69,11 @@ class MoveTracker(Struct, kw_only=True):
     """The moving replicas without a receipt, as of the last call of `follow`."""
 
     def review(
-        self, nodes: Iterable[NodeRow], replicas: Sequence[ReplicaRow], elapsed: float
+        self, nodes: Sequence[NodeRow], replicas: Sequence[ReplicaRow], elapsed: float
     ) -> MoveProgress:
         """Return the progress, ``elapsed`` seconds after the request."""
-        reported = [(row.name, e) for row in nodes if row.reporting for e in row.data or ()]
+        working = [row for row in nodes if row.reporting and not row.has_resigned]
+        reported = [(row.name, e) for row in working for e in row.data or ()]
         steps = [(name, each) for name, each in reported if self._may_succeed(each)]
         if not self.target:
             self.moving.update(s for name, e in steps if name in self.requests for s in e.slots)
@@ -86,6 +87,7 @@ class MoveTracker(Struct, kw_only=True):
         assigned = {row.slot for row in replicas if row.wanted} - remaining
         self.moving.update(slot for each in originals for slot in each.slots if slot in assigned)
         failures = self._failures(reported, self.moving | remaining)
+        failures |= self._sick_sources(nodes, replicas)
         staying = {
             slot: why
             for slot, why in self.staying.items()
@@ -146,6 +148,17 @@ class MoveTracker(Struct, kw_only=True):
             if status.request >= self.requests[name] and status not in self.old_failures
             for slot in status.slots
             if slot in slots
+        }
+
+    def _sick_sources(
+        self, nodes: Iterable[NodeRow], replicas: Iterable[ReplicaRow]
+    ) -> dict[str, str]:
+        """Return replica ID → problem, for the moves whose source has become sick meanwhile."""
+        sick = {e.name: e for e in nodes if e.has_resigned and e.name in self.requests}
+        return {
+            row.slot: f"{row.node} is sick: {sick[row.node].trouble}"
+            for row in replicas
+            if row.node in sick and row.wanted and row.slot in self.moving
         }
 
     def _arrived(self, replicas: Iterable[ReplicaRow]) -> set[str]:
