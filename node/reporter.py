@@ -14,6 +14,7 @@ from edge.errors import StoreError
 from edge.model import ReplicaStatus, VolumeStatus
 from edge.placement import volumes
 from edge.services import site_dns
+from edge.trust.versions import SEQUENCE_JUMP_MAX
 from edge.util.async_events import wait_for_any
 from edge.util.text_utils import quoted_command
 from node import status
@@ -27,6 +28,8 @@ from node.uplink.report_pacing import ReportPacer, RoutineWork
 REPORT_DEBOUNCE = 0.02
 """Seconds that a status report is delayed, so that a burst of changes is sent together."""
 REPORT_RETRY_INTERVAL = 5.0
+REPORTS_PER_SECOND_MAX = 10
+"""More than a daemon sends on average, so a sequence number from the clock is ahead of them."""
 
 
 class StatusReporter:
@@ -34,7 +37,7 @@ class StatusReporter:
 
     def __init__(self, daemon: DaemonParts, services: ServiceRegistry) -> None:
         self.boot_number = 0
-        """Orders the reports, together with the sequence number. It is 0 until it is saved."""
+        """Orders the reports, together with the sequence number. It is 0 until it is known."""
         self._sequence = 0
         self._instance = os.urandom(8).hex()
         self._daemon = daemon
@@ -58,10 +61,10 @@ class StatusReporter:
             group.create_task(self._report_loop())
 
     def count_start(self) -> bool:
-        """Increment the on-disk counter that orders status reports; return True once saved.
+        """Increment the on-disk counter that orders status reports; return whether it is known.
 
         It is called at startup, and again if the disk was restored from a backup and the hub knows
-        a higher value. A failed write only delays status reports.
+        a higher value. Only a counter that cannot be read delays status reports.
         """
         if self.boot_number <= self._hub.hub_boot_number:
             try:
@@ -70,7 +73,16 @@ class StatusReporter:
                 )
             except StoreError as error:
                 self._agent.emit_event("failed", "store", str(error))
+                self._count_unsaved_start()
         return self.boot_number > 0
+
+    def _count_unsaved_start(self) -> None:
+        with suppress(StoreError):  # the next report tries again
+            device = self._agent.device
+            self.boot_number, sequence = unsaved_counter(
+                device.store.saved_boot_number(), self._hub.hub_boot_number, device.clock()
+            )
+            self._sequence = max(self._sequence, sequence)
 
     def replica_statuses(self) -> tuple[ReplicaStatus, ...]:
         """Return the status of every replica assigned to this device."""
@@ -101,7 +113,7 @@ class StatusReporter:
         }
 
     async def build_report(self) -> Report | None:
-        """Return the next status report, or None while its counter cannot be saved."""
+        """Return the next status report, or None while its counter is unknown."""
         if not self.count_start():
             return None
         stored = await self._read_volumes()
@@ -236,6 +248,17 @@ class StatusReporter:
         workloads = deployment.workloads if deployment else ()
         for job in volumes.volume_init_jobs(workloads, removed.volume):
             self._daemon.reconciler.core.runs.forget_job_runs(removed.deployment, job)
+
+
+def unsaved_counter(saved_boot: int, hub_boot: int, now: float) -> tuple[int, int]:
+    """Return the boot and sequence numbers for a daemon that cannot save its boot counter.
+
+    It continues the last saved start, so that the next one that is saved supersedes its reports.
+    The clock puts its sequence numbers above those of earlier daemons. If the clock has gone back,
+    the hub rejects the reports and sends ``hub_boot``, as it does for a restored disk.
+    """
+    sequence = min(max(0, int(now * REPORTS_PER_SECOND_MAX)), SEQUENCE_JUMP_MAX // 2)
+    return max(saved_boot, hub_boot + 1), sequence
 
 
 def add_advice(status: ReplicaStatus) -> ReplicaStatus:

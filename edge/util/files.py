@@ -21,6 +21,12 @@ TEMPORARY_NAME_BYTES = 6  # keeps the temporary names of concurrent writers apar
 READ_CHUNK_BYTES = 16 * 1024  # most files in /proc and /sys fit in one read
 TEMPORARY_SUFFIX = ".part"
 """The suffix of temporary files; no other file may use it."""
+NO_SPACE_ERRORS = (errno.ENOSPC, errno.EDQUOT)
+WRITE_ADVICE = {
+    **dict.fromkeys(NO_SPACE_ERRORS, "free space, then try again"),
+    errno.EROFS: "check the kernel log for disk errors, and how the disk is mounted",
+    errno.EIO: "the disk may be failing, so check the kernel log",
+}
 FORMAT_MAX = 16  # bytes
 FORMAT_FILE = "format"
 """The file that holds a state folder's format version.
@@ -35,8 +41,13 @@ def write(path: Path, content: bytes, *, mode: int = PRIVATE_MODE) -> None:
         make_folder(path.parent)
         _replace(path, content, mode)
     except OSError as error:
-        problem = f"cannot write {path}: {error.strerror}; free space, then try again"
-        raise StoreError(problem) from error
+        raise StoreError(f"cannot write {path}: {describe_write_error(error)}") from error
+
+
+def describe_write_error(error: OSError) -> str:
+    """Return why a write failed, with the remedy if the error suggests one."""
+    advice = WRITE_ADVICE.get(error.errno or 0)
+    return f"{error.strerror}; {advice}" if advice else str(error.strerror)
 
 
 def overwrite(path: Path, content: bytes) -> None:
@@ -100,8 +111,10 @@ def create(path: Path, content: bytes) -> None:
         problem = f"cannot write {path}: it already exists"
         raise StoreError(f"{problem}; remove it, or choose another name") from error
     except OSError as error:
-        problem = f"cannot write {path}: {error.strerror}"
-        raise StoreError(f"{problem}; choose another location, or free space") from error
+        advice = "choose another location" + (
+            ", or free space" if error.errno in NO_SPACE_ERRORS else ""
+        )
+        raise StoreError(f"cannot write {path}: {error.strerror}; {advice}") from error
 
 
 def read(path: Path, *, at_most: int) -> bytes | None:

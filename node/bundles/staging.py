@@ -86,8 +86,8 @@ class Staging(Struct, frozen=True):
         except BlockingIOError as error:
             raise StoreError("another import is copying a bundle; wait for it to end") from error
         except OSError as error:
-            problem = f"cannot copy the bundle to {self.folder}: {error.strerror}"
-            raise StoreError(f"{problem}; free space on this device, then try again") from error
+            why = files.describe_write_error(error)
+            raise StoreError(f"cannot copy the bundle to {self.folder}: {why}") from error
 
     def remove_interrupted_copies(self) -> None:
         """Remove what a power cut left of an import."""

@@ -41,6 +41,7 @@ from node.device.state_files import DAMAGED_FOLDER, StateFile, StateFolder
 
 WIPE_FILE_NAME = "wipe.json"
 """An operator's order to wipe this device, and then its result (`node.wipe`)."""
+BOOT_COUNTER_FILE_NAME = "boot"
 MAX_STATE_FILE_BYTES = 4 * MIB
 MAX_HEADS_FILE_BYTES = 64 * MIB  # about 400,000 documents, including deleted ones
 
@@ -252,16 +253,25 @@ class StateStore:
         The result exceeds ``at_least_after``, the last value that the hub saw. That matters if the
         disk was restored from a backup.
         """
-        path = self.folder / "boot"
-        content = files.read(path, at_most=32) or b"0"
-        if not content.isdigit():
-            raise StoreError(f"boot counter {path} is corrupt; set it above its last value")
+        path = self.folder / BOOT_COUNTER_FILE_NAME
+        content = self._read_boot_counter()
         number = max(int(content), at_least_after) + 1
         try:
             files.write(path, b"%d" % number)
         except StoreError:  # a device with a full disk must still report
             files.overwrite(path, (b"%d" % number).zfill(len(content)))
         return number
+
+    def saved_boot_number(self) -> int:
+        """Return the boot counter without incrementing it; 0 before the first start."""
+        return int(self._read_boot_counter())
+
+    def _read_boot_counter(self) -> bytes:
+        path = self.folder / BOOT_COUNTER_FILE_NAME
+        content = files.read(path, at_most=32) or b"0"
+        if not content.isdigit():
+            raise StoreError(f"boot counter {path} is corrupt; set it above its last value")
+        return content
 
     def _track_new_secret(self, document: Document) -> None:
         """Track the secrets that arrived after their deployment was removed."""

@@ -1,5 +1,6 @@
 """Atomic file writes; power cuts on a real disk are tested in tests/integration."""
 
+import errno
 import os
 import stat
 import subprocess
@@ -242,3 +243,15 @@ def test_a_folder_has_one_lock_holder_at_a_time(tmp_path: Path) -> None:
         pass
     with files.lock_folder(tmp_path, wait=False):
         pass
+
+
+@pytest.mark.parametrize("code", [errno.EROFS, errno.EIO, errno.ENOSPC])
+@pytest.mark.parametrize("write", [files.write, files.create])
+def test_only_a_full_disk_gets_the_advice_to_free_space(tmp_path, monkeypatch, write, code):
+    def fail(_descriptor):
+        raise OSError(code, os.strerror(code))
+
+    monkeypatch.setattr(os, "fsync", fail)
+    with pytest.raises(StoreError) as raised:
+        write(tmp_path / "file", b"x")
+    assert ("free space" in str(raised.value)) == (code == errno.ENOSPC)
