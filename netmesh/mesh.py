@@ -56,6 +56,8 @@ class MeshCallbacks(Struct, frozen=True, kw_only=True):
     """Called with all messages that arrived together, so that the consumer wakes only once."""
     send_by_broker: Callable[[str, bytes], None] = lambda _device, _datagram: None
     on_error: Callable[[str], None] = lambda _text: None
+    on_view: Callable[[], None] = lambda: None
+    """Called with each new `Mesh.view`: at least every two seconds, even in a blocked daemon."""
 
 
 class Mesh(Struct, kw_only=True):
@@ -212,6 +214,7 @@ class Mesh(Struct, kw_only=True):
                 self.view = machine.view(now)
                 viewed_at = now
                 self.refused = dict(machine.transport.refused)
+                self.callbacks.on_view()
             self._perform(effects)
             if is_changed:
                 self.callbacks.on_change()

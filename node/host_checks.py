@@ -138,8 +138,9 @@ class HostChecks(Struct, kw_only=True):
                 if not has_warned and facts.is_rootless(info):
                     has_warned = True
                     self._report_rootless()
-            if problem != self.agent.facts.trouble:
-                self.agent.facts = structs.replace(self.agent.facts, trouble=problem)
+            if problem != self.agent.sickness.podman_problem:
+                self.agent.sickness.podman_problem = problem
+                self.agent.apply_verdict()
                 self.wakeup.site.set()  # neighbours need to know if it can take over
                 self.report_due.set()
             if problem:

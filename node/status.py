@@ -118,7 +118,7 @@ def format_status(status: dict[str, Any]) -> str:
         detail = f" ({floating['detail']})" if floating["detail"] else ""
         lines.append(f"address {floating['address']} {floating['state']}{detail}")
     if status.get("trouble"):
-        lines.append(f"podman  {status['trouble']}")
+        lines.append(f"trouble {status['trouble']}")
     problems = status.get("problems", ())
     lines += (f"problem {each['summary']}; {each.get('advice', '')}" for each in problems)
     if (upgrade := status.get("upgrade")) and upgrade.get("target"):

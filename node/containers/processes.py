@@ -242,12 +242,17 @@ def kill_orphaned_container(monitor: Conmon, proc: Path = PROC) -> None:
             os.kill(pid, signal.SIGKILL)
 
 
+def monitored_pid(monitor: Conmon) -> int:
+    """Return the PID of the process that a conmon monitors, or 0 if it does not run."""
+    pid = files.read_small_file_or_empty(monitor.pid_file).strip()
+    return int(pid) if pid.isdecimal() and is_alive(int(pid), monitor.container) else 0
+
+
 def kill_container_process(monitor: Conmon) -> None:
     """Kill the process that a conmon monitors, and leave conmon to record the exit."""
-    pid = files.read_small_file_or_empty(monitor.pid_file).strip()
     with suppress(OSError):
-        if pid.isdecimal() and is_alive(int(pid), monitor.container):
-            os.kill(int(pid), signal.SIGKILL)
+        if pid := monitored_pid(monitor):
+            os.kill(pid, signal.SIGKILL)
 
 
 def wait_for_exec_conmon(session: str, *, within: float) -> bool:

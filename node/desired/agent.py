@@ -33,6 +33,7 @@ from node.desired.verification import DocumentVerifier
 from node.device.device import Device
 from node.device.journal import Journal
 from node.device.problems import DeviceProblems
+from node.device.sickness import SicknessMonitor
 from node.rollout.bake_time import BakeResults, HealthSample
 from node.rollout.limits import AssignedReplicas, DeviceStatus, PlacementRules
 from node.rollout.manager import RolloutManager
@@ -48,6 +49,7 @@ class Agent:
     journal: Journal
     facts: Facts
     problems: DeviceProblems = field(default_factory=DeviceProblems)
+    sickness: SicknessMonitor = field(init=False)
     recovery_page: RecoveryPage = field(default_factory=RecoveryPage)
     intake: DocumentVerifier = field(init=False)
     receiver: DocumentReceiver = field(init=False)
@@ -88,6 +90,7 @@ class Agent:
 
     def __post_init__(self) -> None:
         """Restore the state from disk."""
+        self.sickness = SicknessMonitor(problems=self.problems)
         self.intake = DocumentVerifier(ledger=self.device.ledger)
         store = self.device.store
         emit = self.emit_event
@@ -119,6 +122,11 @@ class Agent:
             self.journal.add(kind, subject, text, self.device.clock(), **parts)
         except StoreError:
             self.intake.refusals["journal: disk full"] += 1
+
+    def apply_verdict(self) -> None:
+        """Show whether this device is sick in its problems and facts, which the hub gets."""
+        self.sickness.report(self.device.name)
+        self.facts = replace(self.facts, trouble=self.sickness.verdict.trouble)
 
     def receive(self, payload: bytes, *, has_more: bool = False) -> bool:
         """Process a message from the hub; return whether it contained anything new.

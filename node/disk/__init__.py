@@ -1,1 +1,1 @@
-"""Keeps a device with a full disk manageable: an emergency reserve, and eviction of writers."""
+"""Watches the disks: a probe for faults, and for a full disk a reserve and eviction of writers."""

@@ -9,6 +9,7 @@ import asyncio
 from collections.abc import Callable, Collection
 from contextlib import suppress
 from pathlib import Path
+from threading import Thread
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -22,6 +23,7 @@ from node.containers.podman_api import run_in_thread
 from node.desired.agent import Agent
 from node.device.state_files import StateFile, StateFolder
 from node.disk import rules
+from node.disk.probe import DiskProber
 from node.disk.reserve import Reserve
 from node.disk.rules import Consumer, DiskStats, Space
 from node.settings import Settings
@@ -105,7 +107,20 @@ class DiskMonitor:
                 self._disks = [self._disks[0], _Disk(Reserve(store))]
 
     async def run(self, agent: Agent, wake: Callable[[], None], clock: Callable[[], float]) -> None:
-        """Check periodically until cancelled; ``wake`` wakes the reconciler."""
+        """Check and probe the disks until cancelled; ``wake`` wakes the reconciler."""
+        prober = DiskProber(monitor=agent.sickness, folders=self._folders, clock=clock)
+        Thread(target=prober.run, name="disk-probe", daemon=True).start()
+        try:
+            await self._check_periodically(agent, wake, clock)
+        finally:
+            prober.stopped.set()
+
+    def _folders(self) -> list[Path]:
+        return [each.reserve.parent for each in self._disks]
+
+    async def _check_periodically(
+        self, agent: Agent, wake: Callable[[], None], clock: Callable[[], float]
+    ) -> None:
         while True:
             await self.check(agent, wake)
             interval = LOW_CHECK_INTERVAL if self._is_low else CHECK_INTERVAL

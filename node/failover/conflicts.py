@@ -8,6 +8,7 @@
   is not running; it is leaving; the claimant is the original owner; or both took the replica in the
   same race. Agreement by the hub's plan proves nothing, because the hub learned it from the
   claimant.
+- A device that is sick, or was recently, never keeps a replica that a neighbour runs.
 - If this device's copy is unhealthy too, a running claim counts as healthy, except in a handover.
   Otherwise both would stay for ever, with the healthy replicas of their group.
 - If this device's copy stays (see below), it raises its term above all others, which informs them.
@@ -305,8 +306,9 @@ class ConflictResolver(Struct, kw_only=True):
         return self._raise(slot, rivals)
 
     def _surviving_device(self, slot: Slot, rivals: list[OwnershipClaim], policy: Rejoin) -> str:
-        is_broken = self.snapshot.is_unhealthy_with_podman_down(self.me, slot)
-        if self.snapshot.is_releasing(slot) or is_broken:
+        is_replaced = any(each.state == "running" for each in rivals)
+        was_sick = self.snapshot.own_verdict.is_or_was_sick
+        if self.snapshot.is_releasing(slot) or (was_sick and is_replaced):
             return max(rivals, key=_by_term).device
         owner = self.ownership.owners[slot]
         uptime = self.snapshot.local_state(slot).running_for
@@ -384,7 +386,8 @@ class ConflictResolver(Struct, kw_only=True):
         local = self.snapshot.local_state(claim.slot)
         # A rival with only some of the volumes cannot become healthy before this device yields.
         needs_health = local.is_healthy and claim.slot not in self.snapshot.partly_taken
-        if needs_health or self.snapshot.is_releasing(claim.slot):
+        is_handover = self.snapshot.is_releasing(claim.slot)
+        if needs_health or (is_handover and not self.snapshot.has_resigned(claim.slot)):
             return claim.is_healthy
         return claim.is_healthy or claim.state == "running"
 
@@ -395,7 +398,7 @@ class ConflictResolver(Struct, kw_only=True):
         """
         if not self.snapshot.local_state(slot).is_running or not self._is_as_healthy(claim):
             return False
-        if self.snapshot.is_unhealthy_with_podman_down(self.me, slot):
+        if self.snapshot.own_verdict.is_or_was_sick:
             return False
         owner = self.ownership.owners[slot]
         peer = self.snapshot.view.peers[claim.device]
@@ -434,6 +437,26 @@ def record_claimed_revisions(ownership: OwnershipTable, claimed: ClaimsByReplica
                 ownership.versions[slot] = claim.version
                 if claim.ended:
                     ownership.ended[slot] = claim.ended
+
+
+def without_resigned(
+    snapshot: FailoverInput, ownership: OwnershipTable, claimed: ClaimsByReplica
+) -> ClaimsByReplica:
+    """Drop the claims of devices that have resigned, except those that reveal a higher term.
+
+    A device whose event loop is blocked cannot withdraw its claims.
+    """
+    if not snapshot.verdicts:
+        return claimed
+    return {
+        slot: tuple(
+            each
+            for each in slot_claims
+            if each.term > ownership.current_term(slot)
+            or not snapshot.has_peer_resigned(each.device, slot)
+        )
+        for slot, slot_claims in claimed.items()
+    }
 
 
 def is_replica_claimed_by_peer(

@@ -20,12 +20,13 @@ from edge.model import Neighbour
 from edge.names import Slot
 from edge.runs import attempts
 from netmesh.view import MeshView, SiteMemberList
-from node.containers.processes import process_start_time
+from node.containers.container_spec import TUTTI_PREFIX
+from node.containers.processes import Conmon, find_conmons, process_start_time
 from node.containers.replica import OtherRuns
 from node.desired.agent import Agent
 from node.desired.decide import DataDecision, FailoverDecision
 from node.desired.site_config import SiteConfig
-from node.failover import colocation, restarts, takeover_order
+from node.failover import colocation, restarts, sick_devices, takeover_order, unsaved
 from node.failover.claims import OWNERSHIP_CLAIM_TOMBSTONE, ReplicaOwnershipAnnouncer, Side
 from node.failover.drains import DrainedReplicas
 from node.failover.guarded_containers import GuardedContainers, InspectContainerCallback
@@ -42,10 +43,11 @@ from node.failover.owners import OwnershipTable, ReplicaOwner, SavedFailoverStat
 from node.failover.pinning import PinnedReplicas
 from node.failover.power_cuts import PowerCutGuard
 from node.failover.rename_rollback import RenameRollback
-from node.failover.reporting import podman_faults, site_view, unsteady_link
+from node.failover.reporting import site_view, unsteady_link
 from node.failover.reporting.events import PeerEventTracker
 from node.failover.reporting.site_view import HeartbeatForwarder, IndirectPeerReportTimer
 from node.failover.revision_exchange import RevisionExchange
+from node.failover.sick_devices import ContainerFence, VerdictExchange
 from node.failover.state_machine import FailoverStateMachine
 from node.failover.state_store import DOWNTIME_FILE_NAME, STATE_FILE, FailoverStore
 from node.failover.successors import SuccessorTracker
@@ -77,7 +79,7 @@ IDLE_POLL_INTERVAL = 5.0
 RETRY_DELAY = 1.0
 """Seconds before a failed write is retried."""
 MAX_INBOX_SIZE = 256
-"""The most neighbour messages queued while disk writes fail; dropped ones are resent."""
+"""The most neighbour messages queued between two iterations; dropped ones are resent."""
 
 
 class FailoverMesh(GossipSender, Protocol):
@@ -129,6 +131,8 @@ class FailoverLoop:
     """Seconds between reports that only forward neighbours' heartbeats."""
     process_started_at: Callable[[int], float | None] = process_start_time
     """Returns when the process with a PID started, or None if it has ended."""
+    find_conmons: Callable[[], Iterable[Conmon]] = lambda: find_conmons(f"{TUTTI_PREFIX}-")
+    """Returns the monitors of the running containers, without asking Podman."""
     side: Side = Side.UNKNOWN
     """How well this device is connected now; measured only on devices with replicated data."""
     is_leaving: bool = False
@@ -156,7 +160,8 @@ class FailoverLoop:
     _detours: IndirectPeerReportTimer = field(init=False)
     _renames: RenameRollback = field(init=False)
     _successors: SuccessorTracker = field(init=False)
-    _faults: GossipPublisher = field(init=False)
+    _verdicts: VerdictExchange = field(init=False)
+    _fence: ContainerFence = field(init=False)
     _unsent: list[OutgoingLeaseMessage] = field(default_factory=list)
     """Lease replies and requests that wait for the next iteration."""
     _inbox: deque[tuple[str, bytes]] = field(default_factory=lambda: deque(maxlen=MAX_INBOX_SIZE))
@@ -164,7 +169,9 @@ class FailoverLoop:
     _announcer: ReplicaOwnershipAnnouncer = field(default_factory=ReplicaOwnershipAnnouncer)
     _peer_events: PeerEventTracker = field(default_factory=PeerEventTracker)
     _step_at: float = 0.0
-    _saved_longest_lease: float = 0.0
+    _saved: SavedFailoverState = field(init=False)
+    _unsaved: set[Slot] | None = None
+    """While the state cannot be saved: the replicas whose votes are not on the disk."""
     _sleep: asyncio.Timeout | None = None
     _busy_while_leaving: frozenset[str] = frozenset()
     _owners: dict[Slot, ReplicaOwner] = field(default_factory=dict)
@@ -189,7 +196,7 @@ class FailoverLoop:
         if intact is None or self.store.is_uninformed:
             voter.mark_uninformed(now)
         voter.record_lease_length(saved.longest, now)
-        self._saved_longest_lease = saved.longest
+        self._saved = saved
         owners = OwnershipTable(owners=dict(saved.owners))
         self.failover = FailoverStateMachine(me=me, started_at=now, voter=voter, ownership=owners)
         gossip = GossipPublisher(self.mesh)
@@ -202,7 +209,8 @@ class FailoverLoop:
         self._forwarder = HeartbeatForwarder(me=voter.me, interval=self.forward_interval)
         self._detours = IndirectPeerReportTimer(interval=self.forward_interval)
         self.drained = DrainedReplicas(self.agent, GossipPublisher(self.mesh))
-        self._faults = GossipPublisher(self.mesh)
+        self._verdicts = VerdictExchange(agent=self.agent, gossip=GossipPublisher(self.mesh))
+        self._fence = ContainerFence(guard=self.leases, find_conmons=self.find_conmons)
         self._renames = RenameRollback(self.agent)
         self._successors = SuccessorTracker(
             self.agent, self.failover.leasing, lambda: self.mesh.view, self.clock, self._renames
@@ -286,17 +294,8 @@ class FailoverLoop:
         outgoing = [*self._unsent, *self._process_inbox(now)]
         self._unsent.clear()
         view = self.mesh.view
-        observed = self.agent.observed
-        recovered = self._peer_events.replica_recovered_events(self.outcome.owned, observed, now)
-        if events := (*self._peer_events.peer_state_change_events(view), *recovered):
-            self._emit(events)
-            self.request_report()
-        if self._guarded.emit_kills():
-            self.request_report()
+        self._report_changes(view, now)
         restarts.apply_announcements(self.failover.leasing, self.restart_grace, view, now)
-        self._report_own_faults(view)
-        if self._forwarder.is_due(view, now) or self._detours.is_due(view, now):
-            self.request_report()
         before = self.failover.ownership.copy()
         self._release_replicas(view)
         self._forget_outdated_announcements()
@@ -309,12 +308,9 @@ class FailoverLoop:
         outcome = colocation.run_grouped_failover(self.failover, inputs, now)
         self._pinned.step(inputs, now)
         self._prune_votes(inputs, now)
-        if not self._save_state():
-            # Discard the decision. By the time the disk has space, another device will have acted,
-            # and this device must not then come back with a higher term.
-            self.failover.ownership = before
-            self._apply_start_conditions()
-            return now + RETRY_DELAY
+        outcome = self._save_decision(
+            replace(outcome, messages=(*outgoing, *outcome.messages)), before
+        )
         if outcome.unschedulable.keys() - self.outcome.unschedulable.keys():
             self.request_report()  # the event with the reason reaches the hub only with a report
         self.outcome = outcome
@@ -327,14 +323,44 @@ class FailoverLoop:
         self._peer_events.track_failed_over_replicas(outcome.events, now)
         self._notify_of_owner_change()
         self._apply_site_decision()
-        self._send([*outgoing, *outcome.messages])
+        self._send(outcome.messages)
         self._announce(view, outcome)
         self.drained.announce(outcome.owned)
         permits_at = self._step_permits(view)
         self.revisions.step(view, now)
-        if not self._guarded.update(self.outcome):
+        self._fence.update(inputs.own_verdict, self._replicas_to_stop(), now)
+        if not self._guarded.update(self.outcome) or self._unsaved is not None:
             return now + RETRY_DELAY
         return self._next_step_time(permits_at, now)
+
+    def _report_changes(self, view: MeshView, now: float) -> None:
+        """Emit the events about neighbours and killed containers, and request any due report."""
+        observed = self.agent.observed
+        recovered = self._peer_events.replica_recovered_events(self.outcome.owned, observed, now)
+        if events := (*self._peer_events.peer_state_change_events(view), *recovered):
+            self._emit(events)
+            self.request_report()
+        if self._guarded.emit_kills():
+            self.request_report()
+        unsteady_link.update_problem(self.agent.problems, view, self._roster)
+        if self._verdicts.step(view, now):
+            self.request_report()
+        if self._forwarder.is_due(view, now) or self._detours.is_due(view, now):
+            self.request_report()
+
+    def _save_decision(self, outcome: FailoverOutcome, before: OwnershipTable) -> FailoverOutcome:
+        """Save the state behind an outcome, and return the part of it that may be acted on."""
+        if self._save_state():
+            return outcome
+        me = self.failover.me
+        ownership = self.failover.ownership
+        slots = unsaved.revert_gains(ownership, before, me).union(self._unsaved or ())
+        return unsaved.limit_outcome(outcome, self.outcome, ownership, slots, me)
+
+    def _replicas_to_stop(self) -> set[str]:
+        """Return the replicas that must not run here, because a neighbour has replaced them."""
+        decision = self.agent.site_decision
+        return {*decision.ownership.others, *decision.data.stops}
 
     def _prune_votes(self, inputs: FailoverInput, now: float) -> None:
         """Forget deleted replicas, and the notes on copies that no holder updates any more."""
@@ -358,22 +384,6 @@ class FailoverLoop:
             now + IDLE_POLL_INTERVAL,
         )
         return min(each for each in times if each is not None)
-
-    def _report_own_faults(self, view: MeshView) -> None:
-        unsteady_link.update_problem(self.agent.problems, view, self._roster)
-        fault = podman_faults.encode(self.agent.facts.trouble)
-        self._faults.publish({podman_faults.GOSSIP_KEY: fault})
-
-    def _apply_start_conditions(self) -> None:
-        """Apply the state of data and dependencies, even if a decision cannot be saved."""
-        old = self.agent.site_decision
-        new = self.data.decision if self.data else old.data
-        data = replace(old.data, waits=new.waits, stops=new.stops, in_handover=new.in_handover)
-        ownership = replace(old.ownership, writers=self.revisions.without_rolled_back(new.writers))
-        readiness = self._exchange_readiness(new)
-        decision = replace(old, ownership=ownership, data=data, readiness=readiness)
-        if decision != old:
-            self._apply_to_agent(decision)
 
     def _exchange_readiness(self, data: DataDecision) -> "SiteReadiness | None":
         """Return the state of the site's dependencies, or None if no revision has had any."""
@@ -499,7 +509,7 @@ class FailoverLoop:
             ownership=settled,
             waits=self._pinned.waits | self.revisions.waits | waits,
             leased=frozenset(outcome.leases),
-            lapsed=outcome.lapsed | replaced,
+            lapsed=outcome.lapsed | replaced | self._unsaved_losses(settled),
             standby={str(slot): ownership.current_term(slot) + 1 for slot in standby},
             permits=self.agent.site_decision.permits,
             ended={str(slot): each for slot, each in outcome.ended.items()},
@@ -509,6 +519,12 @@ class FailoverLoop:
             data=data,
             readiness=self._exchange_readiness(data),
         )
+
+    def _unsaved_losses(self, ownership: ReplicaOwnership) -> frozenset[Slot]:
+        """Return the replicas that have moved away, although the agent cannot save that."""
+        if self._unsaved is None:
+            return frozenset()
+        return frozenset(map(Slot, ownership.others.intersection(self.agent.assigned)))
 
     def _other_runs(self) -> dict[str, OtherRuns]:
         assignment = self.agent.ledger.assignment
@@ -542,6 +558,11 @@ class FailoverLoop:
         self.on_desired_change()
 
     @property
+    def failure_timeout(self) -> float:
+        """Return the operator's seconds of silence before a device counts as dead, or 0."""
+        return self._roster.failure_timeout
+
+    @property
     def has_handed_over_all_replicas(self) -> bool:
         """Return whether this device runs no replica that should fail over in its absence."""
         if not self.is_leaving:
@@ -571,11 +592,14 @@ class FailoverLoop:
         ungrouped = {slot for slot, each in movable.items() if not each.co_located}
         refused = agent.refused_takeovers(unpinned, ungrouped)
         is_active = status.scheduling == "active"
-        own_fault = {self.failover.me: agent.facts.trouble}
+        verdict = agent.sickness.verdict
+        verdicts = self._verdicts.verdicts
         return FailoverInput(
             view=view,
             movable=movable,
-            nodes=podman_faults.nodes_with_podman_faults(config.nodes, view, own_fault),
+            nodes=sick_devices.with_troubles(config.nodes, {**verdicts, self.failover.me: verdict}),
+            own_verdict=verdict,
+            verdicts=verdicts,
             listed=config.listed,
             planned=config.planned_owners(self.failover.ownership.owners),
             versions=config.versions,
@@ -586,7 +610,7 @@ class FailoverLoop:
             has_plan=config.has_plan,
             assigned={slot: term for slot, term in offered.items() if slot in movable},
             local={slot: self._local_replica(slot) for slot in (*movable, *removed)},
-            is_local_known=agent.observed.is_complete or bool(agent.facts.trouble),
+            is_local_known=agent.observed.is_complete or bool(verdict.trouble),
             voters=agent.ledger.voters.get(status.site),
             can_take_over=status.is_ready and not status.is_revoked and is_active,
             is_leaving=self.is_leaving or status.scheduling == "drained",
@@ -702,19 +726,23 @@ class FailoverLoop:
     def _save_state(self) -> bool:
         """Save the replica owners and this device's lease votes; return whether that worked.
 
-        If it failed, nothing that depends on them may be done or sent.
+        If it failed, nothing that depends on them may be done or sent (`node.failover.unsaved`).
         """
-        self.store.write_copy_notes(self.failover.voter.copy_notes)
-        is_uninformed = self.failover.voter.is_uninformed(self.clock())
+        voter = self.failover.voter
+        state = self.failover.persistent_state
+        self.store.write_copy_notes(voter.copy_notes)
         try:
-            self.store.write_uninformed(is_uninformed=is_uninformed)
-            self.store.write(self.failover.persistent_state)
-            self._saved_longest_lease = self.failover.voter.longest_lease
-            self.store.write_survey_end(self.failover.voter)
-            self.store.write_lease_votes(dict(self.failover.voter.promises))
+            self.store.write_survey_end(voter)
+            self.store.write_lease_votes(dict(voter.promises))
+            self.store.write_uninformed(is_uninformed=voter.is_uninformed(self.clock()))
+            self.store.write(state)
         except StoreError as error:
             self.agent.emit_event("failed", "store", str(error))
-            if self.failover.voter.revert_lease_length(self._saved_longest_lease, self.clock()):
+            saved = self._saved if self.store.has_lease_votes(voter.promises) else None
+            self._unsaved = unsaved.unsaved_votes(saved or SavedFailoverState(), state)
+            if voter.revert_lease_length(self._saved.longest, self.clock()):
                 self._unsent.clear()
             return False
+        self._saved = state
+        self._unsaved = None
         return True

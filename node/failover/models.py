@@ -11,7 +11,8 @@ from edge.names import Slot
 from edge.placement import NodeView
 from netmesh.view import MeshView
 from node.desired.site_config import MovableReplica
-from node.failover.claims import OwnershipClaim, Side
+from node.device.sickness import HEALTHY, Verdict
+from node.failover.claims import OwnershipClaim, Side, read_claim
 from node.lease.groups import LeaseGroup
 from node.lease.protocol import Lease, LeaseMessage
 
@@ -50,6 +51,9 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
     """Every failover-enabled replica of this site or assigned to this device."""
     nodes: Mapping[str, NodeView]
     """The scheduler's view of the site's devices, including this one, by device ID."""
+    own_verdict: Verdict = HEALTHY
+    verdicts: Mapping[str, Verdict] = field(default_factory=dict)
+    """The verdicts of the neighbours that are not healthy, by device ID."""
     listed: frozenset[str] = frozenset()
     """The unrevoked devices in the site's failover plan, even if their documents are missing."""
     planned: Mapping[Slot, tuple[str, int]] = field(default_factory=dict)
@@ -104,7 +108,7 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
 
     def is_releasing(self, slot: Slot) -> bool:
         """Return whether this device wants a neighbour to take over one of its replicas."""
-        is_given_up = slot in self.offered or slot in self.released
+        is_given_up = slot in self.offered or slot in self.released or self.has_resigned(slot)
         return is_given_up or (self.is_leaving and slot not in self.held)
 
     def local_state(self, slot: Slot) -> LocalReplicaState:
@@ -116,17 +120,35 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
         peer = self.view.peers.get(device)
         return peer.name if peer else device
 
-    def is_unhealthy_with_podman_down(self, me: str, slot: Slot) -> bool:
-        """Return whether a local replica is unhealthy while Podman is not working.
+    def verdict(self, device: str) -> Verdict:
+        """Return whether a neighbour can do its work."""
+        return self.verdicts.get(device, HEALTHY)
 
-        Always False for an at-most-once (``strict``) replica, because an interrupted start may have
-        launched its container.
+    def has_resigned(self, slot: Slot) -> bool:
+        """Return whether this device wants to be treated as dead for one of its replicas.
+
+        A ``strict`` replica is given up only by a sick device. Podman's report of a fault is not
+        enough, because that takeover costs a whole lease.
         """
-        node = self.nodes.get(me)
+        verdict = self.own_verdict
+        local = self.local_state(slot)
+        if verdict.cause:
+            return verdict.gives_up(is_working=local.is_running and local.is_healthy)
         movable = self.movable.get(slot)
-        if node is None or movable is None or movable.is_strict:
+        is_available = movable is not None and not movable.is_strict
+        return is_available and verdict.gives_up(is_working=local.is_healthy)
+
+    def has_peer_resigned(self, device: str, slot: Slot) -> bool:
+        """Return whether a sick neighbour counts as dead for a replica.
+
+        This needs nothing from its event loop, which may be blocked.
+        """
+        verdict = self.verdict(device)
+        if not verdict.cause:
             return False
-        return bool(node.trouble) and not self.local_state(slot).is_healthy
+        claim = read_claim(self.view, device, slot)
+        is_working = claim is not None and claim.state == "running" and claim.is_healthy
+        return verdict.gives_up(is_working=is_working)
 
 
 class FailoverEvent(Struct, frozen=True, kw_only=True):

@@ -77,6 +77,18 @@ class OwnershipTable(Struct):
             dormant={**self.dormant},
         )
 
+    def restore_from(self, before: "OwnershipTable", slots: Iterable[Slot]) -> None:
+        """Give these replicas the owners and terms that they have in an earlier copy."""
+        for slot in slots:
+            self._reset_conflict(slot)
+            del self.owners[slot]
+            if slot in before.owners:
+                self.owners[slot] = before.owners[slot]
+            if slot in before.since:
+                self.since[slot] = before.since[slot]
+            if slot in before.dormant:
+                self.dormant[slot] = before.dormant[slot]
+
     def owners_to_save(self) -> dict[Slot, ReplicaOwner]:
         """Return the owners, and each dormant term as an entry without a device."""
         unowned = {slot: ReplicaOwner(device="", term=term) for slot, term in self.dormant.items()}

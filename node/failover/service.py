@@ -7,6 +7,7 @@ import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
+from math import inf
 from random import Random
 
 from edge import topics
@@ -21,6 +22,7 @@ from netmesh.view import Address
 from node.containers.podman_runtime import PodmanRuntime
 from node.desired.agent import Agent
 from node.desired.wakeup import Wakeup
+from node.device.sickness import LOOP_IDLE_MAX, SICK_KEY
 from node.device.state_files import RunFolder
 from node.failover import restarts
 from node.failover.loop import FailoverLoop
@@ -129,6 +131,29 @@ class FailoverService:
         self.failover_loop.step()
         self.report_due.set()
 
+    def check_sickness(self, now: float) -> None:
+        """Evaluate this device's symptoms, and gossip a new verdict. It runs in the mesh thread."""
+        monitor = self.agent.sickness
+        if monitor.loop_ran_at == inf:  # the failover loop has not begun
+            return
+        if now > monitor.loop_ran_at + LOOP_IDLE_MAX:
+            self._call_in_loop(self._note_loop_runs)
+        if not monitor.evaluate(self.mesh.view, self.failover_loop.failure_timeout, now):
+            return
+        if monitor.gossip:
+            self.mesh.announce(SICK_KEY, monitor.gossip)
+        else:
+            self.mesh.withdraw(SICK_KEY)
+        self._call_in_loop(self._on_verdict_change)
+
+    def _note_loop_runs(self) -> None:
+        self.agent.sickness.loop_ran_at = self.failover_loop.clock()
+
+    def _on_verdict_change(self) -> None:
+        self.agent.apply_verdict()
+        self.report_due.set()
+        self._on_view_change()
+
     async def prepare_restart(self, grace: int) -> None:
         """Announce a restart of up to ``grace`` seconds, and wait until the leases outlast it."""
         loop = self.failover_loop
@@ -213,6 +238,7 @@ class FailoverService:
             on_change=lambda: self._call_in_loop(self._on_view_change),
             on_messages=lambda messages: self._call_in_loop(self._dispatch, messages),
             send_by_broker=lambda peer, data: self._call_in_loop(self._publish, peer, data),
+            on_view=lambda: self.check_sickness(seconds_since_boot()),
             on_error=lambda text: self._call_in_loop(self.agent.emit_event, "failed", "mesh", text),
         )
         return Mesh(

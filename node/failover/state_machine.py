@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 
 from edge.names import Slot
 from edge.placement import Load
+from edge.quorum import quorum_size
 from netmesh.view import NEVER_TIMESTAMP, Peer
 from node.failover import claims, conflicts, takeover_order
 from node.failover.claims import ClaimedReplicaState, OwnershipClaim, Side
@@ -111,6 +112,7 @@ class FailoverStateMachine:
         self._accept_arrivals(inputs, claimed, now)
         self._outbid_dead_owners(inputs)
         conflicts.record_claimed_revisions(self.ownership, claimed)
+        claimed = conflicts.without_resigned(inputs, self.ownership, claimed)
         events = self._apply_claims(inputs, claimed, now)
         self.ownership.restore_dormant_terms()  # if earlier, it would hide the owner's claim
         rankings = self._rankings(inputs, claimed, now)
@@ -295,7 +297,8 @@ class FailoverStateMachine:
     def _is_reclaimed(self, inputs: FailoverInput, slot: Slot, device: str, now: float) -> bool:
         """Return whether a peer has claimed a local at-most-once replica long enough to get it.
 
-        The claim does not count if the peer is drained, or if the hub assigned the replica here.
+        The claim does not count if the peer is drained or has resigned, or if the hub assigned the
+        replica here.
         """
         if not self._claims_ownership(inputs, slot, device):
             self._reclaimed_since.pop(slot, None)
@@ -315,7 +318,7 @@ class FailoverStateMachine:
         return self._claim_of(inputs, slot, device) is not None
 
     def _claims_ownership(self, inputs: FailoverInput, slot: Slot, device: str) -> bool:
-        if is_drained(inputs, device):
+        if is_drained(inputs, device) or inputs.has_peer_resigned(device, slot):
             return False
         claim = self._claim_of(inputs, slot, device)
         is_assigned_here = inputs.assigned.get(slot, 0) >= self.ownership.current_term(slot)
@@ -342,12 +345,15 @@ class FailoverStateMachine:
         placed = {slot: each for slot, each in holders.items() if slot not in orphans}
         loads = takeover_order.loads_by_device(placed, inputs.movable)
         alive = self._candidates(inputs)
+        verdicts = {**inputs.verdicts, self.me: inputs.own_verdict}
+        recovering = {device for device, each in verdicts.items() if each.is_recovering}
         rankings: dict[Slot, TakeoverRanking] = {}
         # Jobs that follow a service come after it.
         for slot in sorted(orphans, key=lambda each: bool(inputs.movable[each].follows)):
             movable = inputs.movable[slot]
             others = alive - {holders[slot]} if self._is_offered(inputs, slot) else alive
             ranking = takeover_order.rank_candidates(movable, others, inputs.nodes, loads, holders)
+            ranking = takeover_order.put_last(ranking, recovering)
             if slot in inputs.copy_holders:
                 ranking = takeover_order.prefer_copies(
                     ranking, inputs.copy_holders[slot], inputs.nodes
@@ -418,6 +424,8 @@ class FailoverStateMachine:
         in_use = {each for slot in running for each in inputs.lease_group(slot).members}
         if not inputs.is_local_known:  # containers may have outlived the previous daemon
             in_use.update(held)
+        if inputs.own_verdict.cause:  # a killed process may still finish a write
+            in_use.update(slot for slot, each in self.leasing.holders.items() if now < each.until)
         wanted: dict[Slot, DesiredLease] = {}
         for slot, group in groups.items():
             if not self._is_handed_over(inputs, slot):
@@ -494,7 +502,19 @@ class FailoverStateMachine:
         is_gone = is_unclaimed or peer.state in {"dead", "leaving"}
         # If a drain moves data, the drained device itself offers its replicas without data.
         is_drained_owner = conflicts.is_drained_without_data(inputs, owner.device, slot)
-        return is_gone or is_drained_owner or self._is_offered(inputs, slot)
+        is_given_up = self._is_offered(inputs, slot) or self._can_relieve(inputs, slot, peer.device)
+        return is_gone or is_drained_owner or is_given_up
+
+    def _can_relieve(self, inputs: FailoverInput, slot: Slot, owner: str) -> bool:
+        """Return whether a replica's owner has resigned, and a successor could get the lease.
+
+        Otherwise the owner of a ``strict`` replica would stop it for nothing.
+        """
+        if not inputs.has_peer_resigned(owner, slot):
+            return False
+        able = {self.me, *(e for e in inputs.view.alive_devices if inputs.verdict(e).can_save)}
+        voters = self.voter.voters
+        return not inputs.movable[slot].is_strict or len(voters & able) >= quorum_size(len(voters))
 
     def _may_run_unleased(self, inputs: FailoverInput, slot: Slot) -> bool:
         """Return whether a replica's owner has yet to announce its change to ``strict``.
@@ -571,9 +591,10 @@ class FailoverStateMachine:
         own_claims: dict[Slot, OwnershipClaim] = {}
         excluded = self.leasing.excluded_replicas()
         for slot in self._owned_slots(inputs):
-            if inputs.is_unhealthy_with_podman_down(self.me, slot):
-                continue  # unclaimed, so the neighbours take it over
             local = inputs.local_state(slot)
+            is_failed = inputs.has_resigned(slot) and not local.is_healthy
+            if is_failed and not inputs.movable[slot].is_strict:
+                continue  # unclaimed, so that neighbours up to release 0.5.0 take it over too
             state: ClaimedReplicaState = "running" if local.is_running else "starting"
             # A retired replica is not ``prepared``, but no neighbour must take it over either.
             if (
@@ -631,8 +652,10 @@ class FailoverStateMachine:
     ) -> list[FailoverEvent]:
         if self._orphans.get(slot) != now:
             return []
-        holder = inputs.peer_name(self.ownership.owner_device_id(slot))
-        text = f"{holder} is down and no device can take over: {self._unschedulable[slot]}"
+        owner = self.ownership.owner_device_id(slot)
+        state = "sick" if inputs.verdict(owner).cause else "down"
+        text = f"{inputs.peer_name(owner)} is {state} and no device can take over"
+        text += f": {self._unschedulable[slot]}"
         return [FailoverEvent(kind="homeless", subject=slot, text=text)]
 
 

@@ -99,13 +99,17 @@ class FailoverStore:
             for slot, (device, term, until, number) in entries.items()
         }
 
+    def has_lease_votes(self, promises: Mapping[str, LeaseVote]) -> bool:
+        """Return whether exactly these lease votes are saved."""
+        return promises == self._promises
+
     def write_lease_votes(self, promises: Mapping[str, LeaseVote]) -> None:
         """Save this device's lease votes; raise `StoreError` if the write fails.
 
         No file is written until there is a vote. A daemon that finds no file at start abstains from
         voting.
         """
-        if promises == self._promises:
+        if self.has_lease_votes(promises):
             return
         entries = {slot: (p.device, p.term, p.until, p.round) for slot, p in promises.items()}
         outlines = {slot: each.outline for slot, each in promises.items() if each.outline}

@@ -9,7 +9,7 @@ over nothing: it is probably the isolated one. With exactly half it waits an ext
 better connected device can go first.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from typing import Literal
 
 from msgspec import Struct
@@ -115,6 +115,12 @@ def rank_candidates(
             eligible.append(device)
     order = sort_failover_candidates(movable.slot, eligible, owners)
     return TakeoverRanking(order=order, reasons=reasons)
+
+
+def put_last(ranking: TakeoverRanking, devices: Container[str]) -> TakeoverRanking:
+    """Move these devices to the end of a takeover order."""
+    order = sorted(ranking.order, key=lambda each: each in devices)
+    return TakeoverRanking(order=tuple(order), reasons=ranking.reasons)
 
 
 def prefer_copies(

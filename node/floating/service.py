@@ -34,7 +34,6 @@ STEP_INTERVAL_MAX = 5.0
 CLIENT_LIST_INTERVAL = 9.0
 """Seconds between listings of conntrack, each of which takes about 10 ms."""
 FORBIDDEN_BY_UNIT = (errno.EPERM, errno.EACCES, errno.EAFNOSUPPORT)
-TUNNEL_PROBLEMS = ("wireguard", "tunnel-traffic")
 
 
 class FloatingAddressService(OptionalService):
@@ -183,14 +182,14 @@ class FloatingAddressService(OptionalService):
             return State.NO_NFTABLES
         if firewalls.blocks_forwarding(self._agent.facts.firewall):
             return State.FIREWALL
-        if problems.intersection(TUNNEL_PROBLEMS):
+        if self._agent.sickness.lacks_tunnels:
             return State.NO_TUNNEL
         return None if self._network.is_loaded else State.STARTING
 
     def _penalty(self, now: float) -> Penalty:
         if self._failover.failover_loop.is_leaving or self._failover.is_rebooting:
             return Penalty.LEAVING
-        if self.crashes.is_looping:
+        if self.crashes.is_looping or self._agent.sickness.verdict.cause:
             return Penalty.LEAVING
         if self._agent.device_status().scheduling == "drained":
             return Penalty.DRAINED

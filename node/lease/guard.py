@@ -26,6 +26,8 @@ LEASE_FOLDER = "leases"
 HEARTBEAT_FILE = "guard"
 LEASE_SUFFIX = ".lease"
 KILL_SUFFIX = ".killed"
+FENCE_PREFIX = "fence="
+"""Begins the name of a lease file for one container. No replica ID contains an equals sign."""
 MAX_LEASE_LINE_BYTES = 4096  # bytes; a path and an ID
 WAIT_TIMEOUT = 3.0
 """Seconds to wait for the lease watchdog to start, and for quorum members to answer."""
@@ -78,21 +80,30 @@ class LeaseGuard:
         """Delete a replica's lease file; call this only after its container is gone."""
         files.remove(self._path(slot))
 
+    def set_fences(self, deadlines: Mapping[str, float]) -> None:
+        """Have exactly these containers killed at their deadlines, by ID; raise `StoreError`."""
+        names = {Slot(FENCE_PREFIX + container): container for container in deadlines}
+        for path in self.folder.glob(f"{FENCE_PREFIX}*{LEASE_SUFFIX}"):
+            if _slot(path) not in names:
+                files.remove(path)
+        for name, container in names.items():  # without a PID file, the guard searches
+            self.write(name, deadlines[container], Path(os.devnull), container)
+
     def read_all(self) -> Mapping[Slot, LeaseFileContent]:
         """Read all valid lease files, for a daemon that has restarted."""
         paths = sorted(self.folder.glob(f"*{LEASE_SUFFIX}"))
-        read = {_slot(path): _read(path) for path in paths}
+        read = {_slot(each): _read(each) for each in paths if not each.match(f"{FENCE_PREFIX}*")}
         return {slot: lease for slot, lease in read.items() if lease is not None}
 
     def take_kills(self) -> list[Slot]:
-        """Return the replicas whose container the watchdog has killed since the last call."""
+        """Return the replicas that the watchdog has killed for their lease since the last call."""
         killed = []
         with suppress(OSError):  # the folder is created with the first lease
             for name in sorted(os.listdir(self.folder)):  # noqa: PTH208 - cheaper, and called often
                 if name.endswith(KILL_SUFFIX):
                     (self.folder / name).unlink()
                     killed.append(_slot(Path(name)))
-        return killed
+        return [each for each in killed if not each.startswith(FENCE_PREFIX)]
 
     def is_guarded(self, now: float) -> bool:
         """Return whether the lease watchdog (guard) is running and has a recent heartbeat."""

@@ -8,19 +8,21 @@ from msgspec import Struct, field
 
 from edge.documents import SiteNetwork
 from edge.model.status import WIFI_PROBLEM
+from edge.sickness import Cause
 from edge.util import files
 from netmesh import netlink
 from node.containers import written_files
 from node.containers.network.veth_manager import VethManager
 from node.containers.replica import Container
 from node.desired.agent import Agent
+from node.device.sickness import TUNNELS_KEY
 from node.network import fallback, link_checks, link_monitor, wireguard
 from node.network.link_checks import RelayBudget
 from node.network.overlay import OverlayMesh, OverlayNetwork
 
 CHECK_INTERVAL = 10.0
-TUNNEL_PROBE_INTERVAL = 60.0
-"""Seconds between probes while a tunnel answers."""
+TUNNEL_PROBE_INTERVAL = 15.0
+"""The least seconds between probes while a tunnel answers, so every second check has one."""
 TUNNEL_FAILURES_MIN = 3
 """Failed checks in a row that make a problem. A restarted peer needs up to 15 s for a handshake."""
 INDIRECT_PERIOD_MIN = 25.0
@@ -47,6 +49,7 @@ class NetworkMonitor(Struct, kw_only=True):
     """Container ID → how to recreate it if it is kept for its data, or else ""."""
     _probe_at: float = 0.0
     _tunnel_failures: int = 0
+    _has_tunnels: bool = False
     _indirect_since: dict[str, float] = field(default_factory=dict)
 
     async def run(self) -> None:
@@ -157,14 +160,21 @@ class NetworkMonitor(Struct, kw_only=True):
         )
 
     async def _check_tunnels(self) -> None:
+        began_at = self.clock()
         source, targets = self.overlay.probe_addresses()
+        has_answer = False
         for target in targets:
-            if await wireguard.probe(source, target):
-                self._probe_at = self.clock() + TUNNEL_PROBE_INTERVAL
-                self._tunnel_failures = 0
+            if has_answer := await wireguard.probe(source, target):
+                self._probe_at = began_at + TUNNEL_PROBE_INTERVAL
                 break
+        self._announce_tunnels(has_answer=has_answer)
+        self._tunnel_failures = self._tunnel_failures + 1 if targets and not has_answer else 0
+        if self._tunnel_failures or any(
+            e.kind == "wireguard" for e in self.agent.problems.current()
+        ):
+            self.agent.sickness.note(Cause.TUNNELS, began_at)
         else:
-            self._tunnel_failures = self._tunnel_failures + 1 if targets else 0
+            self.agent.sickness.clear(Cause.TUNNELS)
         if self._tunnel_failures < TUNNEL_FAILURES_MIN:
             self.agent.problems.resolve("tunnel-traffic")
             return
@@ -173,6 +183,14 @@ class NetworkMonitor(Struct, kw_only=True):
             "its neighbours are online, but do not answer through the WireGuard tunnels",
             f"allow UDP port {self.overlay.tunnel_port} between the devices of the site",
         )
+
+    def _announce_tunnels(self, *, has_answer: bool) -> None:
+        """Gossip whether the tunnels work, so that a neighbour can tell that its own do not."""
+        if has_answer and not self._has_tunnels:
+            self.mesh.announce(TUNNELS_KEY, b"1")
+        elif self._has_tunnels and not has_answer:
+            self.mesh.withdraw(TUNNELS_KEY)
+        self._has_tunnels = has_answer
 
 
 def _is_zero(sysctl: str) -> bool:

@@ -21,6 +21,7 @@ from edge.trust import Ledger, authority
 from netmesh.gossip import DEFERRED_KEY_PREFIX
 from netmesh.view import MeshView
 from node.containers.network import veth
+from node.device.sickness import TUNNELS_KEY, read_verdict
 
 ENDPOINT_GOSSIP_PREFIX = DEFERRED_KEY_PREFIX
 """Prefix of the gossip key under which a replica's container addresses are announced.
@@ -83,7 +84,7 @@ class RemoteReplica(Struct, frozen=True, kw_only=True):
     is_offline: bool = False
     """Whether the replica's device is silent, though the replica has not moved."""
     last_resort: str = ""
-    """An offline replica's address, for new connections that have no other backend."""
+    """The address on an offline or sick device, for new connections without another backend."""
 
     @property
     def addresses(self) -> tuple[str, ...]:
@@ -181,7 +182,7 @@ def tunnel_peers(
 def tunnel_probe_targets(numbers: Mapping[str, int], view: MeshView) -> tuple[str, ...]:
     """Return the overlay addresses of a few online peers, or none if no peer has to answer.
 
-    A peer is certain to have a tunnel only if it announces a replica.
+    A peer is certain to have a tunnel only if it announces a replica, or that its tunnels work.
     """
     direct = (
         e for e in view.peers.values() if e.state == "alive" and e.address and not e.is_indirect
@@ -190,7 +191,8 @@ def tunnel_probe_targets(numbers: Mapping[str, int], view: MeshView) -> tuple[st
     serving = [
         device
         for device in online
-        if any(key.startswith(PROCESS_GOSSIP_PREFIX) for key in view.gossip.get(device, {}))
+        if view.gossip_body(device, TUNNELS_KEY)
+        or any(key.startswith(PROCESS_GOSSIP_PREFIX) for key in view.gossip.get(device, {}))
     ]
     if not serving:
         return ()
@@ -204,13 +206,15 @@ def remote_replicas(
     """Return the replicas that other devices have announced by gossip.
 
     If a replica has moved to another device, the old copy finishes its connections but gets no new
-    ones. The replicas of a silent device are kept for a while, unless they have moved.
+    ones. The replicas of a silent device are kept for a while, unless they have moved. Those of a
+    sick device get new connections only if their service has no other replica.
     """
     replicas = []
     for device, entries in sorted(view.gossip.items()):
         peer = view.peers.get(device)
         if device not in numbers or peer is None:
             continue
+        has_resigned = read_verdict(view, device).gives_up(is_working=True)
         for key, body in sorted(entries.items()):
             slot = key.removeprefix(ENDPOINT_GOSSIP_PREFIX)
             if slot == key or not SLOT.fullmatch(slot):
@@ -218,11 +222,21 @@ def remote_replicas(
             owns = owner(slot) == device
             replica = _decode_replica(numbers[device], slot, body, owns)
             if replica and peer.is_reachable:
-                replicas.append(replica)
+                replicas.append(_mark_last_resort(replica) if has_resigned else replica)
             elif replica and owns and view.at - peer.since < OFFLINE_GRACE_PERIOD:
                 is_recent = peer.state != "leaving" and view.at - peer.since < LAST_RESORT_PERIOD
                 replicas.append(_mark_offline(replica, is_last_resort=is_recent))
     return tuple(replicas)
+
+
+def _mark_last_resort(replica: RemoteReplica) -> RemoteReplica:
+    return replace(
+        replica,
+        address="",
+        draining=replica.addresses,
+        unready=replica.address or replica.unready,
+        last_resort=replica.address,
+    )
 
 
 def _mark_offline(replica: RemoteReplica, *, is_last_resort: bool) -> RemoteReplica:

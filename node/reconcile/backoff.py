@@ -91,8 +91,12 @@ class RestartRecord(Struct, frozen=True, kw_only=True):
 
 def is_container_broken(record: RestartRecord) -> bool:
     """Return whether starts keep failing for a reason that a new container might not have."""
-    is_disk_full = any(each in record.problem.lower() for each in DISK_FULL_ERRORS)
-    return record.failed_actions >= RECREATE_AFTER_FAILURES and not is_disk_full
+    return record.failed_actions >= RECREATE_AFTER_FAILURES and not is_disk_full(record.problem)
+
+
+def is_disk_full(error: str) -> bool:
+    """Return whether an error of Podman's is due to a full disk."""
+    return any(each in error.lower() for each in DISK_FULL_ERRORS)
 
 
 def backoff_delay(failures: int) -> float:

@@ -12,10 +12,12 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from edge import conditions
+from edge.disk_space import DISK_FULL_PROBLEM
 from edge.documents import Deployment
 from edge.errors import StoreError, TemporaryError
 from edge.model import ReplicaStatus
 from edge.rollout import order
+from edge.sickness import Cause
 from node.containers.actions import Action, ProvideSecrets, Start
 from node.containers.container_spec import HostSettings
 from node.containers.replica import Replica, RuntimeSnapshot
@@ -25,12 +27,14 @@ from node.desired.decide import FailoverDecision, HeldUpdate
 from node.desired.observed import ObservedState
 from node.device.state_files import StateFile
 from node.reconcile import (
+    backoff,
     health,
     holds,
     job_step,
     outcome,
     planner,
     shared_networks,
+    stale_listing,
     storage_limits,
     unverified,
     volume_writers,
@@ -41,6 +45,7 @@ from node.reconcile.inflight import InFlightActions
 from node.reconcile.planner import ActionChain, PlannerInput, ReconcilePlan, RestartHistory
 from node.reconcile.probe_tracker import ProbeTracker
 from node.reconcile.secret_rotator import SecretRotator
+from node.reconcile.stale_listing import PidFinder
 from node.reconcile.unverified import Verification
 from node.reconcile.volume_writers import VolumeWriters
 from node.rollout.bake_time import HealthSample
@@ -95,6 +100,8 @@ class ReconcilerCore(Struct, kw_only=True):
     statuses: tuple[ReplicaStatus, ...] = ()
     history: RestartHistory = field(default_factory=dict)
     in_flight: InFlightActions = field(default_factory=InFlightActions)
+    _listed: ObservedState = field(default_factory=ObservedState)
+    """The observed state of the last pass, without the corrections made since."""
     _readiness: Readiness = field(default_factory=dict)
     _hours_at: float = float("inf")
     """The next time at which a replica's active hours start or end."""
@@ -123,12 +130,37 @@ class ReconcilerCore(Struct, kw_only=True):
         Containers whose revision is missing on disk are left out, so that nothing touches them.
         """
         agent = self.agent
+        agent.sickness.clear(Cause.PODMAN)
         frozen = agent.replicas_missing_revision()
         lost = agent.rollouts.old_replicas_missing_revision(agent.assigned, agent.revisions)
         known = (each for each in snapshot.containers if each.slot not in frozen)
         managed = (each for each in known if (each.slot, each.version) not in lost)
         self.snapshot = replace(snapshot, containers=tuple(managed))
         self.in_flight.end_container_listing(finished)
+
+    def begin_listing(self, now: float) -> AbstractSet[str]:
+        """Note that Podman owes a listing; return the ``finished`` chains for `record_listing`."""
+        self.agent.sickness.note(Cause.PODMAN, now)
+        return self.in_flight.begin_container_listing()
+
+    def record_listing_error(self, error: str, now: float) -> None:
+        """Log why a listing has failed. A full disk is no sickness: `node.disk` repairs that."""
+        self.agent.emit_event("failed", "podman", error)
+        has_full_disk = any(e.kind == DISK_FULL_PROBLEM for e in self.agent.problems.current())
+        if has_full_disk or backoff.is_disk_full(error):
+            self.agent.sickness.clear(Cause.PODMAN)
+        else:
+            self.agent.sickness.note(Cause.PODMAN, now, error)
+
+    def observe_without_podman(self, find_pid: PidFinder) -> bool:
+        """Update the observed state while a listing is overdue; return whether it has changed."""
+        observed = stale_listing.correct(self._listed, find_pid, self.probes.unhealthy_reasons())
+        if not observed.is_complete or observed == self.agent.observed:
+            return False
+        self.agent.observed = observed
+        self.statuses = observed.statuses
+        self.request_report()
+        return True
 
     def reconcile_pass(
         self, desired: DesiredReplicas, measured: PlannerInput, now: float
@@ -394,7 +426,7 @@ class ReconcilerCore(Struct, kw_only=True):
                 self.request_replan()  # a replica that others need may be healthy now
 
     def _publish_observed(self, plan: ReconcilePlan) -> None:
-        self.agent.observed = ObservedState(
+        self.agent.observed = self._listed = ObservedState(
             containers=self.snapshot.containers,
             images=self.snapshot.images,
             busy=self.in_flight.unsettled_replicas,

@@ -37,5 +37,7 @@ class HealthChecker(Struct, kw_only=True):
             await asyncio.sleep(max(0.0, probe.state.next_at - self.clock()))
             began_at = self.clock()
             problem = await self.prober.probe(probe.container, probe.replica.workload, policy)
+            if problem and probe.check.command and probe.state.verdict == "healthy":
+                self.wakeup.request_container_refresh()  # shows whether Podman is at fault
             if self.probes.record_result(probe, problem, began_at, self.clock()):
                 self.wakeup.request_replan()

@@ -61,6 +61,8 @@ PreStopHook = Callable[[str], Awaitable[None]]
 DiagnoseCallback = Callable[[Replica], Awaitable[object]]
 PODMAN_RETRY_INTERVAL = 2.0
 """Seconds between retries while Podman is unreachable."""
+LISTING_OVERDUE_AFTER = 5.0
+"""Seconds after which the kernel is asked about the containers, while Podman does not answer."""
 FAILURE_LOG_READ_TIMEOUT = 3.0
 """Seconds to wait for a failed revision's log before rolling back without it."""
 
@@ -141,9 +143,10 @@ class Reconciler(Struct, kw_only=True):
         core = self.core
         desired = core.desired_replicas(self.clock())
         try:
-            await self._observe((*desired.blue, *desired.current, *desired.standbys))
+            await self._observe(group, (*desired.blue, *desired.current, *desired.standbys))
         except EdgeError as error:
-            self.agent.emit_event("failed", "podman", str(error))
+            core.record_listing_error(str(error), self.clock())
+            self._observe_without_podman()
             self.observation_failed.set()
             return self.clock() + PODMAN_RETRY_INTERVAL
         now = self.clock()
@@ -274,20 +277,33 @@ class Reconciler(Struct, kw_only=True):
                     return failures.sanitized_log_tail(log)
         return ""
 
-    async def _observe(self, replicas: Sequence[Replica]) -> None:
+    async def _observe(self, group: TaskGroup, replicas: Sequence[Replica]) -> None:
         if not self.wakeup.needs_observation:
             return
         self.wakeup.needs_observation = False  # later events request a new observation
-        finished = self.core.in_flight.begin_container_listing()
+        finished = self.core.begin_listing(self.clock())
         users = (*replicas, *backup_helpers(replicas))
         images = {key for e in users for key in required_pulls(e, self.host.architecture)}
+        watcher = group.create_task(self._observe_while_podman_hangs())
         try:
             snapshot = await self.runtime.list_containers_and_images(images)
         except EdgeError:
             self.wakeup.needs_observation = True
             raise
+        finally:
+            watcher.cancel()
         self.core.record_listing(snapshot, finished)
         self.exit_watcher.set_watched_pids({e.pid for e in snapshot.containers if e.is_running})
+
+    async def _observe_while_podman_hangs(self) -> None:
+        while True:
+            await asyncio.sleep(LISTING_OVERDUE_AFTER)
+            self._observe_without_podman()
+
+    def _observe_without_podman(self) -> None:
+        if self.core.observe_without_podman(_find_pid):
+            self.wakeup.site.set()
+            self.wakeup.traffic.set()
 
     def _measure(self) -> PlannerInput:
         return PlannerInput(
@@ -391,3 +407,12 @@ class Reconciler(Struct, kw_only=True):
             text = "killed an orphaned container that Podman no longer lists"
             self.agent.emit_event("orphan", orphan.name, text)
             processes.kill_orphaned_container(orphan)
+
+
+def _find_pid(container: Container) -> int:
+    """Return the PID of a container's process without asking Podman, or 0 if it has none."""
+    if processes.is_alive(container.pid, container.id):
+        return container.pid
+    conmons = processes.find_conmons(container.name)
+    own = (each for each in conmons if each.session == each.container == container.id)
+    return max(map(processes.monitored_pid, own), default=0)

@@ -6,6 +6,7 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from edge.model import Health
+from edge.sickness import Cause
 from node.containers import container_spec
 from node.containers.container_spec import HostSettings
 from node.containers.replica import Container, HealthVerdict, Replica
@@ -72,6 +73,10 @@ class ProbeTracker(Struct):
         slot = probe.container.slot
         if problem and self.agent.paused_until.get(slot, -1.0) >= began_at:
             probe.state = replace(before, next_at=now + PAUSE_RETRY_DELAY)
+            return False
+        lacks_podman = self.agent.sickness.has_symptom(Cause.PODMAN, since=began_at)
+        if problem and probe.check.command and lacks_podman:  # the command has not run
+            probe.state = replace(before, next_at=now + probe.check.every)
             return False
         probe.state = health.record_result(before, probe.check, now, problem)
         has_changed = probe.state.verdict != before.verdict

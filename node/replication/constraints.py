@@ -191,7 +191,7 @@ def limit_failover(
                 stuck.update(slots)
         elif not is_owner and inputs.settings:
             notice = reporting.build_notice(machine, inputs)
-            takeover_at = machine.original.takeover_at(inputs)
+            takeover_at = machine.original.takeover_at(inputs) - _lease_wait(inputs, failover)
             order = takeover.takeover_candidates(inputs, notice, takeover_at)
             if order is None:
                 held.update(slots)
@@ -207,6 +207,17 @@ def limit_failover(
         sides=sides,
     )
     return limited, frozenset(stuck)
+
+
+def _lease_wait(inputs: UnitInput, failover: FailoverInput) -> float:
+    """Return the seconds that the lease of a sick owner lasts after a neighbour claims it.
+
+    A dead owner's lease expires during ``failover_after``, so this one should too.
+    """
+    replicas = (failover.movable.get(Slot(each)) for each in inputs.unit.slots)
+    strict = [each for each in replicas if each and each.is_strict]
+    resigned = (each for each in strict if failover.has_peer_resigned(inputs.owner, each.slot))
+    return max((each.workload.lease for each in resigned), default=0.0)
 
 
 def _partly_taken(inputs: UnitInput) -> list[Slot]:

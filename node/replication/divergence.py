@@ -15,6 +15,7 @@ from math import ceil
 from msgspec import Struct
 from msgspec.structs import replace
 
+from edge.model.replication import Replicate
 from node.containers.set_aside import Tail
 from node.lease.copy_notes import CopyList
 from node.replication.inputs import PeerData, RecordChange, UnitInput
@@ -51,6 +52,16 @@ class ForkDetector(Struct):
         if (settings := inputs.settings) is None:
             self.wake_at = None
             return record.with_divergence(is_fork=True) if inputs.local.is_running else record
+        has_successor = inputs.verdict.is_or_was_sick and inputs.primary is not None
+        if inputs.is_store_failing or has_successor:
+            # Such replicas cannot write, or have lost their clients to the successor.
+            self._running_at = self.wake_at = None
+            return record
+        return self._observe_writes(inputs, record, schedule, settings)
+
+    def _observe_writes(
+        self, inputs: UnitInput, record: UnitRecord, schedule: StandbySchedule, settings: Replicate
+    ) -> UnitRecord:
         now = inputs.now
         synced_at = schedule.newest_sync_at(record.standbys)
         if self._running_at is not None:

@@ -8,6 +8,7 @@ from edge.conditions import Promotion
 from edge.model import Condition, Failover, Workload
 from edge.model.backup_status import RestorePermit
 from edge.model.replication import MoveState, Replicate
+from node.device.sickness import HEALTHY, Verdict
 from node.failover.claims import Side
 from node.lease.copy_notes import CopyList
 from node.replication.models import Snapshot, Unit
@@ -22,10 +23,10 @@ class PeerData(Struct, frozen=True, kw_only=True):
     device: str
     notice: Notice
     is_present: bool
-    """Whether the neighbour can be reached, and is able to run containers."""
+    """Whether the neighbour can be reached, and has not resigned (`Verdict.gives_up`)."""
     details: NoticeDetails = NoticeDetails()
     tolerated_for: float = 0.0
-    """The seconds for which the neighbour was already lost, but not yet declared dead."""
+    """The seconds for which the neighbour was already lost, but not yet declared dead or sick."""
     side: Side = Side.UNKNOWN
     """The neighbour's side of a network split, from its claim to the replicas if it has one."""
     has_lost: bool = False
@@ -171,6 +172,10 @@ class UnitInput(Struct, frozen=True, kw_only=True):
     refusals: Mapping[str, str] = {}
     """Device ID → why it may not get the data."""
     own_refusal: str = ""
+    verdict: Verdict = HEALTHY
+    """Whether this device is sick."""
+    is_store_failing: bool = False
+    """Whether the disk with the volumes has errors. What is read from it may then be incomplete."""
     reachable: frozenset[str] = frozenset()
     in_contact: frozenset[str] = frozenset()
     """The neighbours that have been reachable long enough for their notices to be current."""

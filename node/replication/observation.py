@@ -17,6 +17,7 @@ from netmesh.view import Peer
 from node.containers.stored_volumes import StoredVolume
 from node.desired.agent import Agent
 from node.desired.site_config import MovableReplica
+from node.device.sickness import SICK_AFTER
 from node.failover import takeover_order
 from node.failover.claims import Side, read_claim
 from node.failover.models import FailoverInput
@@ -63,7 +64,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         ledger = self.agent.ledger
         view = self.failover.view
         unit = spec.unit
-        refusals = {e: admission.receiver_refusal(ledger, spec, e) for e in view.peers}
+        refusals = {device: self._refusal(spec, device) for device in view.peers}
         allowed = (device for device, why in refusals.items() if not why)
         reachable = frozenset(e for e, peer in view.peers.items() if _is_reachable(peer, self.now))
         anchor = self.failover.movable.get(Slot(spec.anchors[0]))
@@ -92,6 +93,8 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             receivers=tuple(sorted(allowed, key=lambda each: rendezvous_hash(unit.id, each))),
             refusals={device: why for device, why in refusals.items() if why},
             own_refusal=admission.receiver_refusal(ledger, spec, ledger.me),
+            verdict=self.failover.own_verdict,
+            is_store_failing=self.agent.sickness.is_store_failing,
             reachable=reachable,
             in_contact=self._in_contact(reachable, GOSSIP_PROPAGATION_DELAY),
             heard=self._in_contact(reachable, NOTICE_TIMEOUT),
@@ -115,6 +118,12 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             local_interval=self._local_interval(spec),
             backup=self._backup(spec),
         )
+
+    def _refusal(self, spec: UnitSpec, device: str) -> str:
+        """Return why a neighbour must not get a unit's data, or ""."""
+        verdict = self.failover.verdict(device)
+        sickness = f"is sick ({verdict.trouble})" if verdict.cause else ""
+        return admission.receiver_refusal(self.agent.ledger, spec, device) or sickness
 
     def _backup(self, spec: UnitSpec) -> BackupInput:
         if not (slot := spec.backup_slot):
@@ -192,18 +201,20 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
     ) -> PeerData:
         device = announcement.device
         notice = announcement.notice
-        node = self.failover.nodes.get(device)
-        is_broken = node is not None and bool(node.trouble) and not notice.is_running
-        is_present = device in reachable and not is_broken
-        claim = read_claim(self.failover.view, device, spec.anchors[0])
+        slot = Slot(spec.anchors[0])
+        verdict = self.failover.verdict(device)
+        has_failed = slot in self.failover.movable and self.failover.has_peer_resigned(device, slot)
+        has_resigned = verdict.gives_up(is_working=notice.is_running and not has_failed)
+        claim = read_claim(self.failover.view, device, slot)
         peer = self.failover.view.peers[device]
-        _, kept_at = self.rules.ownership.raised.get(Slot(spec.anchors[0]), (0, peer.lost_at))
+        _, kept_at = self.rules.ownership.raised.get(slot, (0, peer.lost_at))
+        sick_for = max(SICK_AFTER, peer.failure_timeout) if has_resigned and verdict.cause else 0.0
         return PeerData(
             device=device,
             notice=notice,
-            is_present=is_present,
+            is_present=device in reachable and not has_resigned,
             details=announcement.details,
-            tolerated_for=peer.tolerated_for,
+            tolerated_for=max(peer.tolerated_for, sick_for),
             side=(claim.side if claim else Side.UNKNOWN) or notice.side,
             has_lost=kept_at > peer.lost_at,
         )

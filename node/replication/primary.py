@@ -3,6 +3,7 @@
 - Of two originals, the one that is not running and has the lower generation is kept as diverged.
   The failover rules decide which one keeps running, and that one raises its generation.
 - An original that is outdated, restored or emptied neither starts nor syncs (`startup`).
+- A device that is or was sick stops for a successor, and sends nothing from a disk with errors.
 - After a boot, a sync may replace a copy only if the standby keeps a restore point.
 - The original follows its replicas: it moves to a neighbour that they are assigned to.
 - The target of a move sends the data back if replicas that were healthy do not become so there.
@@ -193,6 +194,8 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
 
     def is_wanted(self, order: SendOrder, inputs: UnitInput) -> bool:
         """Return whether a sync in progress should go on."""
+        if inputs.is_store_failing:
+            return False
         if order.local:
             is_delaying_point = is_update_waiting(inputs) and not inputs.keeps_points
             if is_delaying_point or (inputs.record and self._goal(inputs, inputs.record)):
@@ -277,6 +280,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         device = sides.superseding_device(
             inputs, self.side(inputs), record.lineage.generation, is_boot=is_boot
         )
+        device = device or _successor_after_sickness(inputs, record)
         if device and inputs.local.is_running:
             self.outcome.forget()
             return UnitDecision(stop=f"{inputs.name(device)} has newer data")
@@ -376,6 +380,8 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
             move.problem = inputs.request.blocker
         elif cause == "return" and move.goal.target in inputs.leaving_data:
             move.problem = f"{inputs.name(move.goal.target)}: is drained with --leave-data"
+        elif inputs.is_store_failing:
+            move.problem = f"{inputs.name(inputs.me)}: its disk has errors"
         elif not (inputs.is_busy or move.problem or move.snapshot):
             mode = move.step(inputs, _targets(inputs, record, move.goal))
         if mode and cause != "request" and _lacks_points(inputs, record, move.target):
@@ -440,6 +446,8 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         self, inputs: UnitInput, record: UnitRecord, settings: Replicate, plan: LocalCopyPlan
     ) -> tuple[SendOrder | None, float | None]:
         """Return the sync that is due, or else the time of the next one."""
+        if inputs.is_store_failing:
+            return None, None
         can_sync = not (inputs.is_busy or record.peer)
         if plan.sync_at <= inputs.now and can_sync:
             return self._sync_locally(inputs, record, plan), None
@@ -573,6 +581,19 @@ def _is_outranked(inputs: UnitInput, record: UnitRecord) -> bool:
     if is_held and rival.notice.is_running and not inputs.local.is_running:
         return True
     return rival.notice.rank[:2] > (lineage.generation, lineage.epoch)
+
+
+def _successor_after_sickness(inputs: UnitInput, record: UnitRecord) -> str:
+    """Return the neighbour that has taken over while this device was sick, or "".
+
+    A device that has recovered keeps its data if nothing has run on the successor's yet.
+    """
+    rival = inputs.primary
+    verdict = inputs.verdict
+    if rival is None or not _is_outranked(inputs, record):
+        return ""
+    has_lost = verdict.cause or (verdict.is_recovering and rival.notice.is_running)
+    return rival.device if has_lost else ""
 
 
 def _replaced_part(inputs: UnitInput, unit: Unit) -> Unit:

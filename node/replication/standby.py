@@ -338,6 +338,8 @@ def _may_take_over(inputs: UnitInput, record: UnitRecord, copy: Snapshot) -> boo
     is_wanted = inputs.local.is_assigned or inputs.waiting_device
     if not is_wanted or inputs.failover == "none" or record.has_moved or inputs.is_isolated:
         return False
+    if inputs.verdict.cause:  # the neighbours do not wait for a sick device's copy
+        return False
     is_sender_back = record.peer in inputs.reachable - inputs.heard
     if inputs.lacks_lease or (is_sender_back and inputs.notice_of(record.peer) is None):
         return False

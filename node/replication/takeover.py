@@ -54,7 +54,8 @@ def with_receivers(
     The best holder then promotes its copy, and moves it to the device that has taken the replicas.
     """
     is_schedulable = any(nodes[each].scheduling == "active" for each in holders if each in nodes)
-    if not holders or is_schedulable or inputs.owner in inputs.reachable:
+    has_resigned = any(e.device == inputs.owner and not e.is_present for e in inputs.peers)
+    if not holders or is_schedulable or (inputs.owner in inputs.reachable and not has_resigned):
         return holders
     receivers = {*inputs.receivers} if inputs.own_refusal else {*inputs.receivers, inputs.me}
     return (*holders, *sorted(receivers.difference(holders)))

@@ -39,7 +39,7 @@ def test_shows_replicas_and_refusals():
 
 def test_shows_a_podman_problem():
     text = status.format_status({**STATUS, "trouble": "there is no program iptables"})
-    assert "podman  there is no program iptables" in text
+    assert "there is no program iptables" in text
 
 
 def test_shows_a_blocking_firewall_with_the_fix():

@@ -1,1 +1,1 @@
-"""Failover reporting: events, neighbour status for the hub, and Podman faults."""
+"""Failover reporting: events, and the neighbours' status for the hub."""

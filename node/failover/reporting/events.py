@@ -44,6 +44,8 @@ def _takeover_cause(inputs: FailoverInput, slot: Slot, device: str) -> str:
     claim = claims.read_claim(inputs.view, device, slot)
     if peer.state == "alive" and claim and claim.is_offered:
         return f"{peer.name} handed it over"
+    if peer.state == "alive" and inputs.verdict(device).cause:
+        return f"{peer.name} is sick: {inputs.verdict(device).trouble}"
     if peer.state == "alive":
         return f"{peer.name} {'is drained' if is_drained(inputs, device) else 'does not claim it'}"
     why = f" ({peer.reason})" if peer.reason else ""

@@ -14,6 +14,7 @@ from edge.model import Detour, Neighbour
 from edge.names import Slot
 from edge.sealing import to_text
 from netmesh.view import NEVER_TIMESTAMP, MeshView, Peer
+from node.device.sickness import read_verdict
 from node.failover import claims
 from node.failover.models import FailoverOutcome
 from node.failover.owners import ReplicaOwner
@@ -40,6 +41,7 @@ def build_neighbour_report(view: MeshView, awaited: Container[str] = ()) -> tupl
             beat=to_text(each.heartbeat) if each.heartbeat and not each.has_hub else "",
             path=_detour(each),
             is_awaited=each.device in awaited,
+            sickness=read_verdict(view, each.device).cause if each.is_reachable else "",
         )
         for each in sorted(peers, key=lambda each: each.device)
     )

@@ -5,7 +5,6 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-import msgspec
 import pytest
 
 from edge import envelope
@@ -14,11 +13,11 @@ from edge.names import Slot
 from netmesh.view import MeshView, Peer, SiteMemberList
 from node.desired.decide import FailoverDecision
 from node.desired.observed import ObservedState
+from node.device.sickness import TROUBLE_KEY
 from node.device.state_files import RunFolder
 from node.failover import claims
 from node.failover.loop import FailoverLoop
 from node.failover.owners import ReplicaOwner
-from node.failover.reporting import podman_faults
 from node.failover.state_store import STATE_FILE, FailoverStore
 from node.lease import protocol
 from node.lease.guard import LeaseGuard
@@ -141,13 +140,12 @@ def test_claim_is_announced_once(start: Start) -> None:
 
 def test_podman_fault_is_gossiped_until_it_is_fixed(start: Start) -> None:
     site = start()
-    healthy = site.agent.facts
     announced = {}
     for each in ("no podman", ""):
-        site.agent.facts = msgspec.structs.replace(healthy, trouble=each)
+        site.agent.sickness.podman_problem = each
         site.step()
         assert isinstance(site.mesh, FakeMesh)
-        announced[each] = site.mesh.announced.get(podman_faults.GOSSIP_KEY)
+        announced[each] = site.mesh.announced.get(TROUBLE_KEY)
     assert announced == {"no podman": b"no podman", "": None}
 
 

@@ -150,7 +150,7 @@ def test_request_is_answered_in_the_next_step(start: Start) -> None:
     assert budget_messages.decode_message(body) == BudgetReply("web", 7, 1, 1, 1)
 
 
-def test_inbox_is_bounded_while_the_disk_fails(
+def test_requests_are_answered_while_the_disk_fails(
     start: Start, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     site = device(start)
@@ -167,7 +167,7 @@ def test_inbox_is_bounded_while_the_disk_fails(
             site.step()
     site.step()
     answers = [budget_messages.decode_message(body) for _, body in mesh(site).sent]
-    assert len(answers) == MAX_INBOX_SIZE
+    assert len(answers) == 3 * MAX_INBOX_SIZE
     assert answers[-1] == BudgetReply("web", 7, 3 * MAX_INBOX_SIZE, 1, 0)
 
 

@@ -1,7 +1,6 @@
 """A device with a broken Podman gossips that, and takes over nothing."""
 
 from collections.abc import Iterable, Mapping
-from types import SimpleNamespace
 
 import pytest
 from hypothesis import given
@@ -12,11 +11,11 @@ from edge.names import NodeName, SiteName, Slot
 from edge.placement import NodeView
 from netmesh.view import MeshView, Peer
 from node.desired.site_config import MovableReplica
-from node.failover import claims
+from node.device import sickness
+from node.device.sickness import Verdict
+from node.failover import claims, sick_devices
 from node.failover.models import FailoverInput, FailoverOutcome, LocalReplicaState
-from node.failover.reporting import podman_faults
 from node.failover.state_machine import FailoverStateMachine
-from node.failover.update_permits import GossipPublisher
 from node.lease.protocol import Voter
 from tests.support import builders
 
@@ -54,7 +53,7 @@ def simulate(
     machines = {
         each: FailoverStateMachine(me=each, started_at=0.0, voter=Voter(me=each)) for each in IDS
     }
-    faults = {each: {podman_faults.GOSSIP_KEY: podman_faults.encode(FAULT)} for each in unhealthy}
+    faults = {each: {sickness.TROUBLE_KEY: sickness.encode_trouble(FAULT)} for each in unhealthy}
     outcomes = {each: FailoverOutcome() for each in IDS}
     for tick in range(25 if holder == LOST else 60):
         now = 100.0 + tick / (5 if holder == LOST else 2)
@@ -65,14 +64,15 @@ def simulate(
         }
         for me, machine in machines.items():
             seen = view(me, {each: gossip[each] for each in IDS if each != me})
-            own = {me: FAULT if me in faults else ""}
+            own = Verdict(trouble=FAULT if me in faults else "")
+            verdicts = {} if me in old else {e: sickness.read_verdict(seen, e) for e in seen.peers}
             runs = SLOT in outcomes[me].owned and me not in faults
             inputs = FailoverInput(
                 view=seen,
                 movable={SLOT: movable},
-                nodes=NODES
-                if me in old
-                else podman_faults.nodes_with_podman_faults(NODES, seen, own),
+                nodes=sick_devices.with_troubles(NODES, {**verdicts, me: own}),
+                own_verdict=own,
+                verdicts=verdicts,
                 planned={SLOT: (holder, 1)},
                 assigned={SLOT: 1} if me == holder else {},
                 has_plan=True,
@@ -107,23 +107,3 @@ def test_fault_is_the_unschedulable_reason_if_all_devices_have_it():
     outcomes = simulate(IDS)
     assert holders(outcomes) == []
     assert all(FAULT in each.unschedulable[SLOT] for each in outcomes.values())
-
-
-def test_fault_is_announced_and_withdrawn_once():
-    gossip: list[tuple[str, bytes]] = []
-    mesh = SimpleNamespace(
-        announce=lambda key, body: gossip.append((key, body)),
-        withdraw=lambda key: gossip.append((key, b"")),
-    )
-    publisher = GossipPublisher(mesh)
-    for each in ("", "ä" * 100, "ä" * 100, ""):
-        publisher.publish({podman_faults.GOSSIP_KEY: podman_faults.encode(each)})
-    assert [(key, podman_faults.decode(body)) for key, body in gossip] == [
-        (podman_faults.GOSSIP_KEY, "ä" * 64),
-        (podman_faults.GOSSIP_KEY, ""),
-    ]
-
-
-def test_control_characters_in_a_fault_are_removed():
-    """They are shown by `edge-node status` and in events."""
-    assert podman_faults.decode(b"\x1b[2Jno\n podman") == "[2Jno podman"

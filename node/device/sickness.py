@@ -1,0 +1,203 @@
+"""Decides whether this device is sick: online, but unable to do its work.
+
+The daemon's parts note their symptoms here, each from its own thread. The mesh thread evaluates
+them, because it keeps running when a hung disk blocks the event loop. It gossips the cause, from
+which each neighbour builds the same `Verdict`.
+"""
+
+from collections.abc import Mapping
+from math import inf
+
+from msgspec import Struct, field
+
+from edge import sickness
+from edge.sickness import Cause
+from edge.util.text_utils import to_single_line
+from netmesh.view import MeshView
+from netmesh.wire import GOSSIP_BODY_MAX
+from node.device.problems import DeviceProblems
+
+SICK_AFTER = 30.0
+"""Seconds for which a symptom must last. A slow SD card stalls for several seconds in a pull."""
+RECOVERY_MIN, RECOVERY_MAX = 300.0, 3600.0
+"""Seconds for which a device is recovering after a sickness. Each relapse doubles the time."""
+LOOP_IDLE_MAX = 6.0
+"""Seconds for which a working event loop may go without noting that it runs."""
+EVALUATION_GAP_MAX = 10.0
+"""After more seconds than this between two evaluations, the whole daemon was suspended."""
+WITNESSES_MIN = 2
+"""The neighbours that must have working tunnels, to show that this device's are the broken ones."""
+TUNNEL_PROBLEMS = frozenset({"wireguard", "tunnel-traffic"})
+CAUSE_LENGTH_MAX = 32
+
+SICK_KEY = "sick"
+"""The gossip key of the `Cause`, or of `RECOVERING`. Releases up to 0.5.0 ignore it."""
+RECOVERING = "recovering"
+TROUBLE_KEY = "trouble"
+"""The gossip key of `Verdict.trouble`, which releases from 0.2.0 on read."""
+TUNNELS_KEY = "tunnels"
+"""The gossip key of a device that has had an answer to its last probe of the tunnels."""
+
+
+class Verdict(Struct, frozen=True, kw_only=True):
+    """Whether a device can do its work. The default is a healthy device."""
+
+    cause: str = ""
+    """The `Cause` of its sickness, or ""."""
+    trouble: str = ""
+    """Why it takes no new replicas, or "". A Podman that reports a fault sets this at once."""
+    is_recovering: bool = False
+
+    @property
+    def is_or_was_sick(self) -> bool:
+        return bool(self.cause) or self.is_recovering
+
+    @property
+    def can_save(self) -> bool:
+        """Return whether the device can store a vote for a new lease holder."""
+        return self.cause in {"", Cause.PODMAN, Cause.TUNNELS}
+
+    def gives_up(self, *, is_working: bool) -> bool:
+        """Return whether the device counts as dead for a replica: it has resigned.
+
+        If only Podman is broken, a replica that still works stays.
+        """
+        return self.cause not in {"", Cause.PODMAN} or (bool(self.trouble) and not is_working)
+
+
+HEALTHY = Verdict()
+
+
+def read_verdict(view: MeshView, device: str) -> Verdict:
+    """Return the verdict that a neighbour gossips about itself."""
+    state = view.gossip_body(device, SICK_KEY)
+    trouble = view.gossip_body(device, TROUBLE_KEY)
+    if not (state or trouble):
+        return HEALTHY
+    word = _decode(state)[:CAUSE_LENGTH_MAX]
+    cause = "" if word == RECOVERING else word
+    # A device whose event loop is blocked gossips only the cause.
+    summary = _decode(trouble) or (cause and sickness.describe(cause, "").summary)
+    return Verdict(cause=cause, trouble=summary, is_recovering=word == RECOVERING)
+
+
+def encode_trouble(trouble: str) -> bytes:
+    """Return the gossip body for `TROUBLE_KEY`, truncated to fit."""
+    return to_single_line(trouble).encode()[:GOSSIP_BODY_MAX]
+
+
+def _decode(body: bytes) -> str:
+    return to_single_line(body.decode(errors="ignore"))
+
+
+class Symptom(Struct, frozen=True):
+    """Something that has not worked since a time, in seconds since boot."""
+
+    since: float
+    detail: str = ""
+
+
+class SicknessMonitor(Struct, kw_only=True):
+    """This device's symptoms, and the verdict that follows from them."""
+
+    problems: DeviceProblems
+    loop_ran_at: float = inf
+    podman_problem: str = ""
+    """Why Podman says that it cannot run containers, or why it does not say anything."""
+    is_store_failing: bool = False
+    """Whether the disk with the volumes has failed its last probe, so that reads may be wrong."""
+    _symptoms: dict[Cause, Symptom] = field(default_factory=dict)
+    _state: tuple[str, str] = ("", "")
+    """The cause or `RECOVERING`, and the symptom's detail. Other threads read both at once."""
+    _evaluated_at: float = -inf
+    _awake_since: float = -inf
+    _recovery: float = 0.0
+    _recovered_at: float = -inf
+
+    @property
+    def verdict(self) -> Verdict:
+        state, detail = self._state
+        if state in {"", RECOVERING}:
+            return Verdict(trouble=self.podman_problem, is_recovering=bool(state))
+        summary = sickness.describe(state, "", detail).summary
+        is_podman = state == Cause.PODMAN and self.podman_problem
+        return Verdict(cause=state, trouble=self.podman_problem if is_podman else summary)
+
+    @property
+    def gossip(self) -> bytes:
+        """Return the gossip body for `SICK_KEY`; b"" on a healthy device."""
+        return self._state[0].encode()
+
+    @property
+    def lacks_tunnels(self) -> bool:
+        """Return whether the tunnels fail, even if that may be the fault of their far ends."""
+        return any(each.kind in TUNNEL_PROBLEMS for each in self.problems.current())
+
+    def note(self, cause: Cause, since: float, detail: str = "") -> None:
+        """Record a symptom. One that is already known keeps its start, and its first detail."""
+        known = self._symptoms.get(cause, Symptom(since))
+        self._symptoms[cause] = Symptom(known.since, known.detail or detail)
+
+    def clear(self, cause: Cause) -> None:
+        """Record that a symptom has ended."""
+        self._symptoms.pop(cause, None)
+
+    def has_symptom(self, cause: Cause, *, since: float) -> bool:
+        """Return whether a symptom lasts from that time or an earlier one."""
+        return self._symptoms.get(cause, Symptom(inf)).since <= since
+
+    def evaluate(self, view: MeshView, failure_timeout: float, now: float) -> bool:
+        """Update the verdict; return whether it has changed. Call this every few seconds."""
+        if now > self._evaluated_at + EVALUATION_GAP_MAX:
+            self._awake_since = now
+        self._evaluated_at = now
+        before = self._state
+        symptoms = self._current_symptoms(view, now)
+        began_by = now - max(SICK_AFTER, failure_timeout)
+        lasting = {
+            cause
+            for cause, each in symptoms.items()
+            if cause == before[0] or max(each.since, self._awake_since) <= began_by
+        }
+        if lasting:
+            # A disk's error explains a failure of Podman that was noticed a little earlier.
+            lasting |= symptoms.keys() & {Cause.READ_ONLY_DISK, Cause.DISK_ERROR}
+            cause = next(each for each in Cause if each in lasting)
+            self._state = (cause, symptoms[cause].detail)
+        else:
+            self._state = (self._recover(now), "")
+        return self._state != before
+
+    def report(self, name: str) -> None:
+        """Show the verdict among the problems of this device, whose name is given."""
+        state, detail = self._state
+        for cause in Cause:
+            problem = sickness.describe(cause, name, detail)
+            if cause == state:
+                self.problems.report(problem.kind, problem.summary, problem.advice)
+            else:
+                self.problems.resolve(problem.kind)
+        if state != RECOVERING:
+            self.problems.resolve(sickness.RECOVERING_PROBLEM)
+            return
+        summary = "it was sick recently, and is the last choice for a failover"
+        advice = f"see `edgectl logs --system {name}` for the cause"
+        self.problems.report(sickness.RECOVERING_PROBLEM, summary, advice, is_limitation=True)
+
+    def _current_symptoms(self, view: MeshView, now: float) -> Mapping[Cause, Symptom]:
+        symptoms = self._symptoms.copy()
+        if now > self.loop_ran_at + LOOP_IDLE_MAX:
+            symptoms[Cause.HUNG_DAEMON] = Symptom(self.loop_ran_at + LOOP_IDLE_MAX)
+        if Cause.TUNNELS in symptoms:
+            reachable = (device for device, peer in view.peers.items() if peer.is_reachable)
+            if sum(bool(view.gossip_body(each, TUNNELS_KEY)) for each in reachable) < WITNESSES_MIN:
+                del symptoms[Cause.TUNNELS]
+        return symptoms
+
+    def _recover(self, now: float) -> str:
+        """Return the state of a device without a lasting symptom."""
+        if self._state[0] not in {"", RECOVERING}:
+            is_relapse = now < self._recovered_at + RECOVERY_MAX
+            self._recovery = min(2 * self._recovery, RECOVERY_MAX) if is_relapse else RECOVERY_MIN
+            self._recovered_at = now + self._recovery
+        return RECOVERING if now < self._recovered_at else ""

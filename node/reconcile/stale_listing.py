@@ -1,0 +1,55 @@
+"""Corrects the last listing of the containers while Podman gives no new one.
+
+The kernel still knows which processes run, and most health checks need no Podman.
+"""
+
+from collections.abc import Callable, Iterable, Mapping
+
+from msgspec.structs import replace
+
+from edge.model import ReplicaStatus
+from node.containers.replica import Container
+from node.desired.observed import ObservedState
+
+EXITED_REASON = "its process has exited, and Podman does not respond"
+PidFinder = Callable[[Container], int]
+"""Returns the PID of a container's process, or 0. Podman's restart policy may have replaced it."""
+
+
+def correct(
+    listed: ObservedState, find_pid: PidFinder, unhealthy: Mapping[str, str]
+) -> ObservedState:
+    """Return the observed state with the current processes and health checks.
+
+    ``unhealthy`` has the reason for each failing health check, by `Container.process_key`.
+    """
+    running = [each for each in listed.containers if each.is_running]
+    pids = {each.id: find_pid(each) for each in running}
+    faults = {
+        each.name: unhealthy.get(each.process_key, "") if pids[each.id] else EXITED_REASON
+        for each in running
+    }
+    containers = (
+        replace(each, pid=pids[each.id] or each.pid, is_alive=bool(pids[each.id]))
+        if each.id in pids
+        else each
+        for each in listed.containers
+    )
+    services = [each for each in running if each.attempt is None]
+    return replace(
+        listed,
+        containers=tuple(containers),
+        statuses=tuple(_correct_status(each, services, faults) for each in listed.statuses),
+        backends=frozenset(name for name in listed.backends if not faults.get(name)),
+    )
+
+
+def _correct_status(
+    status: ReplicaStatus, services: Iterable[Container], faults: Mapping[str, str]
+) -> ReplicaStatus:
+    reasons = [faults[each.name] for each in services if each.slot == status.slot]
+    if status.state != "running" or not (reasons and all(reasons)):
+        return status
+    # A failing state would count against a new revision, which is not at fault.
+    state = "starting" if reasons[0] == EXITED_REASON else status.state
+    return replace(status, state=state, healthy=False, reason=reasons[0])
