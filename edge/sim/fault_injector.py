@@ -8,6 +8,7 @@ from edge.sim import network
 from edge.sim.broker import SimBroker
 from edge.sim.data_monitor import DataMonitor
 from edge.sim.device.node import SimDevice
+from edge.sim.device.sickness import SICKNESS_KINDS, SicknessKind
 from edge.sim.device.volumes import SimFiles
 from edge.sim.event_loop import SimEventLoop
 from edge.sim.monitor import InvariantMonitor
@@ -68,6 +69,10 @@ class SimFaultInjector:
         self.network.unplugged[name] -= 1
         self.network.restore_links(self._links_on_cable(name))
 
+    def end_sickness(self, name: str, kind: SicknessKind) -> None:
+        self.log("heal", name, f"{kind} ends")
+        self._nodes[name].sickness.end(kind)
+
     def _links_on_cable(self, name: str) -> tuple[DirectedLink, ...]:
         if peer := self.network.direct_cables.get(name):
             return network.links_of_host(name, [peer])
@@ -106,8 +111,10 @@ class SimFaultInjector:
             "address": lambda: self._move(node),
             "leave": lambda: node.daemon.failover.leave() if node.daemon else None,
             "stop": lambda: self._stop(node),
+            "kill-containers": node.kill_containers,
             "drain": lambda: self.operator.set_drained(node.name, is_drained=True),
         }
+        actions |= {kind: partial(node.sickness.begin, kind) for kind in SICKNESS_KINDS}
         actions[fault.kind]()
 
     def _begin_global(self, fault: SimFault) -> None:
@@ -146,6 +153,8 @@ class SimFaultInjector:
                 node.clock_offset = 0.0
             case "full" if node is not None:
                 node.disk.is_full = False
+            case "read-only" | "hung-disk" | "hung-podman" | "damaged-podman" | "tunnels":
+                self.end_sickness(fault.node, fault.kind)
             case _:
                 self._end_global(fault)
 

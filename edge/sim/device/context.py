@@ -11,6 +11,7 @@ from edge.sim.device.lan import SimInterface
 from edge.sim.device.oracle import DataOracle
 from edge.sim.device.restic import SimBackupServer
 from edge.sim.device.runtime import SimRuntime
+from edge.sim.device.sickness import SimSickness
 from edge.sim.device.updater import SimDownloader
 from edge.sim.device.volumes import SimStorage
 from edge.sim.event_loop import SimEventLoop
@@ -29,6 +30,7 @@ class DaemonContext:
     kernel: SimEventLoop
     broker: SimBroker
     disk: SimDisk
+    sickness: SimSickness
     ram: SimTmpfs
     interface: SimInterface
     containers: SimRuntime
@@ -50,6 +52,8 @@ class DaemonContext:
     backup_server: SimBackupServer
     connect: Callable[[str], Any]
     """Returns the `SimDriver` of the device with a given ID, or None if it cannot be reached."""
+    probe_tunnels: Callable[[list[str]], bool]
+    """Returns whether any of the devices with these IDs answers through its tunnel."""
     loss: Callable[[], float]
     """Returns the fraction of packets that the network loses now."""
 

@@ -8,6 +8,9 @@ import asyncio
 from types import SimpleNamespace
 from typing import Any, cast
 
+from msgspec import structs
+
+from edge.errors import EdgeError
 from edge.sim.device.context import DaemonContext
 from edge.sim.device.disk import FAKE_PATH
 from edge.sim.device.jobs import SimJobRunStore
@@ -22,6 +25,8 @@ from node.desired.wakeup import Wakeup
 from node.device.device import Device
 from node.device.identity import Identity
 from node.device.wallclock import ClockJumpDetector
+from node.host_checks import PODMAN_RECHECK_INTERVAL
+from node.network import monitor
 from node.reconcile.core import ReconcilerCore
 from node.reconcile.probe_tracker import ProbeTracker
 from node.reconcile.secret_rotator import SecretRotator
@@ -68,6 +73,7 @@ class SimDaemon:
         self.hub: SimUplink = self._make_uplink()
         self.reconciler = self._make_reconciler()
         self.reporter = SimReporter(parts, self.services)
+        self._tunnel_failures = 0
         self.thread.run_when_ready(self._start)
 
     @property
@@ -107,18 +113,50 @@ class SimDaemon:
         self.services.start()
         self.reporter.start(self.thread, self.context.instance.replace(" ", "-"))
         self.thread.spawn(self.reconciler.run)
+        self.thread.spawn(self._watch_podman)
         self.context.broker.join(self.hub.session)
         self.thread.after(HOUSEKEEPING_INTERVAL, self._housekeeping)
 
     def _housekeeping(self) -> None:
         self.agent.handle_clock_jump()
+        self._check_tunnels()
         self.failover.exchange.start_sync_if_due(has_hub=self.hub.is_connected)
         if self.agent.retry_after_store_error():
             self.wakeup.request_container_refresh()
             self.context.broker.reconnect(self.hub.session)
         self.thread.after(HOUSEKEEPING_INTERVAL, self._housekeeping)
 
+    async def _watch_podman(self) -> None:
+        """Report a Podman that fails after a failed listing, as `HostChecks` does."""
+        while True:
+            if self.agent.facts.trouble:
+                await asyncio.sleep(PODMAN_RECHECK_INTERVAL)
+            else:
+                await self.reconciler.observation_failed.wait()
+            self.reconciler.observation_failed.clear()
+            problem = ""
+            try:
+                await self.context.sickness.reach_podman()
+            except EdgeError as error:
+                problem = str(error)
+            if problem != self.agent.facts.trouble:
+                self.agent.facts = structs.replace(self.agent.facts, trouble=problem)
+                self.wakeup.site.set()
+                self.report_due.set()
+
+    def _check_tunnels(self) -> None:
+        """Report tunnels that carry no traffic, as `NetworkMonitor` does."""
+        peers = self.mesh.membership.view(self.clock()).peers.values()
+        targets = [e.device for e in peers if e.state == "alive" and not e.is_indirect]
+        has_failed = targets and not self.context.probe_tunnels(targets)
+        self._tunnel_failures = self._tunnel_failures + 1 if has_failed else 0
+        if self._tunnel_failures < monitor.TUNNEL_FAILURES_MIN:
+            self.agent.problems.resolve("tunnel-traffic")
+        else:
+            self.agent.problems.report("tunnel-traffic", "its tunnels fail", "allow their port")
+
     async def _list_volumes(self, _deployments: object) -> list[StoredVolume]:
+        await self.context.sickness.reach_podman()
         return self.context.storage.listing()
 
     def _read_disk(self) -> Agent:

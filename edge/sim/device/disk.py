@@ -6,6 +6,8 @@ every start. Other files are written with `write_unsynced` and are durable only 
 daemon must not have acted on it yet.
 """
 
+import errno
+import os
 from collections import deque
 from collections.abc import Callable, Iterable
 from copy import deepcopy
@@ -16,6 +18,7 @@ from random import Random
 from edge import model
 from edge.documents import Deployment, Document, Tombstone, Trust, kinds
 from edge.errors import StoreError
+from edge.sim.device.sickness import SimSickness
 from edge.trust import Accepted, Head, Known, Ledger, judge
 from node.device.event import Event
 from node.device.journal import MAX_EVENTS, Journal
@@ -73,8 +76,11 @@ class SimFolder(StateFolder):
 class SimDisk(StateStore):
     """The device's document store, implemented in memory."""
 
-    def __init__(self, rng: Random) -> None:
+    def __init__(self, rng: Random, sickness: SimSickness | None = None) -> None:
         super().__init__(FAKE_PATH)
+        self.sickness = sickness
+        self.has_hung_write = False
+        """Whether a write has reached the disk while it hangs. The writer must then wait."""
         self.state = SimFolder(self.read_file, self._write_state_file)
         self.rng = rng
         self.content = DiskContent()
@@ -117,6 +123,16 @@ class SimDisk(StateStore):
             if self.rng.random() < 0.5:  # noqa: PLR2004 - as likely as not
                 self.content.files[name] = data
         self.unsynced.clear()
+
+    def begin_write(self) -> None:
+        """Raise `StoreError` if the disk is read-only, and set `has_hung_write` if it hangs."""
+        if self.sickness is None or self.sickness.can_write:
+            return
+        self.sickness.record_failure()
+        if self.sickness.is_read_only:
+            error = OSError(errno.EROFS, os.strerror(errno.EROFS))
+            raise StoreError(f"cannot write: {error.strerror}") from error
+        self.has_hung_write = True
 
     def read_file(self, name: str) -> bytes:
         """Return a durable file's content, or b"" if it does not exist."""
@@ -176,6 +192,8 @@ class SimDisk(StateStore):
 
     def prune(self, ledger: Ledger, places: Iterable[model.ReplicaPlace]) -> None:
         """Remove the deployment revisions and encrypted secrets that are not needed."""
+        if self.sickness and not self.sickness.can_write:
+            return
         running = tuple(places)
         required = revisions_to_keep(ledger, running)
         stored = self.content.envelopes
@@ -194,14 +212,20 @@ class SimDisk(StateStore):
         return {each for each in self.content.files if each.startswith(f"{folder}/")}
 
     def remove_file(self, name: str) -> None:
+        self.begin_write()
         self.content.files.pop(name, None)
 
     def has_free_space(self) -> bool:
-        """Return whether the disk has free space."""
-        return not self.is_full
+        """Return whether a write succeeds."""
+        try:
+            self._require_space()
+        except StoreError:
+            return False
+        return True
 
     def next_boot_number(self, behind: int = 0) -> int:
         """Increment the boot counter and return it. Like the real one, it works on a full disk."""
+        self.begin_write()
         self.content.boots = max(self.content.boots, behind) + 1
         return self.content.boots
 
@@ -209,21 +233,26 @@ class SimDisk(StateStore):
         if name == STATE_FILE.name:  # a power cut may interrupt the failover step
             self.write_unsynced(name, content)
         elif not content:  # a removal needs no space
-            self.content.files.pop(name, None)
+            self.remove_file(name)
         else:
             self.write_synced(name, content)
 
     def _require_space(self) -> None:
         if self.is_full:
             raise StoreError("cannot write: no space left on device")
+        self.begin_write()
 
 
 class SimJournal(Journal):
     """An in-memory event log that passes each event to ``on_event``."""
 
-    def __init__(self, on_event: Callable[[Event], None]) -> None:
+    def __init__(
+        self, on_event: Callable[[Event], None], write: Callable[[], None] = lambda: None
+    ) -> None:
+        """``write`` stands for the append to the log's file, and may raise `StoreError`."""
         super().__init__(path=FAKE_PATH, events=deque(maxlen=MAX_EVENTS))
         self.on_event = on_event
+        self._write = write
 
     def save_last_sent_sequence(self) -> None:
         """Do nothing: the simulated log does not store which events were sent."""
@@ -233,6 +262,7 @@ class SimJournal(Journal):
 
     def _append(self, event: Event) -> None:
         self.on_event(event)
+        self._write()
 
 
 def _name(document: Document) -> str:

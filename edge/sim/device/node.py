@@ -24,6 +24,7 @@ from edge.sim.device.oracle import DataOracle, SiteVolume
 from edge.sim.device.replication import SimDriver
 from edge.sim.device.restic import SimBackupServer
 from edge.sim.device.runtime import ContainerRun, SavedContainers, SimRuntime
+from edge.sim.device.sickness import SimSickness
 from edge.sim.device.updater import (
     REBOOT_SECONDS,
     START_SECONDS,
@@ -93,6 +94,7 @@ class SimDevice:
 
     spec: DeviceSpec
     environment: SimEnvironment
+    sickness: SimSickness = field(init=False)
     disk: SimDisk = field(init=False)
     containers: SimRuntime = field(init=False)
     ram: SimTmpfs = field(default_factory=SimTmpfs)
@@ -124,7 +126,8 @@ class SimDevice:
         """Create the device, enrolled and powered off."""
         name = self.spec.name
         shared = self.environment
-        self.disk = SimDisk(shared.kernel.seeded_rng(f"disk {name}"))
+        self.sickness = SimSickness(kernel=shared.kernel, node=name)
+        self.disk = SimDisk(shared.kernel.seeded_rng(f"disk {name}"), self.sickness)
         self._enrol()
         segment = shared.lans.setdefault(self.spec.site, {})
         self.interface = SimInterface(
@@ -134,7 +137,7 @@ class SimDevice:
             segment=segment,
             is_powered=lambda: self.is_on,
         )
-        self.journal = SimJournal(self._on_event)
+        self.journal = SimJournal(self._on_event, self.disk.begin_write)
         folder = shared.folder / self.spec.key_name
         settings = Settings(state=folder / "state", run=folder / "run", mesh_port=fleet.MESH_PORT)
         self.exchange = SimExchange(settings, lambda: self.starts, self._start_updater)
@@ -152,6 +155,7 @@ class SimDevice:
             kernel=shared.kernel,
             trace=shared.trace,
             rng=shared.kernel.seeded_rng(f"containers {name}"),
+            sickness=self.sickness,
             on_change=self._wake_daemon,
             container_runs=shared.container_runs,
             job_failure_rate=shared.job_failure_rate,
@@ -173,7 +177,8 @@ class SimDevice:
     def is_working(self) -> bool:
         """Return whether the daemon runs, is not paused, and can save its state."""
         now = self.environment.kernel.now
-        return self.daemon is not None and self.daemon.frozen_until <= now and not self.disk.is_full
+        can_save = self.sickness.can_write and not self.disk.is_full
+        return self.daemon is not None and self.daemon.frozen_until <= now and can_save
 
     @property
     def defect(self) -> str:
@@ -199,6 +204,18 @@ class SimDevice:
         deployment = deployment_of(run.slot)
         mounted = self.storage.find_volumes(deployment, run.volumes)
         return {SiteVolume(self.spec.site, deployment, k): v for k, v in mounted.items()}
+
+    def has_tunnel_to(self, other: "SimDevice") -> bool:
+        """Return whether calls between the containers of two devices get through."""
+        if other is self:
+            return True
+        is_linked = self.environment.network.is_connected(self.name, other.name)
+        return is_linked and self.sickness.has_tunnels and other.sickness.has_tunnels
+
+    def kill_containers(self) -> None:
+        """Kill the process of each container, as the kernel does when memory runs out."""
+        for container in sorted(self.containers.running):
+            self.containers.kill_container(container)
 
     def save_disk(self) -> None:
         """Take a block-level image of the whole disk."""
@@ -289,6 +306,7 @@ class SimDevice:
         if self.updater:
             self.updater.kill()
         self.interface.expiry.clear()
+        self.sickness.simulate_power_loss()
         self.containers.simulate_power_loss()
 
     def start_daemon(self) -> None:
@@ -364,18 +382,39 @@ class SimDevice:
         """Let a container write rows to each of its volumes for as long as it runs."""
         if not run.is_running:
             return
-        if not self.is_asleep:
+        if self.sickness.is_disk_hung:
+            self.sickness.when_disk_responds(lambda: self._finish_hung_write(run))
+            return
+        if not self.is_asleep and self.sickness.can_write:
             for volume, mounted in self.mounted_volumes(run).items():
                 self.environment.oracle.write(run, volume, mounted)
         self.environment.kernel.after(
             self.environment.write_interval, lambda: self._write_rows(run)
         )
 
+    def _finish_hung_write(self, run: ContainerRun) -> None:
+        """Complete a write that has waited for the disk, even if its process was killed."""
+        if run.is_running:
+            self._write_rows(run)
+        elif self.sickness.can_write:
+            for volume, mounted in self.mounted_volumes(run).items():
+                self.environment.oracle.write(run, volume, mounted)
+
+    def _probe_tunnels(self, devices: list[str]) -> bool:
+        """Return whether a probe is answered. Only the fault ``tunnels`` makes it fail."""
+        peers = (e for e in self.environment.by_address.values() if e.spec.id in devices)
+        if not self.sickness.has_tunnels:
+            self.sickness.record_failure()
+            return False
+        return any(each.sickness.has_tunnels for each in peers)
+
     def _connect(self, device: str) -> SimDriver | None:
         shared = self.environment
         peers = (each for each in shared.by_address.values() if each.spec.id == device)
         peer = next(peers, None)
         if peer is None or peer.daemon is None or peer.daemon.frozen_until > shared.kernel.now:
+            return None
+        if peer.daemon.thread.is_hung:
             return None
         return (
             peer.daemon.load_driver() if shared.network.is_connected(self.name, peer.name) else None
@@ -425,6 +464,7 @@ class SimDevice:
             kernel=shared.kernel,
             broker=shared.broker,
             disk=self.disk,
+            sickness=self.sickness,
             ram=self.ram,
             interface=self.interface,
             containers=self.containers,
@@ -443,6 +483,7 @@ class SimDevice:
             oracle=shared.oracle,
             backup_server=shared.backup_server,
             connect=self._connect,
+            probe_tunnels=self._probe_tunnels,
             loss=lambda: shared.network.link_quality.loss,
         )
 

@@ -1,10 +1,10 @@
 """Runs the daemon's reconcile pass against simulated containers.
 
-Listing them takes no time, and they have no logs.
+Listing them takes no time while Podman works, and they have no logs.
 """
 
 import asyncio
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
@@ -17,7 +17,8 @@ from edge.sim.device.runtime import SimRuntime
 from node.containers.actions import Action, ProvideSecrets, Start
 from node.desired.wakeup import Wakeup
 from node.failover.loop import FailoverLoop
-from node.reconcile.core import ReconcilerCore
+from node.reconcile.core import DesiredReplicas, ReconcilerCore
+from node.reconcile.loop import PODMAN_RETRY_INTERVAL
 from node.reconcile.planner import ActionChain, PlannerInput
 from node.reconcile.probe_tracker import Probe
 
@@ -31,6 +32,7 @@ class SimReconciler:
     runtime: SimRuntime
     thread: SimMainThread
     wakeup: Wakeup
+    observation_failed: asyncio.Event = field(default_factory=asyncio.Event)
     puller = SimpleNamespace(retry_failed_pulls=lambda: None)
     """No pull fails."""
 
@@ -46,15 +48,33 @@ class SimReconciler:
     async def run(self) -> None:
         while True:
             self.wakeup.clear()
-            wake_at = self._run_pass()
+            wake_at = await self._reconcile()
             await asyncio.sleep(WAKE_DELAY)
             await self.wakeup.wait(wake_at - self.thread.time())
 
-    def _run_pass(self) -> float:
+    async def _reconcile(self) -> float:
+        desired = self.core.desired_replicas(self.thread.time())
+        try:
+            await self._observe()
+        except EdgeError as error:
+            self.core.agent.emit_event("failed", "podman", str(error))
+            self.observation_failed.set()
+            return self.thread.time() + PODMAN_RETRY_INTERVAL
+        return self._run_pass(desired)
+
+    async def _observe(self) -> None:
+        """List the containers. A Podman that fails is asked only when the real loop asks it."""
+        sickness = self.runtime.sickness
+        if not (self.wakeup.needs_observation or sickness.has_podman):
+            return
+        finished = self.core.in_flight.begin_container_listing()
+        await sickness.reach_podman()
+        self.wakeup.needs_observation = False
+        self.core.record_listing(self.runtime.snapshot(), finished)
+
+    def _run_pass(self, desired: DesiredReplicas) -> float:
         core = self.core
         now = self.thread.time()
-        desired = core.desired_replicas(now)
-        core.record_listing(self.runtime.snapshot(), core.in_flight.begin_container_listing())
         measured = PlannerInput(snapshot=core.snapshot, secret_digests=dict(self.runtime.provided))
         scheduled = set(core.probes.active.values())
         result = core.reconcile_pass(desired, measured, now)
@@ -90,9 +110,10 @@ class SimReconciler:
         except EdgeError as error:
             self.core.record_failure(chain, error, self.thread.time())
         self.core.in_flight.end(chain.key)
-        self.wakeup.request_replan()
+        self.wakeup.request_container_refresh()
 
     async def _act(self, action: Action) -> None:
+        await self.runtime.sickness.reach_podman()
         if isinstance(action, Start):
             attempt = self.core.runs.attempt_record_for_quorum(action.slot)
             await self.site.check_container_may_start(

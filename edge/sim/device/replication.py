@@ -27,6 +27,7 @@ STEP_SECONDS = (0.01, 0.6)
 """Range of seconds for each step of an order."""
 ADMISSION_ATTEMPTS = 6
 BROKEN = OrderResult(problem="the connection was closed", is_remote=True)
+READ_ONLY = OrderResult(problem="unable to open database file")
 
 
 @dataclass(slots=True, kw_only=True)
@@ -67,13 +68,43 @@ class SimDriver(OptionalService):
 
     def start(self, unit: Unit, order: Order) -> None:
         if isinstance(order, SendOrder):
-            self._after_step(partial(self._offer, unit, order, ADMISSION_ATTEMPTS))
+            offer = partial(self._offer, unit, order, ADMISSION_ATTEMPTS)
+            self._after_step(partial(self._begin_job, unit, order, offer))
         elif isinstance(order, orders.ReceiveOrder):
             assert isinstance(order.connection, SimTransfer)  # noqa: S101 - from `_offer`
             self._transfers[unit.id] = order.connection
             order.connection.accepted = order.offer
         else:
-            self._after_step(partial(self._perform, unit, order))
+            perform = partial(self._perform, unit, order)
+            self._after_step(partial(self._begin_job, unit, order, perform))
+
+    def _begin_job(self, unit: Unit, order: Order, perform: Callable[[], None]) -> None:
+        """Perform an order, or let it wait or fail if the device is sick."""
+        sickness = self.context.sickness
+        retry = partial(self._begin_job, unit, order, perform)
+        if self._needs_podman(unit, order) and not sickness.has_podman:
+            self.spawn(self._await_podman(unit, retry))
+        elif sickness.is_read_only:
+            self.finish(unit, READ_ONLY)
+        elif sickness.is_disk_hung:
+            sickness.when_disk_responds(partial(self._after_step, retry))
+        else:
+            perform()
+
+    def _needs_podman(self, unit: Unit, order: Order) -> bool:
+        """Return whether an order needs more than the real service's cached listing."""
+        if isinstance(order, SendOrder | orders.CheckOrder):
+            containers = self.context.containers.created.values()
+            return not any(each.slot in unit.slots for each in containers)
+        return isinstance(order, orders.RoleOrder | orders.CompareOrder)
+
+    async def _await_podman(self, unit: Unit, retry: Callable[[], None]) -> None:
+        try:
+            await self.context.sickness.reach_podman()
+        except RuntimeFailure as error:
+            self.finish(unit, OrderResult(problem=str(error)))
+        else:
+            retry()
 
     def cancel(self, unit: Unit) -> None:
         if transfer := self._transfers.get(unit.id):
@@ -235,7 +266,9 @@ class SimDriver(OptionalService):
         accepted = transfer.accepted or offer
         remote_unit = accepted.snapshot.unit
         is_connected = self.is_alive() and self.context.connect(transfer.order.peer) is receiver
-        if transfer.is_cancelled or not is_connected or receiver.context.disk.is_full:
+        has_disks = self.context.sickness.can_write and receiver.context.sickness.can_write
+        has_disks &= not receiver.context.disk.is_full
+        if transfer.is_cancelled or not is_connected or not has_disks:
             self.finish(unit, BROKEN)
             receiver.finish(remote_unit, BROKEN)
             return

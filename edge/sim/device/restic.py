@@ -7,10 +7,12 @@ from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass, field, replace
 from random import Random
 
+from edge.errors import RuntimeFailure
 from edge.model import Workload
 from edge.model.workloads import BACKUP_REPOSITORY_VARIABLE
 from edge.names import deployment_of
 from edge.sim.device.oracle import DataOracle
+from edge.sim.device.sickness import SimSickness
 from edge.sim.device.volumes import SimCopy, SimFiles
 from node.backup.failures import BackupError
 from node.backup.restic import FolderSize, Restic, RetryCallback, UploadRequest
@@ -45,6 +47,7 @@ class SimResticHost:
     server: SimBackupServer
     oracle: DataOracle
     rng: Random
+    sickness: SimSickness
     has_uplink: Callable[[], bool]
 
     @asynccontextmanager
@@ -54,6 +57,10 @@ class SimResticHost:
         needed = {f"{deployment_of(slot)}/{name}" for name in helper.secrets}
         if missing := needed - self.agent.device.secret_versions().keys():
             raise BackupError("local", f"secret {min(missing)} has not arrived")
+        try:
+            await self.sickness.reach_podman()
+        except RuntimeFailure as error:
+            raise BackupError("local", str(error)) from error
         yield SimRestic(self, helper.env[BACKUP_REPOSITORY_VARIABLE], on_retry)
 
     async def remove_helpers(self) -> None:

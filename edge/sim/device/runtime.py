@@ -23,11 +23,12 @@ from edge.model import Workload
 from edge.names import WorkloadName
 from edge.placement import volumes
 from edge.sim import fleet
+from edge.sim.device.sickness import SimSickness
 from edge.sim.event_loop import Callback, SimEventLoop, SimTrace, TraceEntry
 from node.containers import actions, container_spec
 from node.containers.actions import Action
 from node.containers.config import config_mounts
-from node.containers.container_spec import HostSettings
+from node.containers.container_spec import PODMAN_RESTART_TRIES, HostSettings
 from node.containers.replica import Container, JobAttempt, RuntimeSnapshot
 
 CONTAINER_START_SECONDS = (0.2, 0.8)
@@ -46,6 +47,7 @@ LEASE_CHECK_INTERVAL = 0.5
 JOB_DURATION_SECONDS = (0.5, 20.0)
 """Range of seconds that a job run takes."""
 SIGTERM_EXIT_CODE = 143
+SIGKILL_EXIT_CODE = 137
 FAULT_VARIABLE = "SIM_FAULT"
 NEVER = float("inf")
 IMAGE_PULL_SECONDS = (1.0, 6.0)
@@ -110,6 +112,7 @@ class SimRuntime:
     kernel: SimEventLoop
     trace: SimTrace
     rng: Random
+    sickness: SimSickness
     on_change: Callback
     """Called when a container starts or exits, to wake the daemon."""
     container_runs: list[ContainerRun]
@@ -135,6 +138,8 @@ class SimRuntime:
     """The content of each container's secret files, by container ID."""
     leases: dict[str, float] = field(default_factory=dict)
     """For each replica ID, the simulated time at which its lease expires."""
+    policy_restarts: dict[str, int] = field(default_factory=dict)
+    """How often Podman's restart policy has restarted each container, by container ID."""
     slept_at: float | None = None
     woke_at: float = 0.0
     busy_until: float = 0.0
@@ -155,6 +160,7 @@ class SimRuntime:
                 return
             case actions.Start():
                 container = self._require(action.container)
+                self.policy_restarts.pop(container.id, None)
                 now = self.kernel.now
                 term = max(container.term, terms.get(container.slot, 0))
                 begin = partial(self._started, container, term, action.version, now)
@@ -204,7 +210,15 @@ class SimRuntime:
         run = self.running.get(container)
         if run is None or run.is_hung or self.kernel.now < run.ready_at:
             return "no answer"
-        return "HTTP status 500" if self._has_fault(run, "unhealthy") else ""
+        health = run.workload.health if run.workload else None
+        if health and health.command and not self.sickness.has_podman:
+            return "cannot run the command"
+        is_failing = health and health.http and not self.can_store(run)
+        return "HTTP status 500" if is_failing or self._has_fault(run, "unhealthy") else ""
+
+    def can_store(self, run: ContainerRun) -> bool:
+        """Return whether a container can write to all of its volumes, if it has any."""
+        return self.sickness.can_write or not run.volumes
 
     def _has_fault(self, run: ContainerRun, fault: str) -> bool:
         declared = run.workload.env.get(FAULT_VARIABLE) if run.workload else ""
@@ -254,6 +268,23 @@ class SimRuntime:
         """Make a container exit in a way that Podman does not restart."""
         if self.slept_at is None and container in self.running:
             self._exit_action(container, "crashed")()
+
+    def kill_container(self, container: str, reason: str = "killed") -> None:
+        """Kill a container's process without Podman, whose restart policy may then revive it."""
+        run = self.running.get(container)
+        if run is None:
+            return
+        self._exit_action(container, reason, SIGKILL_EXIT_CODE)()
+        if not (run.is_strict or run.attempt or run.was_stopped):
+            self.sickness.when_disk_responds(partial(self._restart_by_policy, container, run))
+
+    def _restart_by_policy(self, container: str, last: ContainerRun) -> None:
+        restarts = self.policy_restarts.get(container, 0)
+        exited = self.created.get(container)
+        if exited and self.sickness.has_restart_policy and restarts < PODMAN_RESTART_TRIES:
+            self.policy_restarts[container] = restarts + 1
+            begin = partial(self._started, exited, last.term, last.started_in, self.kernel.now)
+            self._later(self.rng.uniform(*CONTAINER_START_SECONDS), begin)
 
     def set_lease_deadline(self, slot: str, kill_at: float | None) -> None:
         """Set when a replica's lease expires and its container is killed; None clears it."""

@@ -87,7 +87,7 @@ class SimFailoverService(FailoverService):
             sequence=max(0, int(context.wall() * 1000)),
         )
         rng = context.kernel.seeded_rng(f"daemon {context.instance}")
-        self.thread = SimMainThread(mesh, context.disk, rng)
+        self.thread = SimMainThread(mesh, context.disk, context.sickness, rng)
         return mesh
 
     def _call_in_loop(self, callback: Callable[..., object], *arguments: object) -> None:
@@ -143,6 +143,7 @@ class SimServices(ServiceRegistry):
             server=context.backup_server,
             oracle=context.oracle,
             rng=context.kernel.seeded_rng(f"restic {context.instance}"),
+            sickness=context.sickness,
             has_uplink=partial(context.interface.network.is_connected, context.spec.name, BROKER),
         )
         folder = daemon.agent.device.store.state

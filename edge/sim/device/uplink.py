@@ -24,7 +24,7 @@ class SimUplink(HubConnection, kw_only=True, dict=True):
             receive=self._receive,
             on_connection=self._on_connection,
             will=(self._status_topic, b'{"state":"offline"}'),
-            has_route=lambda: self.context.find_uplink() != "",
+            has_route=lambda: self.context.find_uplink() != "" and not self.thread.is_hung,
         )
 
     @property

@@ -26,7 +26,8 @@ FaultKind = Literal[
     "kill", "crash", "pause", "suspend", "clock", "full", "cut", "wipe", "old-disk",
     "voters", "restart", "weather", "stop", "address", "leave", "drain", "stall",
     "save-disk", "restore-disk", "corrupt", "vanish", "deploy", "promote", "slow-restart",
-    "unplug",
+    "unplug", "read-only", "hung-disk", "hung-podman", "damaged-podman", "tunnels",
+    "kill-containers",
 ]  # fmt: skip
 """The kinds of fault that the simulator can inject.
 
@@ -38,6 +39,9 @@ Elsewhere: ``cut`` (network links go down), ``weather`` (packet loss), ``wipe`` 
 its data), ``voters`` (the quorum members change) and ``restart`` (the hub restarts).
 During a ``stall``, a device's link drops every frame, as Wi-Fi does for a few seconds.
 ``unplug`` pulls a device's cable: unlike in a ``cut``, the device also loses its carrier.
+
+With ``read-only``, ``hung-disk``, ``hung-podman``, ``damaged-podman`` and ``tunnels``, a device is
+online but sick (`edge.sim.device.sickness`). ``kill-containers`` kills its containers' processes.
 
 ``slow-restart`` is an announced restart of a daemon whose last start took ``value`` seconds. The
 daemon exits when it is ready to, and is then away for as long as the fault lasts.

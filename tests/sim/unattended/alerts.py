@@ -40,9 +40,12 @@ class AlertReceiver:
             self._loop.spawn(self._evaluate)
 
     def current_problems(self) -> tuple[health.Problem, ...]:
+        return health.find_problems(self.current_rows())
+
+    def current_rows(self) -> health.FleetRows:
         hub = self._site.simulation.hub
         snapshot = rollout_rows.take_rollout_snapshot(hub.state, hub.now)
-        return health.find_problems(health_rows.collect_rows(hub.state, hub.now, snapshot))
+        return health_rows.collect_rows(hub.state, hub.now, snapshot)
 
     async def _evaluate(self) -> None:
         with patch.object(loop, "read_storage_status", lambda *_: HubStorage()):  # it has no disk

@@ -1,12 +1,13 @@
 """What must hold during and after each event. Every violation starts with one of these codes.
 
 * ``outage``: clients that reach enough devices waited longer than `plan` predicts.
+  A sick device may add 45 s from its daemon's first failure, and never more than 120 s.
 * ``replicas``, ``owners``, ``no-copy``, ``voters``, ``status``: the healed site does not settle.
 * ``lost-sales``: acknowledged writes are missing beyond what an event or an alert states.
 * ``needless-takeover``: a copy was promoted, which loses writes, but did not start.
 * ``needless-fork``: a person is asked to compare versions, although only one side ran.
 * ``needless-alert``: a critical notification needed nobody.
-* ``no-alert``: nobody was notified of a dead device, a fork, a tail or missing backups.
+* ``no-alert``: nobody was notified of a dead or sick device, a fork, a tail or missing backups.
 """
 
 from collections.abc import Iterator
@@ -16,6 +17,7 @@ from math import inf
 from edge.health import Kind, Problem
 from edge.sim.network import BROKER
 from node.device.event import Event
+from tests.sim.unattended.agreement import AgreementChecker
 from tests.sim.unattended.alerts import DIVERGED, AlertReceiver, Notification
 from tests.sim.unattended.backups import BackupChecker
 from tests.sim.unattended.client import Client
@@ -25,6 +27,10 @@ from tests.sim.unattended.site import SYNC_SECONDS, Site
 
 PREDICTION_MARGIN = 10.0
 """Seconds that "about" allows: for failure detection, slow disks and the web server's start."""
+SICKNESS_DELAY = 45.0
+"""Seconds that a sickness adds to a power cut's outage, from the daemon's first failure."""
+SICKNESS_DELAY_MAX = 120.0
+"""The same, from the start of the outage."""
 PROMOTION_TIMEOUT = 240.0
 """Seconds in which a copy that may not start by itself must have called a person."""
 RESTORE_TIMEOUT = 120.0
@@ -37,6 +43,7 @@ HUB_DELAY = 15.0
 """Seconds that the hub may take to learn that a fault has ended."""
 DIVERGED_NOTIFICATION_TIMEOUT = 240.0
 OUTAGE_ALERTS = frozenset({"workload-down", "device-gone", "address-down"})
+SICK = "device-sick"
 HARDWARE_ALERTS = frozenset({"redundancy-lost", "replication-lag", "voter-lost"})
 
 
@@ -79,11 +86,13 @@ class Checker:
         self.unannounced: dict[str, float] = {}
         """The diverged volumes that have not notified anybody yet, with their deadlines."""
         self._site = site
+        self._agreement = AgreementChecker(site, self.client, self.alerts.current_rows)
         self._diverged: set[str] = set()
         self._waiting_since = 0.0
         self._helpless_at = -inf
         """When the site last was unable to serve without a person, or invisible to the hub."""
         self._degraded_at = -inf
+        self._sick_at = -inf
         site.simulation.environment.on_event = self._on_event
 
     def restart_outage_timer(self) -> None:
@@ -96,13 +105,16 @@ class Checker:
         if site.shop.has_backup:
             self.backups.poll()
         self.alerts.evaluate_if_due()
+        self._agreement.poll(self.incident.event)
         near = site.devices_near_clients()
         has_hub = any(site.network.is_connected(each.name, BROKER) for each in near)
         awaits_person = self.incident.may_promote and not self.client.is_served
         is_rebuilding = self.incident.event.kind == "fire" and not self.client.is_served
         if not (site.can_serve() and has_hub) or awaits_person or is_rebuilding:
             self._helpless_at = site.now
-        if len(near) < len(site.nodes) or site.network.cuts:
+        if any(each.sickness.active for each in near):
+            self._sick_at = site.now
+        if len(near) < len(site.nodes) or site.network.cuts or self._sick_at == site.now:
             self._degraded_at = site.now
         if self.client.is_served or not site.can_serve() or (awaits_person and not has_hub):
             self.restart_outage_timer()
@@ -121,7 +133,15 @@ class Checker:
             return RESTORE_TIMEOUT
         if event.kind == "blackout" and event.target != "none":
             return self.prediction.after_boot + PREDICTION_MARGIN
-        return self.prediction.failover + PREDICTION_MARGIN
+        return self.prediction.failover + PREDICTION_MARGIN + self._sickness_delay()
+
+    def _sickness_delay(self) -> float:
+        if not self.incident.event.is_sickness:
+            return 0.0
+        noticed_at = self._site.nodes[self.incident.target].sickness.noticed_at
+        if noticed_at is None:
+            return SICKNESS_DELAY_MAX
+        return min(SICKNESS_DELAY_MAX, max(0.0, noticed_at - self._waiting_since) + SICKNESS_DELAY)
 
     def find_unsettled(self) -> dict[str, str]:
         """Return what a healed site still lacks, by code."""
@@ -171,6 +191,11 @@ class Checker:
         rows = [each.row for each in self.alerts.firing.values() if each.row.kind != DIVERGED]
         if not any(name in (*row.subjects, *row.text.split()) for row in rows):
             self._site.report("no-alert", f"nobody was notified that {name} is dead")
+
+    def check_sickness_notified(self, name: str) -> None:
+        rows = [each.row for each in self.alerts.firing.values() if each.row.kind == SICK]
+        if not any(name in row.subjects for row in rows):
+            self._site.report("no-alert", f"nobody was notified that {name} is sick")
 
     def check_stale_backup_shown(self) -> None:
         if all(each.kind is not Kind.BACKUP_STALE for each in self.alerts.current_problems()):
@@ -228,11 +253,16 @@ class Checker:
         if incident.stated_loss is None:
             return False
         planned_loss = 2 * shop.replicate.every + SYNC_SECONDS
-        return 0 <= incident.began_at - write.at <= min(incident.stated_loss, planned_loss)
+        failed_at = incident.began_at
+        if incident.event.is_sickness:  # a sick device serves for as long as it can
+            failed_at = max(failed_at, self.client.served_at.get(incident.target, failed_at))
+        return 0 <= failed_at - write.at <= min(incident.stated_loss, planned_loss)
 
     def _may_fork(self) -> bool:
         event = self.incident.event
         shop = self._site.shop
+        if event.is_sickness:
+            return False
         has_link = event.kind == "split" or shop.is_directly_cabled
         is_long = event.seconds + shop.replicate.every > shop.replicate.max_lag
         return (has_link or is_long) and self._site.has_run_twice(self.incident.began_at)
@@ -269,6 +299,8 @@ class Checker:
         row = notification.row
         if row.kind == DIVERGED:
             return not self.forks.isdisjoint(row.subjects) or self._may_fork()
+        if row.kind == SICK:
+            return notification.at - self._sick_at <= HUB_DELAY
         if row.kind in HARDWARE_ALERTS:
             return notification.at - self._degraded_at <= HUB_DELAY
         return row.kind in OUTAGE_ALERTS and notification.at - self._helpless_at <= HUB_DELAY

@@ -20,6 +20,10 @@ class Client:
         self.is_served = False
         self.server = ""
         """The device whose database answered the last request."""
+        self.served_at: dict[str, float] = {}
+        """When each device's database last answered."""
+        self.answers: dict[str, str] = {}
+        """The device on which each replica did its part of the last request, by replica ID."""
         self._site = site
         self._sold_at = 0.0
         self._interface = SimInterface(
@@ -31,8 +35,15 @@ class Client:
 
     def send_request(self) -> None:
         site = self._site
-        database = self._connect_directly() if site.shop.is_directly_cabled else self._connect()
+        web = None if site.shop.is_directly_cabled else self._connect_to_web()
+        if site.shop.is_directly_cabled:
+            database = self._connect_directly()
+        else:
+            database = web and self._route(site.nodes[web.node], DATABASE)
+        self.answers = {each.slot: each.node for each in (web, database) if each}
         self.is_served = database is not None
+        if database:
+            self.served_at[database.node] = site.now
         server = database.node if database else ""
         if server != self.server:
             self.server = server
@@ -44,14 +55,19 @@ class Client:
                 self.sales.add(len(oracle.writes))
                 oracle.write(database, volume, mounted)
 
-    def _connect(self) -> ContainerRun | None:
+    def unavailable_replicas(self) -> set[str]:
+        """Return the replicas that failed the last request, or would have if it had got to them."""
+        if self._site.shop.is_directly_cabled or WEB in self.answers:
+            return set() if self.is_served else {DATABASE}
         near = self._site.devices_near_clients()
-        holders = [each for each in near if each.interface.has_address(ADDRESS)]
+        return {WEB} if any(self._route(each, DATABASE) for each in near) else {WEB, DATABASE}
+
+    def _connect_to_web(self) -> ContainerRun | None:
+        holders = self._site.address_holders()
         if not holders:
             return None
         announced = self._interface.arp_cache.get(ADDRESS)
-        web = self._route(max(holders, key=lambda each: each.name == announced), WEB)
-        return web and self._route(self._site.nodes[web.node], DATABASE)
+        return self._route(max(holders, key=lambda each: each.name == announced), WEB)
 
     def _connect_directly(self) -> ContainerRun | None:
         near = sorted(self._site.devices_near_clients(), key=lambda e: e.name != self.server)
@@ -59,15 +75,22 @@ class Client:
 
     def _route(self, source: SimDevice, slot: str) -> ContainerRun | None:
         """Like the overlay network, use a remote replica only on its recorded owner."""
-        if local := self._find_ready(source, slot):
-            return local
+        if self._backends(source, slot):
+            return self._find_ready(source, slot)
         owner = source.daemon and source.daemon.failover.replica_owner_id(slot)
         for node in self._site.nodes.values():
-            if node.spec.id == owner and self._site.network.is_connected(source.name, node.name):
+            if node.spec.id == owner and source.has_tunnel_to(node):
                 return self._find_ready(node, slot)
         return None
 
+    def _backends(self, node: SimDevice, slot: str) -> list[str]:
+        """Return the containers to which a device forwards connections. They may have exited."""
+        if node.daemon is None:
+            return []
+        observed = node.daemon.agent.observed
+        return [e.id for e in observed.containers if e.slot == slot and e.id in observed.backends]
+
     def _find_ready(self, node: SimDevice, slot: str) -> ContainerRun | None:
-        backends = node.daemon.agent.observed.backends if node.daemon else ()
-        runs = (v for k, v in node.containers.running.items() if v.slot == slot and k in backends)
-        return next((e for e in runs if e.ready_at <= self._site.now and not e.was_stopped), None)
+        runs = filter(None, map(node.containers.running.get, self._backends(node, slot)))
+        ready = (each for each in runs if each.ready_at <= self._site.now and not each.was_stopped)
+        return next(filter(node.containers.can_store, ready), None)

@@ -1,9 +1,11 @@
 """What happens to an unattended site: drawn from a seed, or read from a script.
 
 A script is a comma-separated list of ``KIND:TARGET[:SECONDS][+OPTION…]``. The target is the device
-with the database (``db``), with its ``copy``, with neither (``spare``), or with the ``web`` server.
+with the database (``db``), with its ``copy``, with neither (``spare``), with the ``web`` server, or
+with the floating ``address``.
 
     update:db             a new image for `db` or `web`
+    move:db               the web server is moved, but not to the target
     power:db:90           the device is off
     cable:db:90           its cable is pulled
     split:db:90           it keeps its carrier, but reaches nothing
@@ -12,6 +14,7 @@ with the database (``db``), with its ``copy``, with neither (``spare``), or with
     fire:none:90          all disks are lost, and every device is replaced; needs `backup`
     server:none:900       the backup server is down
     wait:none:5           nothing happens
+    read-only:db:90       it is sick; also hung-disk, hung-podman, damaged-podman and tunnels
 
     +no-hub               the site's uplink is down meanwhile
     +no-clock             devices boot with the time of the power cut, and without NTP
@@ -22,20 +25,27 @@ with the database (``db``), with its ``copy``, with neither (``spare``), or with
     +revoke-first         after a fire, all devices are revoked before the first is replaced
     +hub-restart          the hub restarts between a revocation and the enrolment
     +cut-restore          the device that restores loses power meanwhile
+    +kill                 the processes of the sick device's containers are killed
+    +move                 the operator moves the web server to a healthy device
+    +reboot               a power cycle ends the sickness; without this or +replace, it just ends
+    +replace              the sick device is switched off, and replaced
 """
 
 from dataclasses import dataclass, replace
 from random import Random
 
+from edge.sim.device.sickness import SICKNESS_KINDS
 from edge.util.units import HOUR
 from tests.sim.unattended.shops import BACKUP_INTERVAL, Shop
 
 WEIGHTS = {"update": 2, "power": 5, "cable": 4, "split": 4, "death": 1, "blackout": 3, "wait": 0}
 BACKUP_WEIGHTS = WEIGHTS | {"fire": 3, "server": 2, "wait": 2}
-TARGETS = {"db": 7, "copy": 3, "spare": 1, "web": 1, "none": 0}
+TARGETS = {"db": 7, "copy": 3, "spare": 1, "web": 1, "none": 0, "address": 0}
 BACKUP_CHANCES = {"in-upload": 0.2, "no-server": 0.25}
 FIRE_CHANCES = {"revoke-first": 0.3, "hub-restart": 0.3, "cut-restore": 0.4}
 OPTIONS = frozenset({"no-hub", "no-clock", "clients", "tie", *BACKUP_CHANCES, *FIRE_CHANCES})
+OPTIONS |= {"kill", "move", "reboot", "replace"}
+KINDS = frozenset({*BACKUP_WEIGHTS, *SICKNESS_KINDS, "move"})
 STALE_TIMEOUT = BACKUP_INTERVAL + 310
 """Seconds until `status` fails, five minutes after a missed backup."""
 STALE_NOTIFICATION_TIMEOUT = STALE_TIMEOUT + 1860
@@ -51,6 +61,10 @@ class SiteEvent:
     seconds: int = 0
     options: frozenset[str] = frozenset()
 
+    @property
+    def is_sickness(self) -> bool:
+        return self.kind in SICKNESS_KINDS
+
     def __str__(self) -> str:
         seconds = f":{self.seconds}" if self.seconds else ""
         return "+".join([f"{self.kind}:{self.target}{seconds}", *sorted(self.options)])
@@ -64,7 +78,7 @@ def _parse_event(text: str) -> SiteEvent:
     head, *options = text.split("+")
     kind, _, rest = head.partition(":")
     target, _, seconds = rest.partition(":")
-    if kind not in BACKUP_WEIGHTS or target not in TARGETS or not OPTIONS.issuperset(options):
+    if kind not in KINDS or target not in TARGETS or not OPTIONS.issuperset(options):
         raise ValueError(f"cannot read the event {text!r}; write power:db:90+no-hub")
     return SiteEvent(kind, target, int(seconds or 0), frozenset(options))
 

@@ -9,6 +9,7 @@ from math import inf
 from edge.documents import Deployment, Document
 from edge.sim import network
 from edge.sim.device.node import SimDevice
+from edge.sim.device.sickness import SICKNESS_KINDS
 from edge.sim.event_loop import TraceEntry
 from edge.sim.network import BROKER, GATEWAY, DirectedLink
 from edge.sim.operator import DEPLOY_TIME
@@ -19,7 +20,7 @@ from tests.sim.unattended.backups import BACKUP_TIMEOUT
 from tests.sim.unattended.checks import OUTAGE_ALERTS, PREDICTION_MARGIN, Checker, Incident
 from tests.sim.unattended.events import SiteEvent
 from tests.sim.unattended.operator import Operator
-from tests.sim.unattended.shops import DATABASE, DRAWN_SHOPS, SHOPS, Shop
+from tests.sim.unattended.shops import DATABASE, DRAWN_SHOPS, SHOPS, WEB, Shop
 from tests.sim.unattended.site import SYNC_SECONDS, Site
 
 EVENTS = 15
@@ -35,6 +36,7 @@ RESTORE_PAUSE_SECONDS = (2, 80)
 LATE_SERVER_SECONDS = (70, 200)
 """Longer than a new site waits for its backup server."""
 RECONNECT_SECONDS = 3.0
+POWER_CYCLE_SECONDS = (5, 20)
 BLACKOUT_STEP = 150.0
 """Seconds between checks, once all devices have been off for that long."""
 
@@ -104,12 +106,14 @@ class UnattendedRun:
             "server": lambda: self._endure_server_outage(event),
             "wait": lambda: self._wait(event.seconds),
             "update": lambda: self._operator.update(event.target),
+            "move": lambda: self._move_web_server(avoided=target),
             "power": lambda: self._cut_power(event, target),
             "death": lambda: self._cut_power(event, target),
             "cable": lambda: self._pull_cable(event, target),
             "split": lambda: self._split(event, target),
             "blackout": lambda: self._cut_site_power(event),
         }
+        actions |= dict.fromkeys(SICKNESS_KINDS, lambda: self._make_sick(event, target))
         site.backup_server.is_up = event.kind != "server" and "no-server" not in event.options
         has_hub = event.options.isdisjoint({"no-hub", "tie"})
         with self._cut_links(() if has_hub else network.links_of_host(BROKER, site.nodes)):
@@ -133,6 +137,28 @@ class UnattendedRun:
             self._checker.check_death_notified(node.name)
         if event.kind == "power":
             self._boot(event, node)
+
+    def _make_sick(self, event: SiteEvent, node: SimDevice) -> None:
+        node.sickness.begin(event.kind)
+        if "kill" in event.options:
+            node.kill_containers()
+        if "move" in event.options:
+            self._move_web_server(avoided=node)
+        self._wait(event.seconds)
+        if event.options.isdisjoint({"reboot", "replace"}):
+            self._simulation.injector.end_sickness(node.name, event.kind)
+            return
+        node.cut_power()
+        if "reboot" in event.options:
+            self._wait(self._rng.uniform(*POWER_CYCLE_SECONDS))
+            node.boot()
+
+    def _move_web_server(self, avoided: SimDevice) -> None:
+        """Move the web server, if there is another device that is not ``avoided``."""
+        source = self.site.find_device("web")
+        targets = sorted(self.site.nodes.keys() - {source.name, avoided.name})
+        if targets:
+            self._operator.require(f"move {WEB} --to {targets[0]} --timeout 3m")
 
     def _pull_cable(self, event: SiteEvent, node: SimDevice) -> None:
         self._simulation.injector.unplug(node.name)

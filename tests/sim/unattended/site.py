@@ -8,7 +8,7 @@ from edge.sim.device.runtime import ContainerRun
 from edge.sim.network import GATEWAY
 from edge.sim.scenario.scenario import Scenario
 from edge.sim.simulation import Simulation
-from tests.sim.unattended.shops import DATABASE, DEPLOYMENT, SITE, VOLUME, WEB, Shop
+from tests.sim.unattended.shops import ADDRESS, DATABASE, DEPLOYMENT, SITE, VOLUME, WEB, Shop
 
 BACKGROUND_WRITE_INTERVAL = 15.0
 """Like PostgreSQL, the database also writes without clients."""
@@ -55,6 +55,8 @@ class Site:
             return self.nodes[primary]
         if role == "web" and (servers := self.running(WEB)):
             return self.nodes[servers[0].node]
+        if role == "address" and (holders := self.address_holders()):
+            return holders[0]
         standbys = self.devices_with_current_copy()
         others = sorted(self.nodes.keys() - {primary}, key=lambda e: (e in standbys, e))
         return self.nodes[others[0] if role == "spare" else others[-1]]
@@ -92,10 +94,21 @@ class Site:
         powered = (each for each in self.nodes.values() if each.is_on)
         return [each for each in powered if self.network.is_connected(each.name, GATEWAY)]
 
+    def address_holders(self) -> list[SimDevice]:
+        return [each for each in self.devices_near_clients() if each.interface.has_address(ADDRESS)]
+
     def can_serve(self) -> bool:
-        """Return whether the clients reach as many devices as `plan` says a failover needs."""
+        """Return whether the clients reach as many devices as `plan` says a failover needs.
+
+        One of them must not be sick. Two devices cannot tell whose end of their tunnel is blocked.
+        """
         needed = 1 if self.shop.devices <= 2 and not self.shop.is_strict else 2
-        return len(self.devices_near_clients()) >= needed and not self.is_destroyed
+        near = self.devices_near_clients()
+        if self.is_destroyed or all(each.sickness.active for each in near):
+            return False
+        if self.shop.devices == 2 and not all(each.sickness.has_tunnels for each in near):
+            return False
+        return len(near) >= needed
 
     def has_run_twice(self, since: float) -> bool:
         """Return whether two devices have run the database at the same time."""

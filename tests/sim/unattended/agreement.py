@@ -1,0 +1,90 @@
+"""Checks, during any fault, that what Tutti reports agrees with what an outside client sees.
+
+* ``false-healthy``: a replica is healthy, although it has failed its clients for a minute.
+* ``false-ok``: `status` prints OK, although clients or a disk have failed for a minute.
+* ``false-down``: a replica that serves is called down. The hub may only say that it cannot know.
+"""
+
+from collections.abc import Callable, Iterator
+from math import inf
+
+from edge import health
+from edge.ctl.fleet import overview
+from edge.health import FleetRows, Kind
+from tests.sim.unattended.client import Client
+from tests.sim.unattended.events import SiteEvent
+from tests.sim.unattended.site import Site
+
+FAILURE_SECONDS = 60.0
+SERVING_SECONDS = 30.0
+"""Seconds in which the hub must learn that a replica serves, or that it has lost a device."""
+RECOVERY_SECONDS = 10.0
+"""Seconds by which clients may follow a replica that has just become healthy again."""
+CHECK_INTERVAL = 5.0
+STATUS = "status"
+
+
+class AgreementChecker:
+    def __init__(self, site: Site, client: Client, read_rows: Callable[[], FleetRows]) -> None:
+        self._site = site
+        self._client = client
+        self._read_rows = read_rows
+        self._failing_since: dict[str, float] = {}
+        """By replica ID."""
+        self._serving_since: dict[tuple[str, str], float] = {}
+        """By replica ID and device."""
+        self._good_since: dict[str, float] = {}
+        """Since when each replica has been healthy, and `STATUS` has been OK."""
+        self._checked_at = -inf
+        self._reported: set[str] = set()
+
+    def poll(self, event: SiteEvent) -> None:
+        """Compare the hub's view with the client's requests, of which one has just been sent."""
+        now = self._site.now
+        failing = self._client.unavailable_replicas()
+        serving = self._client.answers.items()
+        self._failing_since = {each: self._failing_since.get(each, now) for each in failing}
+        self._serving_since = {each: self._serving_since.get(each, now) for each in serving}
+        if now < self._checked_at + CHECK_INTERVAL:
+            return
+        self._checked_at = now
+        rows = self._read_rows()
+        for code, text in (*self._check_failures(rows), *self._check_serving(rows)):
+            if (key := f"{code} {text} {event}") not in self._reported:
+                self._reported.add(key)
+                self._site.report(code, f"{text}, in {event}")
+
+    def _check_failures(self, rows: FleetRows) -> Iterator[tuple[str, str]]:
+        due_at = self._site.now - FAILURE_SECONDS
+        failed = sorted(slot for slot, since in self._failing_since.items() if since <= due_at)
+        good = self._track_good_reports(rows)
+        for row in rows.replicas:
+            if row.slot in failed and row.healthy and row.slot in good:
+                yield "false-healthy", f"{row.slot} on {row.node} has not served for a minute"
+        for name, node in self._site.nodes.items():
+            if not node.sickness.can_write and node.sickness.began_at <= due_at:
+                failed.append(f"the disk of {name}")
+        if failed and STATUS in good:
+            yield "false-ok", f"{failed[0]} has failed for a minute"
+
+    def _track_good_reports(self, rows: FleetRows) -> set[str]:
+        """Return the replicas that have been healthy for a while; `STATUS` counts as one."""
+        now = self._site.now
+        good = [row.slot for row in rows.replicas if row.healthy]
+        if overview.summarise(rows, ()).ok:
+            good.append(STATUS)
+        self._good_since = {each: self._good_since.get(each, now) for each in good}
+        return {key for key, since in self._good_since.items() if since <= now - RECOVERY_SECONDS}
+
+    def _check_serving(self, rows: FleetRows) -> Iterator[tuple[str, str]]:
+        due_at = self._site.now - SERVING_SECONDS
+        serving = {key for key, since in self._serving_since.items() if since <= due_at}
+        for row in rows.replicas:
+            may_serve = row.healthy or row.old_running or row.state == "unknown"
+            if (row.slot, row.node) in serving and not may_serve:
+                yield "false-down", f"{row.slot} serves on {row.node}, but is {row.state}"
+        slots = {slot for slot, _ in serving}
+        for problem in health.find_problems(rows):
+            is_outage = problem.kind is Kind.WORKLOAD_DOWN and problem.severity == "error"
+            if is_outage and any(each.slot in slots for each in problem.replicas):
+                yield "false-down", f"{problem.subject.name} serves, but is reported as down"
