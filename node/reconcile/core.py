@@ -155,6 +155,7 @@ class ReconcilerCore(Struct, kw_only=True):
     def observe_without_podman(self, find_pid: PidFinder) -> bool:
         """Update the observed state while a listing is overdue; return whether it has changed."""
         observed = stale_listing.correct(self._listed, find_pid, self.probes.unhealthy_reasons())
+        observed = stale_listing.without_moved(observed, self.agent.site_decision.ownership.others)
         if not observed.is_complete or observed == self.agent.observed:
             return False
         self.agent.observed = observed
@@ -375,7 +376,7 @@ class ReconcilerCore(Struct, kw_only=True):
     def _evaluate_bake(self, plan: ReconcilePlan, now: float) -> Mapping[str, str]:
         """Check newly updated replicas; return replica ID → why its revision has failed."""
         watched = self.agent.rollouts.bake.state.watched
-        if not watched:
+        if not watched or self.agent.sickness.verdict.cause:  # the revision is not at fault
             return {}
         samples = [self._bake_sample(e, plan) for e in plan.statuses if e.slot in watched]
         results = self.agent.evaluate_rollout_health(samples, now)

@@ -3,7 +3,7 @@
 The kernel still knows which processes run, and most health checks need no Podman.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 
 from msgspec.structs import replace
 
@@ -42,6 +42,13 @@ def correct(
         statuses=tuple(_correct_status(each, services, faults) for each in listed.statuses),
         backends=frozenset(name for name in listed.backends if not faults.get(name)),
     )
+
+
+def without_moved(observed: ObservedState, moved: Collection[str]) -> ObservedState:
+    """Drop the status of each replica that has moved to another device, once it has stopped."""
+    running = {each.slot for each in observed.containers if each.is_running}
+    statuses = (e for e in observed.statuses if e.slot in running or e.slot not in moved)
+    return replace(observed, statuses=tuple(statuses))
 
 
 def _correct_status(
