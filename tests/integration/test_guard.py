@@ -120,6 +120,17 @@ def test_expired_lease_kills_the_container(leases, container):
     until(lambda: leases.take_kills() == [SLOT])
 
 
+def test_a_fence_kills_a_container_that_has_no_lease(leases, container):
+    """A sick device stops containers this way, because Podman cannot."""
+    deadline = now() + SOON
+    leases.set_fences({container.id: deadline})
+    assert not leases.read_all()
+    assert ends_on_time(container, deadline)
+    assert leases.take_kills() == []
+    leases.set_fences({})
+    assert not any(leases.folder.glob("*.lease"))
+
+
 def test_a_container_lives_while_its_lease_is_renewed(leases, container):
     for _ in range(5):
         deadline = now() + SOON

@@ -70,6 +70,15 @@ def test_peer_that_does_not_own_the_slot_only_drains(owner):
     assert (actual.address, actual.draining) == ("", ("240.1.2.9", "240.1.2.3"))
 
 
+@pytest.mark.parametrize(("cause", "is_avoided"), [(b"tunnels", True), (b"podman", False)])
+def test_replica_on_a_sick_device_is_the_last_resort_but_keeps_its_name(cause, is_avoided):
+    gossip = {"=shop/db.1": peers.encode_endpoints("240.0.0.9"), "sick": cause}
+    (db,) = peers.remote_replicas(NUMBERS, view(gossip), lambda _slot: OTHER)
+    expected = ("", "240.1.2.9", "240.1.2.9") if is_avoided else ("240.1.2.9", "", "")
+    assert (db.address, db.last_resort, db.unready) == expected
+    assert db.addresses == ("240.1.2.9",)
+
+
 def test_decodes_draining_addresses():
     for new, expected in (("240.0.0.9", "240.1.2.9"), ("", "")):
         gossip = {"=shop/db.1": peers.encode_endpoints(new, ["240.0.0.3"])}
