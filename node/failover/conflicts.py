@@ -19,6 +19,10 @@
 - At-most-once (``strict``) replicas follow their lease: no claim counts while this device holds it.
   It still outbids a higher term, or peers would look for the replica elsewhere long after the
   claimant gave up. A term that never won a lease is not recorded for another device.
+- Only one device can win the lease of a term, and only the winner claims to run the replica. So a
+  device that waits for the lease yields at once to a claim in a term that it has competed for. A
+  device whose recorded owner makes no such claim accepts one in the recorded term, or in a lower
+  term for which it has voted.
 
 When two devices run one replica and reconnect, the workload's ``rejoin`` policy says which copy
 stays. All devices compute the same answer from the same claims, without negotiating:
@@ -32,6 +36,7 @@ stays. All devices compute the same answer from the same claims, without negotia
 
 import hashlib
 from collections.abc import Iterable, Mapping
+from collections.abc import Set as AbstractSet
 
 from msgspec import Struct
 
@@ -42,6 +47,7 @@ from node.failover import claims
 from node.failover.claims import OwnershipClaim, Side
 from node.failover.models import FailoverEvent, FailoverInput
 from node.failover.owners import OwnershipTable
+from node.lease.protocol import LeaseVote
 
 UPTIME_TIE_TOLERANCE_SECONDS = 2.0
 """Two copies of a replica count as equally old if their uptimes differ by at most this.
@@ -140,6 +146,10 @@ class ConflictResolver(Struct, kw_only=True):
     now: float
     leased: frozenset[Slot] = frozenset()
     """The at-most-once (``strict``) replicas whose lease this device holds."""
+    votes: Mapping[str, LeaseVote] = {}
+    """This device's latest vote for each lease."""
+    excluded: AbstractSet[Slot] = frozenset()
+    """The replicas whose lease this device gets only after that of a predecessor has ended."""
 
     def resolve(self) -> list[FailoverEvent]:
         """Apply the peers' valid ownership claims; return the resulting events."""
@@ -160,7 +170,8 @@ class ConflictResolver(Struct, kw_only=True):
         better = [each for each in holding if each.term > self.ownership.current_term(slot)]
         if not better:
             self._follow_replacement(slot, owner, holding)
-            return self._follow_only_claimant(slot, holding)
+            events = self._follow_lease_holder(slot, holding)
+            return events or self._follow_only_claimant(slot, holding)
         if self._is_held_by(owner, holding, better):
             return []
         best = max(better, key=_by_term)
@@ -190,6 +201,33 @@ class ConflictResolver(Struct, kw_only=True):
         planned, _ = inputs.planned.get(slot, ("", 0))
         if any(each.device == planned for each in holding):
             self.ownership.correct_owner(slot, planned)
+
+    def _follow_lease_holder(
+        self, slot: Slot, holding: list[OwnershipClaim]
+    ) -> list[FailoverEvent]:
+        """Accept the device that runs a ``strict`` replica, if the recorded owner has no lease.
+
+        The recorded owner may have lost the race for its term, or this device has given a takeover
+        up. A claim in a lower term may be outdated, so it also needs this device's current vote.
+        It never overrides the failover plan, because the hub may be moving the replica.
+        """
+        owner = self.ownership.owners.get(slot)
+        reachable = [each for each in holding if self._is_reachable(each.device)]
+        if owner is None or not self.snapshot.movable[slot].is_strict or len(reachable) != 1:
+            return []
+        (claim,) = reachable
+        is_planned = self.snapshot.planned.get(slot) == (owner.device, owner.term)
+        is_holder = claim.term == owner.term or (self._has_voted_for(claim) and not is_planned)
+        if claim.device == owner.device or not is_holder:
+            return []
+        term = max(claim.term, self.snapshot.hub_term(slot))
+        self.ownership.follow_lease(slot, claim.device, term)
+        text = f"replica moved to {self.snapshot.peer_name(claim.device)}, which holds the lease"
+        return [FailoverEvent(kind="moved", subject=slot, text=text)]
+
+    def _has_voted_for(self, claim: OwnershipClaim) -> bool:
+        vote = self.votes.get(claim.slot)
+        return vote is not None and vote.device == claim.device and self.now < vote.until
 
     def _follow_only_claimant(
         self, slot: Slot, holding: list[OwnershipClaim]
@@ -223,15 +261,13 @@ class ConflictResolver(Struct, kw_only=True):
     def _is_owner_stale(self, slot: Slot, owner: str) -> bool:
         """Return whether the recorded owner of an at-most-once replica is out of date.
 
-        It is if that device has been reachable for a while without claiming the replica, and the
-        failover plan does not name it. This happens after it failed to get the lease and gave the
-        replica up.
+        It is if that device has been reachable for a while without claiming the replica. This
+        happens after it failed to get the lease and gave the replica up.
         """
         peer = self.snapshot.view.peers[owner]
         is_silent = all(each.device != owner for each in self.claimed[slot])
         is_reachable = peer.state == "alive" and self.now - peer.since >= TAKEOVER_RACE_WINDOW
-        is_planned = self.snapshot.planned.get(slot, ("", 0))[0] == owner
-        return is_silent and is_reachable and not is_planned
+        return is_silent and is_reachable
 
     def _is_held_by(
         self, owner: str, holding: list[OwnershipClaim], better: list[OwnershipClaim]
@@ -250,7 +286,7 @@ class ConflictResolver(Struct, kw_only=True):
             return self._outbid(slot, rivals)
         movable = self.snapshot.movable[slot]
         if movable.is_strict:
-            return self._yield(slot, max(rivals, key=_by_term), "that device holds the lease")
+            return self._yield_to_lease_holder(slot, max(rivals, key=_by_term))
         self._note_race(slot, rivals)
         stays = self._surviving_device(slot, rivals, movable.workload.rejoin)
         other = next((each for each in rivals if each.device == stays), None)
@@ -262,6 +298,24 @@ class ConflictResolver(Struct, kw_only=True):
         had_clients = other.side > self.snapshot.sides.get(slot, Side.UNKNOWN) > Side.UNKNOWN
         why = "it was better connected during the split" if had_clients else movable.workload.rejoin
         return self._yield(slot, other, why)
+
+    def _yield_to_lease_holder(self, slot: Slot, claim: OwnershipClaim) -> list[FailoverEvent]:
+        """Give up a ``strict`` replica without a lease, if a peer runs it in a newer term.
+
+        Terms for which this device got no lease do not count. They do while it claims the replica
+        itself, because both devices might yield.
+        """
+        is_excluded = not self.excluded.isdisjoint(self.snapshot.lease_group(slot).members)
+        is_claimed = is_excluded or self.snapshot.local_state(slot).is_running
+        is_contested = (
+            self.ownership.confirmed_term(slot) < claim.term <= self.ownership.current_term(slot)
+        )
+        if is_claimed or not is_contested or claim.term <= self.snapshot.assigned.get(slot, 0):
+            return self._yield(slot, claim, "that device holds the lease")
+        term = max(claim.term, self.snapshot.hub_term(slot))
+        self.ownership.follow_lease(slot, claim.device, term)
+        text = f"{self.snapshot.peer_name(claim.device)} holds the lease"
+        return [FailoverEvent(kind="yielded", subject=slot, text=text)]
 
     def _awaits_data_claims(self, rivals: list[OwnershipClaim]) -> bool:
         """Return whether a rival's claim to replicated data in use here may still be on its way."""

@@ -64,6 +64,12 @@ class OwnershipTable(Struct):
     dormant: dict[Slot, int] = field(default_factory=dict)
     """Replica ID → the last term of a replica that still exists, but no longer fails over."""
 
+    confirmed: dict[Slot, int] = field(default_factory=dict)
+    """``strict`` replica ID → its term before this device began to ask for a higher one.
+
+    The entry exists until this device gets the lease, or gives the replica up.
+    """
+
     def copy(self) -> "OwnershipTable":
         """Return a copy of the ownership table, to revert to if saving fails."""
         return OwnershipTable(
@@ -75,6 +81,7 @@ class OwnershipTable(Struct):
             versions={**self.versions},
             ended={**self.ended},
             dormant={**self.dormant},
+            confirmed={**self.confirmed},
         )
 
     def restore_from(self, before: "OwnershipTable", slots: Iterable[Slot]) -> None:
@@ -88,6 +95,8 @@ class OwnershipTable(Struct):
                 self.since[slot] = before.since[slot]
             if slot in before.dormant:
                 self.dormant[slot] = before.dormant[slot]
+            if slot in before.confirmed:
+                self.confirmed[slot] = before.confirmed[slot]
 
     def owners_to_save(self) -> dict[Slot, ReplicaOwner]:
         """Return the owners, and each dormant term as an entry without a device."""
@@ -167,13 +176,32 @@ class OwnershipTable(Struct):
         self.owners[slot] = ReplicaOwner(device=me, term=term, original=original)
         self._reset_conflict(slot)
         self.since[slot] = now
+        self.confirmed[slot] = term - 1
         return term
+
+    def outbid_denial(self, slot: Slot, denied_term: int) -> None:
+        """Raise the term of a local ``strict`` replica above the one that a voter has named."""
+        self.confirmed.setdefault(slot, self.current_term(slot))
+        self.raise_term(slot, denied_term + 1)
+
+    def confirmed_term(self, slot: Slot) -> int:
+        """Return a replica's term, without the raises for which this device got no lease."""
+        return self.confirmed.get(slot, self.current_term(slot))
+
+    def release(self, slot: Slot) -> None:
+        """Leave a local replica without an owner.
+
+        A term that never won a lease is dropped, because it would hide the lease holder's claim.
+        """
+        self.owners[slot] = ReplicaOwner(device="", term=self.confirmed_term(slot))
+        self.confirmed.pop(slot, None)
 
     def _reset_conflict(self, slot: Slot) -> None:
         self.since.pop(slot, None)
         self.rivals.pop(slot, None)
         self.raised.pop(slot, None)
         self.awaited.pop(slot, None)
+        self.confirmed.pop(slot, None)
 
     def record_conflict_round(self, slot: Slot, now: float) -> None:
         """Record that this device raised a replica's takeover counter to win a conflict."""

@@ -111,7 +111,7 @@ class FailoverService:
             clock=seconds_since_boot,
             on_desired_change=self.wakeups.request_replan,
             request_report=self.report_due.set,
-            on_owner_change=self.status_due.set,
+            on_owner_change=self._on_owner_change,
             wakeup=self.wakeups.site,
             load_data_rules=self.load_data_rules,
             on_takeover_likely=self.runtime.activate_podman_service,
@@ -206,8 +206,15 @@ class FailoverService:
         return downtime is not None and downtime.tracker.is_handing_over
 
     def replica_owner_id(self, slot: str) -> str:
-        """Return the id of the device that owns a replica, or "" if none does."""
+        """Return the id of the device that gets a replica's traffic, or "" if none does.
+
+        That is its owner. While a takeover waits here for the lease, the former owner may still
+        hold it, and keeps the traffic if it is alive.
+        """
         owner = self.failover_loop.failover.ownership.owners.get(Slot(slot))
+        is_waiting = slot in self.failover_loop.outcome.waits
+        if owner and is_waiting and owner.original in self.mesh.view.alive_devices:
+            return owner.original
         planned, _ = self.failover_loop.site_config.planned.get(Slot(slot), ("", 0))
         return owner.device if owner else planned
 
@@ -270,6 +277,11 @@ class FailoverService:
         self._changed.set()
         for listener in self.view_listeners:
             listener()
+
+    def _on_owner_change(self) -> None:
+        """Update the status file and the routes; an owner can change without any new gossip."""
+        self.status_due.set()
+        self.wakeups.traffic.set()
 
     def _dispatch(self, messages: MessageBatch) -> None:
         """Pass each neighbour's message to its handler, or else to the failover loop."""

@@ -18,7 +18,7 @@ from node.failover import claims, conflicts, takeover_order
 from node.failover.claims import ClaimedReplicaState, OwnershipClaim, Side
 from node.failover.conflicts import ClaimsByReplica, ConflictResolver, is_drained
 from node.failover.models import FailoverEvent, FailoverInput, FailoverOutcome
-from node.failover.owners import OwnershipTable, ReplicaOwner, SavedFailoverState
+from node.failover.owners import OwnershipTable, SavedFailoverState
 from node.failover.reporting.events import takeover_event
 from node.failover.takeover_order import PartitionState, TakeoverRanking
 from node.lease.manager import DesiredLease, LeaseManager, OutgoingLeaseMessage
@@ -98,10 +98,9 @@ class FailoverStateMachine:
         return self.leasing.receive(device, message, now)
 
     def release_replica(self, slot: Slot) -> None:
-        """Give up ownership of a replica that an operator has removed from this device."""
-        owner = self.ownership.owners.get(slot)
-        if owner is not None and owner.device == self.me:
-            self.ownership.owners[slot] = ReplicaOwner(device="", term=owner.term)
+        """Give up ownership of a replica that this device no longer runs or waits for."""
+        if self.ownership.owner_device_id(slot) == self.me:
+            self.ownership.release(slot)
 
     def step(self, inputs: FailoverInput, now: float) -> FailoverOutcome:
         """Decide which replicas this device runs and claims; ``now`` uses the mesh's clock."""
@@ -118,6 +117,7 @@ class FailoverStateMachine:
         rankings = self._rankings(inputs, claimed, now)
         events += self._take_over(inputs, rankings, now)
         messages, waits = self._step_leases(inputs, now)
+        self._confirm_terms(inputs, now)
         waits = (
             dict.fromkeys(undecided, STARTUP_WAIT_REASON) | self._startup_waits(inputs, now) | waits
         )
@@ -269,7 +269,7 @@ class FailoverStateMachine:
                 events.append(FailoverEvent(kind="yielded", subject=slot, text=text))
             elif term > owner.term or (term == owner.term and device != self.me):
                 # Voters remember a former owner, and grant only a higher term.
-                self.ownership.raise_term(slot, term + 1)
+                self.ownership.outbid_denial(slot, term)
         resolver = ConflictResolver(
             me=self.me,
             ownership=self.ownership,
@@ -277,8 +277,19 @@ class FailoverStateMachine:
             claimed=claimed,
             now=now,
             leased=leased,
+            votes=self.voter.promises,
+            excluded=self.leasing.excluded_replicas(),
         )
         return events + resolver.resolve()
+
+    def _confirm_terms(self, inputs: FailoverInput, now: float) -> None:
+        """Confirm the term of each local replica that has its lease, or needs none."""
+        held = self.leasing.held_leases(now).keys()
+        unleased = {
+            e for e in self._strict_slots(inputs) if not inputs.lease_group(e).is_leased(held)
+        }
+        for slot in self.ownership.confirmed.keys() - unleased:
+            del self.ownership.confirmed[slot]
 
     def _runs_rest_of_group(
         self, inputs: FailoverInput, slot: Slot, missing: list[Slot], device: str
