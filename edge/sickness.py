@@ -65,6 +65,11 @@ def describe(cause: str, node: str, detail: str = "") -> DeviceProblem:
     )
 
 
+def can_save(cause: str) -> bool:
+    """Return whether a device can store documents and votes; ``cause`` is "" if it is not sick."""
+    return cause in {"", Cause.PODMAN, Cause.TUNNELS}
+
+
 def find_problem(problems: Iterable[DeviceProblem]) -> DeviceProblem | None:
     """Return the problem with which a device reports that it is sick, if there is one."""
     return next((each for each in problems if each.kind.startswith(SICK_PROBLEM_PREFIX)), None)

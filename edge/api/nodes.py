@@ -173,8 +173,7 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
     @property
     def can_store_documents(self) -> bool:
         """Return False if a sickness keeps the device from saving documents and votes."""
-        cause = sickness.cause_of(self.sickness) if self.sickness else ""
-        return cause in {"", sickness.Cause.PODMAN, sickness.Cause.TUNNELS}
+        return sickness.can_save(sickness.cause_of(self.sickness) if self.sickness else "")
 
     @property
     def is_online(self) -> bool:

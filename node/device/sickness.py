@@ -13,7 +13,7 @@ from msgspec import Struct, field
 from edge import sickness
 from edge.sickness import Cause
 from edge.util.text_utils import to_single_line
-from netmesh.view import MeshView
+from netmesh.view import MeshView, Peer
 from netmesh.wire import GOSSIP_BODY_MAX
 from node.device.problems import DeviceProblems
 
@@ -21,6 +21,8 @@ SICK_AFTER = 30.0
 """Seconds for which a symptom must last. A slow SD card stalls for several seconds in a pull."""
 RECOVERY_MIN, RECOVERY_MAX = 300.0, 3600.0
 """Seconds for which a device is recovering after a sickness. Each relapse doubles the time."""
+YIELD_PERIOD = 30.0
+"""Seconds after a sickness in which a device still yields to the neighbours that replaced it."""
 LOOP_IDLE_MAX = 6.0
 """Seconds for which a working event loop may go without noting that it runs."""
 EVALUATION_GAP_MAX = 10.0
@@ -47,22 +49,25 @@ class Verdict(Struct, frozen=True, kw_only=True):
     trouble: str = ""
     """Why it takes no new replicas, or "". A Podman that reports a fault sets this at once."""
     is_recovering: bool = False
+    sick_since: float = -inf
+    """On the device itself, until `YIELD_PERIOD` after its sickness: when that sickness began."""
 
-    @property
-    def is_or_was_sick(self) -> bool:
-        return bool(self.cause) or self.is_recovering
-
-    @property
-    def can_save(self) -> bool:
-        """Return whether the device can store a vote for a new lease holder."""
-        return self.cause in {"", Cause.PODMAN, Cause.TUNNELS}
-
-    def gives_up(self, *, is_working: bool) -> bool:
+    def gives_up(self, *, is_working: bool, has_only_copy: bool = False) -> bool:
         """Return whether the device counts as dead for a replica: it has resigned.
 
-        If only Podman is broken, a replica that still works stays.
+        A replica that may still work stays if only Podman is broken. It also stays if the device
+        has the only copy of its data, because it would start empty elsewhere.
         """
-        return self.cause not in {"", Cause.PODMAN} or (bool(self.trouble) and not is_working)
+        if not is_working:
+            return bool(self.trouble)
+        return self.cause not in {"", Cause.PODMAN} and not has_only_copy
+
+    def yields_to(self, peer: Peer) -> bool:
+        """Return whether a neighbour that runs this device's replica has replaced a sick owner.
+
+        If contact was lost meanwhile, it may have taken over in a split, which ``rejoin`` decides.
+        """
+        return peer.lost_at < self.sick_since
 
 
 HEALTHY = Verdict()
@@ -111,17 +116,24 @@ class SicknessMonitor(Struct, kw_only=True):
     """The cause or `RECOVERING`, and the symptom's detail. Other threads read both at once."""
     _evaluated_at: float = -inf
     _awake_since: float = -inf
+    _sick_since: float = -inf
+    _sick_at: float = -inf
     _recovery: float = 0.0
     _recovered_at: float = -inf
 
     @property
     def verdict(self) -> Verdict:
         state, detail = self._state
-        if state in {"", RECOVERING}:
-            return Verdict(trouble=self.podman_problem, is_recovering=bool(state))
-        summary = sickness.describe(state, "", detail).summary
-        is_podman = state == Cause.PODMAN and self.podman_problem
-        return Verdict(cause=state, trouble=self.podman_problem if is_podman else summary)
+        cause = "" if state == RECOVERING else state
+        trouble = self.podman_problem
+        if cause and not (cause == Cause.PODMAN and trouble):
+            trouble = sickness.describe(cause, "", detail).summary
+        return Verdict(
+            cause=cause,
+            trouble=trouble,
+            is_recovering=state == RECOVERING,
+            sick_since=self._sick_since,
+        )
 
     @property
     def gossip(self) -> bytes:
@@ -163,9 +175,14 @@ class SicknessMonitor(Struct, kw_only=True):
             # A disk's error explains a failure of Podman that was noticed a little earlier.
             lasting |= symptoms.keys() & {Cause.READ_ONLY_DISK, Cause.DISK_ERROR}
             cause = next(each for each in Cause if each in lasting)
+            if self._sick_since == -inf:
+                self._sick_since = now
+            self._sick_at = now
             self._state = (cause, symptoms[cause].detail)
         else:
             self._state = (self._recover(now), "")
+            if now > self._sick_at + YIELD_PERIOD:
+                self._sick_since = -inf
         return self._state != before
 
     def report(self, name: str) -> None:

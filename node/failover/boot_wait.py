@@ -55,12 +55,13 @@ def waiting_replicas(
         is_replicated = replica.is_replicated or slot in inputs.copy_holders
         if is_replicated or is_drained_without_data(inputs, owner, slot):
             continue
-        if _has_data(replica, with_image_volumes) or _has_run_once_job(replica):
+        if has_data(replica, with_image_volumes) or _has_run_once_job(replica):
             waiting[slot] = owner
     return waiting
 
 
-def _has_data(replica: MovableReplica, with_image_volumes: Container[Slot]) -> bool:
+def has_data(replica: MovableReplica, with_image_volumes: Container[Slot]) -> bool:
+    """Return whether a replica, or one that runs beside it, keeps data on its device."""
     return any(
         slot in with_image_volumes
         or volumes.named_volumes(ask.workload)

@@ -8,7 +8,7 @@
   is not running; it is leaving; the claimant is the original owner; or both took the replica in the
   same race. Agreement by the hub's plan proves nothing, because the hub learned it from the
   claimant.
-- A device that is sick, or was recently, never keeps a replica that a neighbour runs.
+- A device that is sick, or has just recovered, yields to a neighbour that has replaced it.
 - If this device's copy is unhealthy too, a running claim counts as healthy, except in a handover.
   Otherwise both would stay for ever, with the healthy replicas of their group.
 - If this device's copy stays (see below), it raises its term above all others, which informs them.
@@ -360,9 +360,7 @@ class ConflictResolver(Struct, kw_only=True):
         return self._raise(slot, rivals)
 
     def _surviving_device(self, slot: Slot, rivals: list[OwnershipClaim], policy: Rejoin) -> str:
-        is_replaced = any(each.state == "running" for each in rivals)
-        was_sick = self.snapshot.own_verdict.is_or_was_sick
-        if self.snapshot.is_releasing(slot) or (was_sick and is_replaced):
+        if self.snapshot.is_releasing(slot) or any(map(self._has_replaced_sick, rivals)):
             return max(rivals, key=_by_term).device
         owner = self.ownership.owners[slot]
         uptime = self.snapshot.local_state(slot).running_for
@@ -387,6 +385,11 @@ class ConflictResolver(Struct, kw_only=True):
         is_tied = any((each.device, each.term) == (owner.original, owner.term) for each in rivals)
         original = "" if is_tied else owner.original or self.me
         return choose_surviving_owner(policy, (mine, *others), original).device
+
+    def _has_replaced_sick(self, claim: OwnershipClaim) -> bool:
+        """Return whether a peer runs a replica because this device was sick."""
+        peer = self.snapshot.view.peers[claim.device]
+        return claim.state == "running" and self.snapshot.own_verdict.yields_to(peer)
 
     def _outbid(self, slot: Slot, rivals: list[OwnershipClaim]) -> list[FailoverEvent]:
         """Keep a disputed replica by raising its takeover counter, a limited number of times."""
@@ -452,7 +455,7 @@ class ConflictResolver(Struct, kw_only=True):
         """
         if not self.snapshot.local_state(slot).is_running or not self._is_as_healthy(claim):
             return False
-        if self.snapshot.own_verdict.is_or_was_sick:
+        if self._has_replaced_sick(claim):
             return False
         owner = self.ownership.owners[slot]
         peer = self.snapshot.view.peers[claim.device]

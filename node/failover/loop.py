@@ -172,6 +172,8 @@ class FailoverLoop:
     _saved: SavedFailoverState = field(init=False)
     _unsaved: set[Slot] | None = None
     """While the state cannot be saved: the replicas whose votes are not on the disk."""
+    _reverted: set[Slot] = field(default_factory=set)
+    """The replicas that the last iteration could not gain. Their leases must not be requested."""
     _sleep: asyncio.Timeout | None = None
     _busy_while_leaving: frozenset[str] = frozenset()
     _owners: dict[Slot, ReplicaOwner] = field(default_factory=dict)
@@ -280,7 +282,7 @@ class FailoverLoop:
         if self._unsent:
             if not self._save_state():
                 return False
-            self._send(self._unsent)
+            self._send(unsaved.limit_messages(self._unsent, self._reverted))
             self._unsent.clear()
         if held == self.outcome.leases:
             return True
@@ -328,7 +330,7 @@ class FailoverLoop:
         self.drained.announce(outcome.owned)
         permits_at = self._step_permits(view)
         self.revisions.step(view, now)
-        self._fence.update(inputs.own_verdict, self._replicas_to_stop(), now)
+        self._fence.update(inputs.own_verdict, self.agent.site_decision.ownership.others, now)
         if not self._guarded.update(self.outcome) or self._unsaved is not None:
             return now + RETRY_DELAY
         return self._next_step_time(permits_at, now)
@@ -350,17 +352,14 @@ class FailoverLoop:
 
     def _save_decision(self, outcome: FailoverOutcome, before: OwnershipTable) -> FailoverOutcome:
         """Save the state behind an outcome, and return the part of it that may be acted on."""
+        self._reverted = set()
         if self._save_state():
             return outcome
         me = self.failover.me
         ownership = self.failover.ownership
-        slots = unsaved.revert_gains(ownership, before, me).union(self._unsaved or ())
+        self._reverted = unsaved.revert_gains(ownership, before, me)
+        slots = self._reverted.union(self._unsaved or ())
         return unsaved.limit_outcome(outcome, self.outcome, ownership, slots, me)
-
-    def _replicas_to_stop(self) -> set[str]:
-        """Return the replicas that must not run here, because a neighbour has replaced them."""
-        decision = self.agent.site_decision
-        return {*decision.ownership.others, *decision.data.stops}
 
     def _prune_votes(self, inputs: FailoverInput, now: float) -> None:
         """Forget deleted replicas, and the notes on copies that no holder updates any more."""
@@ -397,8 +396,12 @@ class FailoverLoop:
         return self._readiness.step(self.mesh.view, data, self.clock())
 
     def _constrained_input(self, view: MeshView, now: float) -> FailoverInput:
-        """Return the failover input with the constraints of reboots and replicated data."""
-        inputs = self._build_input(view)
+        """Return the failover input with the constraints of sickness, reboots and data."""
+        inputs = self._verdicts.constrain(
+            self._build_input(view),
+            self.failover.ownership.owner_device_ids(),
+            self._power_cuts.with_image_volumes,
+        )
         if self.downtime or any(DOWNTIME_GOSSIP_KEY in each for each in view.gossip.values()):
             inputs = self.load_downtime().step(inputs, now)
         self.load_data_rules()
@@ -651,10 +654,12 @@ class FailoverLoop:
         running = [e for e in local.containers if e.slot == slot and e.is_running]
         starts = (self.process_started_at(each.pid) for each in running)
         since = min((each for each in starts if each is not None), default=None)
+        # A sick device keeps a job that is in the middle of a run, as it keeps a healthy service.
+        is_working_job = self.agent.sickness.verdict.cause and any(e.attempt for e in running)
         return LocalReplicaState(
             is_running=bool(running) or slot in local.busy,
             is_starting=not running and slot in local.busy,
-            is_healthy=local.healthy_revision(slot) > 0,
+            is_healthy=local.healthy_revision(slot) > 0 or bool(is_working_job),
             running_for=max(0.0, now - since) if since is not None else 0.0,
             is_prepared=self.agent.has_image_for_replica(slot),
             version=self.agent.assigned_revision(slot),

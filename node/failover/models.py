@@ -54,6 +54,8 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
     own_verdict: Verdict = HEALTHY
     verdicts: Mapping[str, Verdict] = field(default_factory=dict)
     """The verdicts of the neighbours that are not healthy, by device ID."""
+    with_only_copy: frozenset[Slot] = frozenset()
+    """While a device is sick: the replicas that have data, and no standby for it."""
     listed: frozenset[str] = frozenset()
     """The unrevoked devices in the site's failover plan, even if their documents are missing."""
     planned: Mapping[Slot, tuple[str, int]] = field(default_factory=dict)
@@ -133,7 +135,10 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
         verdict = self.own_verdict
         local = self.local_state(slot)
         if verdict.cause:
-            return verdict.gives_up(is_working=local.is_running and local.is_healthy)
+            return verdict.gives_up(
+                is_working=local.is_running and local.is_healthy,
+                has_only_copy=slot in self.with_only_copy,
+            )
         movable = self.movable.get(slot)
         is_available = movable is not None and not movable.is_strict
         return is_available and verdict.gives_up(is_working=local.is_healthy)
@@ -144,11 +149,17 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
         This needs nothing from its event loop, which may be blocked.
         """
         verdict = self.verdict(device)
-        if not verdict.cause:
+        return bool(verdict.cause) and verdict.gives_up(
+            is_working=self.may_work_on_sick_peer(device, slot),
+            has_only_copy=slot in self.with_only_copy,
+        )
+
+    def may_work_on_sick_peer(self, device: str, slot: Slot) -> bool:
+        """Return whether a neighbour is sick, but online, and has last called a replica healthy."""
+        if not self.verdict(device).cause or not self.view.peers[device].is_reachable:
             return False
         claim = read_claim(self.view, device, slot)
-        is_working = claim is not None and claim.state == "running" and claim.is_healthy
-        return verdict.gives_up(is_working=is_working)
+        return claim is not None and claim.state == "running" and claim.is_healthy
 
 
 class FailoverEvent(Struct, frozen=True, kw_only=True):

@@ -57,6 +57,11 @@ class PowerCutGuard:
     def wake_at(self) -> float | None:
         return self._boot.wait_ends_at if self.waiting else None
 
+    @property
+    def with_image_volumes(self) -> set[Slot]:
+        """Return the site's replicas that keep data at their image's `VOLUME` paths."""
+        return {slot for slot, each in self.history.known.items() if each.has_image_volumes}
+
     def hold_replicas(self, inputs: FailoverInput, now: float) -> FailoverInput:
         """Return the failover input with the replicas that wait for their owner to boot."""
         if now >= self._boot.wait_ends_at:
@@ -64,7 +69,7 @@ class PowerCutGuard:
             return inputs
         if (boot := self._boot.with_seen_peers(inputs.view)) != self._boot:
             self._set_boot_record(boot)
-        with_volumes = {slot for slot, e in self.history.known.items() if e.has_image_volumes}
+        with_volumes = self.with_image_volumes
         ownership = self._failover.ownership
         self.waiting = boot_wait.waiting_replicas(inputs, ownership, boot.seen, with_volumes)
         return replace(inputs, held=inputs.held.union(self.waiting))

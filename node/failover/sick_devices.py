@@ -1,12 +1,13 @@
 """Shares the verdicts on sick devices with the site, and stops what a sick device has given up."""
 
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Container, Iterable, Mapping
 from contextlib import suppress
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.errors import StoreError
+from edge.names import Slot
 from edge.placement import NodeView
 from edge.sickness import Cause
 from netmesh.view import MeshView
@@ -15,6 +16,8 @@ from node.containers.processes import Conmon
 from node.desired.agent import Agent
 from node.device import sickness
 from node.device.sickness import HEALTHY, Verdict
+from node.failover import boot_wait
+from node.failover.models import FailoverInput
 from node.failover.update_permits import GossipPublisher
 from node.lease.guard import LeaseGuard
 
@@ -39,6 +42,29 @@ class VerdictExchange(Struct, kw_only=True):
         verdicts = ((device, sickness.read_verdict(view, device)) for device in view.peers)
         self.verdicts = {device: each for device, each in verdicts if each != HEALTHY}
         return _causes(self.verdicts) != before
+
+    def constrain(
+        self, inputs: FailoverInput, owners: Mapping[Slot, str], image_volumes: Container[Slot]
+    ) -> FailoverInput:
+        """Keep a replica that may work on a sick device from moving to where it cannot work.
+
+        ``image_volumes`` are the replicas that keep data at their image's `VOLUME` paths.
+        """
+        if not (self.verdicts or inputs.own_verdict.cause):
+            return inputs
+        with_only_copy = (
+            slot
+            for slot, each in inputs.movable.items()
+            if not (each.is_replicated or each.follows) and boot_wait.has_data(each, image_volumes)
+        )
+        unprepared = {
+            str(slot): "it does not have the image or the secrets yet"
+            for slot, owner in owners.items()
+            if inputs.may_work_on_sick_peer(owner, slot)
+            and not self.agent.could_start_replicas([slot])
+        }
+        refused = {**unprepared, **inputs.refused}
+        return replace(inputs, with_only_copy=frozenset(with_only_copy), refused=refused)
 
 
 def _causes(verdicts: Mapping[str, Verdict]) -> dict[str, str]:

@@ -10,6 +10,7 @@ order.
 from collections.abc import Container, Mapping
 from dataclasses import dataclass, field
 
+from edge import sickness
 from edge.names import Slot
 from edge.placement import Load
 from edge.quorum import quorum_size
@@ -523,7 +524,8 @@ class FailoverStateMachine:
         """
         if not inputs.has_peer_resigned(owner, slot):
             return False
-        able = {self.me, *(e for e in inputs.view.alive_devices if inputs.verdict(e).can_save)}
+        alive = inputs.view.alive_devices
+        able = {self.me, *(e for e in alive if sickness.can_save(inputs.verdict(e).cause))}
         voters = self.voter.voters
         return not inputs.movable[slot].is_strict or len(voters & able) >= quorum_size(len(voters))
 

@@ -220,21 +220,23 @@ def remote_replicas(
             if slot == key or not SLOT.fullmatch(slot):
                 continue
             owns = owner(slot) == device
-            replica = _decode_replica(numbers[device], slot, body, owns)
+            replica = _decode_replica(numbers[device], slot, body, owns or has_resigned)
             if replica and peer.is_reachable:
-                replicas.append(_mark_last_resort(replica) if has_resigned else replica)
+                replicas.append(_mark_last_resort(replica, owns) if has_resigned else replica)
             elif replica and owns and view.at - peer.since < OFFLINE_GRACE_PERIOD:
                 is_recent = peer.state != "leaving" and view.at - peer.since < LAST_RESORT_PERIOD
                 replicas.append(_mark_offline(replica, is_last_resort=is_recent))
     return tuple(replicas)
 
 
-def _mark_last_resort(replica: RemoteReplica) -> RemoteReplica:
+def _mark_last_resort(replica: RemoteReplica, owns: bool) -> RemoteReplica:
+    """Keep a replica on a sick device as a backend until another one, or its successor, serves."""
     return replace(
         replica,
         address="",
         draining=replica.addresses,
-        unready=replica.address or replica.unready,
+        unready=(replica.address or replica.unready) if owns else "",
+        function_endpoint=replica.function_endpoint if owns else "",
         last_resort=replica.address,
     )
 

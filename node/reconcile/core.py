@@ -139,8 +139,12 @@ class ReconcilerCore(Struct, kw_only=True):
         self.in_flight.end_container_listing(finished)
 
     def begin_listing(self, now: float) -> AbstractSet[str]:
-        """Note that Podman owes a listing; return the ``finished`` chains for `record_listing`."""
-        self.agent.sickness.note(Cause.PODMAN, now)
+        """Note that Podman owes a listing; return the ``finished`` chains for `record_listing`.
+
+        The first listing counts only once it has failed, because Podman starts slowly after a boot.
+        """
+        if self._listed.is_complete:
+            self.agent.sickness.note(Cause.PODMAN, now)
         return self.in_flight.begin_container_listing()
 
     def record_listing_error(self, error: str, now: float) -> None:
@@ -376,7 +380,7 @@ class ReconcilerCore(Struct, kw_only=True):
     def _evaluate_bake(self, plan: ReconcilePlan, now: float) -> Mapping[str, str]:
         """Check newly updated replicas; return replica ID → why its revision has failed."""
         watched = self.agent.rollouts.bake.state.watched
-        if not watched or self.agent.sickness.verdict.cause:  # the revision is not at fault
+        if not watched:
             return {}
         samples = [self._bake_sample(e, plan) for e in plan.statuses if e.slot in watched]
         results = self.agent.evaluate_rollout_health(samples, now)
@@ -388,6 +392,8 @@ class ReconcilerCore(Struct, kw_only=True):
         """Let a paused replica pass if the revision has not changed it since it last worked."""
         sample = self._health_sample(status, plan)
         record = (self._verifications or {}).get(status.slot)
+        if self.agent.sickness.verdict.cause not in {"", Cause.TUNNELS}:  # it is not at fault
+            return replace(sample, is_healthy=False, is_unhealthy=False, failures=0, is_paused=True)
         if conditions.is_stopped(status):  # it is tested when it starts, and is no canary
             return replace(sample, is_healthy=False, is_paused=True)
         if sample.is_paused and record and record.settings == record.verified:

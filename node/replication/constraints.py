@@ -16,6 +16,7 @@ from node.replication import reporting, restoring, takeover, updates
 from node.replication.inputs import UnitInput
 from node.replication.machine import UnitMachine
 from node.replication.primary import PrimaryRules
+from node.replication.standby import StandbyRules
 
 MOVE_POLL_INTERVAL = 0.1
 POLL_INTERVAL = 1.0
@@ -196,7 +197,7 @@ def limit_failover(
             if order is None:
                 held.update(slots)
             candidates = takeover.with_receivers(inputs, order or (), failover.nodes)
-            holders |= dict.fromkeys(slots, candidates)
+            holders |= dict.fromkeys(slots, _without_futile(each, failover, candidates))
     limited = replace(
         failover,
         held=failover.held | held,
@@ -207,6 +208,22 @@ def limit_failover(
         sides=sides,
     )
     return limited, frozenset(stuck)
+
+
+def _without_futile(
+    decided: DecidedUnit, failover: FailoverInput, candidates: tuple[str, ...]
+) -> tuple[str, ...]:
+    """Leave this device out if its copy would not start, while the sick owner may still serve."""
+    inputs = decided.inputs
+    state = decided.machine.state
+    slots = map(Slot, inputs.unit.slots)
+    if not any(failover.may_work_on_sick_peer(inputs.owner, slot) for slot in slots):
+        return candidates
+    if not (isinstance(state, StandbyRules) and state.copy and inputs.settings):
+        return candidates
+    is_fresh = state.lag(decided.machine.original, inputs) <= inputs.settings.max_lag
+    is_usable = is_fresh and not state.copy.is_damaged
+    return tuple(each for each in candidates if is_usable or each != inputs.me)
 
 
 def _lease_wait(inputs: UnitInput, failover: FailoverInput) -> float:

@@ -52,7 +52,7 @@ class ForkDetector(Struct):
         if (settings := inputs.settings) is None:
             self.wake_at = None
             return record.with_divergence(is_fork=True) if inputs.local.is_running else record
-        has_successor = inputs.verdict.is_or_was_sick and inputs.primary is not None
+        has_successor = inputs.primary is not None and inputs.primary.is_successor
         if inputs.is_store_failing or has_successor:
             # Such replicas cannot write, or have lost their clients to the successor.
             self._running_at = self.wake_at = None

@@ -29,6 +29,8 @@ class PeerData(Struct, frozen=True, kw_only=True):
     """The seconds for which the neighbour was already lost, but not yet declared dead or sick."""
     side: Side = Side.UNKNOWN
     """The neighbour's side of a network split, from its claim to the replicas if it has one."""
+    is_successor: bool = False
+    """Whether an original on the neighbour is from a takeover while this device was sick."""
     has_lost: bool = False
     """Whether failover has kept the replicas here since the neighbour was last out of contact."""
 

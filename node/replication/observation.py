@@ -216,6 +216,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             details=announcement.details,
             tolerated_for=max(peer.tolerated_for, sick_for),
             side=(claim.side if claim else Side.UNKNOWN) or notice.side,
+            is_successor=self.failover.own_verdict.yields_to(peer),
             has_lost=kept_at > peer.lost_at,
         )
 

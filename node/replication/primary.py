@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from edge.model.replication import Replicate
 from edge.rollout.health_timer import HealthTimer
+from edge.sickness import Cause
 from node.failover.claims import Side
 from node.lease.copy_notes import CopyList
 from node.replication import divergence, outdated, sides, startup
@@ -380,8 +381,8 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
             move.problem = inputs.request.blocker
         elif cause == "return" and move.goal.target in inputs.leaving_data:
             move.problem = f"{inputs.name(move.goal.target)}: is drained with --leave-data"
-        elif inputs.is_store_failing:
-            move.problem = f"{inputs.name(inputs.me)}: its disk has errors"
+        elif inputs.is_store_failing or inputs.verdict.cause == Cause.PODMAN:
+            move.problem = f"{inputs.name(inputs.me)}: its disk or its Podman has failed"
         elif not (inputs.is_busy or move.problem or move.snapshot):
             mode = move.step(inputs, _targets(inputs, record, move.goal))
         if mode and cause != "request" and _lacks_points(inputs, record, move.target):
@@ -589,11 +590,9 @@ def _successor_after_sickness(inputs: UnitInput, record: UnitRecord) -> str:
     A device that has recovered keeps its data if nothing has run on the successor's yet.
     """
     rival = inputs.primary
-    verdict = inputs.verdict
-    if rival is None or not _is_outranked(inputs, record):
+    if rival is None or not (rival.is_successor and _is_outranked(inputs, record)):
         return ""
-    has_lost = verdict.cause or (verdict.is_recovering and rival.notice.is_running)
-    return rival.device if has_lost else ""
+    return rival.device if inputs.verdict.cause or rival.notice.is_running else ""
 
 
 def _replaced_part(inputs: UnitInput, unit: Unit) -> Unit:

@@ -353,7 +353,7 @@ class UpgradeService(OptionalService):
             neighbours=context.neighbours(),
             is_hub_proxy=context.is_hub_proxy(),
             replicas={f"{slot} revision {number}": ok for (slot, number), ok in replicas.items()},
-            problem=agent.facts.trouble or "; ".join(lost.values()),
+            problem=agent.sickness.podman_problem or "; ".join(lost.values()),
             faults=self._faults(),
             tunnels={name: self._has_answered(name) for name in context.tunnels()},
             syncs=syncs,

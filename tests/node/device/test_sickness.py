@@ -134,6 +134,17 @@ def test_a_sick_device_has_a_problem_and_a_recovering_one_only_a_limitation():
     assert problems() == []
 
 
+def test_a_device_yields_only_around_its_sickness_and_not_after_a_split():
+    device = Device()
+    steady = Peer(device="d-2", name="n2")
+    assert not device.run(1).yields_to(steady)
+    assert device.suffer(Cause.HUNG_DISK, 40).yields_to(steady)
+    assert not device.run(1).yields_to(Peer(device="d-3", name="n3", lost_at=device.now))
+    device.monitor.clear(Cause.HUNG_DISK)
+    assert device.run(20).yields_to(steady)
+    assert not device.run(20).yields_to(steady)
+
+
 def test_a_fault_that_podman_reports_is_trouble_at_once_but_no_sickness():
     device = Device()
     device.monitor.podman_problem = "install iptables"
@@ -146,6 +157,8 @@ def test_the_gossiped_cause_alone_rules_a_device_out(cause):
     assert verdict.trouble
     assert verdict.gives_up(is_working=False)
     assert verdict.gives_up(is_working=True) == (cause != Cause.PODMAN)
+    assert not verdict.gives_up(is_working=True, has_only_copy=True)
+    assert verdict.gives_up(is_working=False, has_only_copy=True)
 
 
 def test_a_neighbours_trouble_is_truncated_and_safe_to_display():

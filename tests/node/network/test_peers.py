@@ -79,6 +79,12 @@ def test_replica_on_a_sick_device_is_the_last_resort_but_keeps_its_name(cause, i
     assert db.addresses == ("240.1.2.9",)
 
 
+def test_replica_on_a_sick_device_is_the_last_resort_while_its_successor_starts():
+    gossip = {"=shop/db.1": peers.encode_endpoints("240.0.0.9"), "sick": b"read-only-disk"}
+    (db,) = peers.remote_replicas(NUMBERS, view(gossip), lambda _slot: ONE)
+    assert (db.address, db.last_resort, db.unready) == ("", "240.1.2.9", "")
+
+
 def test_decodes_draining_addresses():
     for new, expected in (("240.0.0.9", "240.1.2.9"), ("", "")):
         gossip = {"=shop/db.1": peers.encode_endpoints(new, ["240.0.0.3"])}
