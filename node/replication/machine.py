@@ -191,7 +191,9 @@ class UnitMachine(Struct, kw_only=True):
         if isinstance(self.order, SendOrder):
             return isinstance(self.state, PrimaryRules) and self.state.is_wanted(self.order, inputs)
         if isinstance(self.order, ReceiveOrder):
-            return inputs.record is not None and inputs.record.peer in inputs.reachable
+            # A sender whose disk hangs keeps the connection open, which would block a takeover.
+            senders = inputs.reachable - {e.device for e in inputs.peers if e.has_failed_disk}
+            return inputs.record is not None and inputs.record.peer in senders
         return True
 
     def finish(self, inputs: UnitInput, result: OrderResult) -> None:

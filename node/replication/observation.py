@@ -213,6 +213,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             device=device,
             notice=notice,
             is_present=device in reachable and not has_resigned,
+            has_failed_disk=not verdict.can_save,
             details=announcement.details,
             tolerated_for=max(peer.tolerated_for, sick_for),
             side=(claim.side if claim else Side.UNKNOWN) or notice.side,

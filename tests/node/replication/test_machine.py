@@ -1,0 +1,38 @@
+"""When a unit's state machine cancels the order in progress."""
+
+import pytest
+
+from edge.model.replication import Replicate
+from node.replication.inputs import PeerData, UnitInput
+from node.replication.lineage import Lineage
+from node.replication.machine import UnitMachine
+from node.replication.models import Snapshot, Unit
+from node.replication.notices import Notice
+from node.replication.orders import ReceiveOrder, SyncOffer
+from node.replication.records import UnitRecord
+from node.replication.waiting import OriginalTracker
+
+UNIT = Unit(id="db/db.1", slots=("db/db.1",))
+SNAPSHOT = Snapshot(unit=UNIT, volumes=(), lineage=Lineage(generation=1), sync=50, taken_at=1000.0)
+
+
+@pytest.mark.parametrize("has_failed_disk", [False, True])
+def test_sync_from_a_sick_sender_is_cancelled_only_if_its_disk_has_failed(has_failed_disk):
+    """A sync that never ends would keep the standby from taking over."""
+    notice = Notice("primary", 1, SNAPSHOT.position)
+    sender = PeerData(device="a", notice=notice, is_present=False, has_failed_disk=has_failed_disk)
+    record = UnitRecord(unit=UNIT, role="copy", peer="a")
+    inputs = UnitInput(
+        me="b",
+        now=0.0,
+        unit=UNIT,
+        record=record,
+        settings=Replicate(),
+        peers=(sender,),
+        reachable=frozenset({"a"}),
+    )
+    machine = UnitMachine(
+        original=OriginalTracker(lost_at=None, writes_ended_at=None),
+        order=ReceiveOrder(SyncOffer(snapshot=SNAPSHOT, mode="snapshot"), connection=None),
+    )
+    assert machine.is_order_wanted(inputs) != has_failed_disk
