@@ -390,7 +390,7 @@ def _holds_data(ask: Ask, slot: Slot, node: NodeView) -> bool:
     group = _colocated_workloads(ask)
     # A replicated workload never starts empty, so it would only wait on another device.
     is_kept = data_moves.is_moved_by_device(node, group) or any(e.replication for e in group)
-    if slot in node.kept_slots:  # it still works, so it waits until its device can move the data
+    if node.has_resigned:  # the replica may still write, and the device may recover
         is_kept |= data_moves.drain_moves_data(node.scheduling, node.labels, group)
     if not is_kept and (volumes.may_leave_data_behind(node) or not _needs_its_data(ask, node)):
         return False

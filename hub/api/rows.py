@@ -333,7 +333,7 @@ def _is_in_doubt(device: DeviceStatus, status: ReplicaStatus) -> bool:
     if device.sickness is None:
         return False
     is_current = device.is_reporting and device.report and device.sickness in device.report.problems
-    if not is_current:
+    if not is_current or status not in device.replicas:  # as after a restart without Podman
         return True
     return (status.healthy or status.old_running) and status.slot not in device.kept_slots
 
@@ -411,7 +411,7 @@ def _replicas_on(
             row = structs.replace(row, reason=alarm, conditions=())
         if not _sick_reason(device, link):
             yield _with_device_state(view, row, device, candidates, is_reported=slot in reported)
-        elif row.wanted or status.state in LIVE_REPLICA_STATES or status.old_running:
+        elif row.wanted or _may_have_process(status):
             yield _with_sickness(row, device, status)  # the device may never forget the others
 
 
@@ -439,6 +439,12 @@ def _with_device_state(
     return row
 
 
+def _may_have_process(status: ReplicaStatus) -> bool:
+    if conditions.find(status, conditions.PROCESS_GONE):
+        return False
+    return status.state in LIVE_REPLICA_STATES or status.old_running
+
+
 def _with_sickness(row: ReplicaRow, device: DeviceStatus, status: ReplicaStatus) -> ReplicaRow:
     assert device.sickness  # noqa: S101 - the caller has checked it
     if row.slot in device.kept_slots and not _is_in_doubt(device, status):
@@ -446,7 +452,8 @@ def _with_sickness(row: ReplicaRow, device: DeviceStatus, status: ReplicaStatus)
     note = f"{row.node} is sick: {device.sickness.summary}"
     cause = conditions.create(conditions.SICK, sickness.cause_of(device.sickness))
     if row.wanted and not _is_in_doubt(device, status):
-        return row.with_note(note, cause)
+        state = "failed" if conditions.find(status, conditions.PROCESS_GONE) else row.state
+        return structs.replace(row, state=state).with_note(note, cause)
     may_serve = conditions.create(conditions.MAY_SERVE, "sick")
     unknown = structs.replace(_mark_unknown(row, "sick", ""), reason="", old_running=False)
     return unknown.with_note(note, cause, may_serve)

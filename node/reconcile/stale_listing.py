@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 
 from msgspec.structs import replace
 
+from edge import conditions
 from edge.model import ReplicaStatus
 from node.containers.replica import Container
 from node.desired.observed import ObservedState
@@ -57,6 +58,9 @@ def _correct_status(
     reasons = [faults[each.name] for each in services if each.slot == status.slot]
     if status.state != "running" or not (reasons and all(reasons)):
         return status
+    unhealthy = replace(status, healthy=False, reason=reasons[0])
+    if reasons[0] != EXITED_REASON:
+        return unhealthy
     # A failing state would count against a new revision, which is not at fault.
-    state = "starting" if reasons[0] == EXITED_REASON else status.state
-    return replace(status, state=state, healthy=False, reason=reasons[0])
+    exited = conditions.create(conditions.PROCESS_GONE, "exited")
+    return conditions.add(replace(unhealthy, state="starting"), exited)

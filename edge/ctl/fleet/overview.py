@@ -19,6 +19,7 @@ from edge.health.addresses import SiteAddress, format_holders, list_addresses
 from edge.health.deployments import is_stopped
 from edge.health.devices import DOWN_STATES, INTENDED_STATES
 from edge.health.expiry import is_reminder
+from edge.health.recovery import is_original_lost
 from edge.status import rollout_status
 from edge.status.rollout_status import format_health
 from edge.util.text_utils import join_truncated, pluralise, truncate
@@ -128,8 +129,7 @@ def summarise(
             _device(row, by_device[name], rows.trusted_now) for name, row in rows.devices.items()
         ),
         deployments=_sort(
-            _deployment(name, verified.get(name), replicas[name], by_deployment[name])
-            for name in names
+            _deployment(rows, name, replicas[name], by_deployment[name]) for name in names
         ),
         rollouts=_sort(filter(None, rollouts)),
         alerts=tuple(map(_alert, by_urgency)),
@@ -260,11 +260,9 @@ def _device(row: NodeRow, problems: Sequence[Problem], now: float) -> Item:
 
 
 def _deployment(
-    name: str,
-    signed: Deployment | None,
-    replicas: Sequence[ReplicaRow],
-    problems: Sequence[Problem],
+    rows: FleetRows, name: str, replicas: Sequence[ReplicaRow], problems: Sequence[Problem]
 ) -> Item:
+    signed = rows.ledger.deployments.get(name)
     for problem in problems:
         if state := STATE_BY_KIND.get(problem.kind):
             return Item(name=name, state=state, ok=False, detail=problem.summary)
@@ -283,14 +281,14 @@ def _deployment(
     detail += f"; {problems[0].summary.removeprefix(f'{name}/')}"
     if any(row.job is None for row in replicas):
         healthy -= {row.slot for row in replicas if row.state == "done"}  # jobs serve nobody
-    state = "degraded" if healthy else _state_without_healthy_replica(replicas)
+    state = "degraded" if healthy else _state_without_healthy_replica(rows, replicas)
     return Item(name=name, state=state, ok=False, detail=detail)
 
 
-def _state_without_healthy_replica(replicas: Sequence[ReplicaRow]) -> str:
+def _state_without_healthy_replica(rows: FleetRows, replicas: Sequence[ReplicaRow]) -> str:
     """Return "down" only if none of a deployment's replicas may be serving."""
     services = [row for row in replicas if row.wanted and row.state != "done"]
-    may_serve = [conditions.find(row, conditions.MAY_SERVE) for row in services]
+    may_serve = [rows.may_be_running(e) and not is_original_lost(rows, e) for e in services]
     if not any(may_serve):
         return "down"
     return "unknown" if all(may_serve) else "degraded"

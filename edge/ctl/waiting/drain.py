@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
-from edge import control_labels
+from edge import control_labels, sickness
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.conditions import FAILING_STATES
 from edge.ctl.fleet import device_rows
@@ -107,12 +107,15 @@ class Drain(Operation[FleetRows], kw_only=True):
     def _unstopped_replicas(self, rows: FleetRows) -> str:
         """Describe the evicted replicas that a sick device goes on serving, or return "".
 
-        It gives up a replica that can fail over, unless that still works without Podman.
+        A device that hangs can neither stop a replica nor report that. Its neighbours still route
+        around one that has failed over.
         """
+        hung = {row.name for row in rows.nodes if _is_hung(row)}
         serving = [
             f"{row.slot} on {row.node}"
             for row in _leftovers(rows)
-            if row.node in self.tracker.requests and (row.healthy or not self._can_fail_over(row))
+            if row.node in self.tracker.requests
+            if not (row.node in hung and self._can_fail_over(row))
         ]
         if not serving:
             return ""
@@ -279,6 +282,11 @@ class Drain(Operation[FleetRows], kw_only=True):
         if self._staying.keys() - self.tracker.staying.keys():
             advice = "drain again to retry the move"
         return f"still running on {self._devices}: {format_problems(self._staying)}; {advice}"
+
+
+def _is_hung(row: NodeRow) -> bool:
+    cause = sickness.cause_of(row.sickness) if row.sickness else ""
+    return cause in {sickness.Cause.HUNG_DISK, sickness.Cause.HUNG_DAEMON}
 
 
 def _leftovers(rows: FleetRows) -> list[ReplicaRow]:

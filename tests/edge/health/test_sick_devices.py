@@ -1,6 +1,7 @@
 """What the hub shows and decides about a device that is alive, but cannot do its work."""
 
 import pytest
+from msgspec.structs import replace
 
 from edge import conditions, control_labels
 from edge.conditions import Promotion
@@ -32,6 +33,11 @@ WEB = "notes/web.1"
 FEATURES = (REPLICATION_FEATURE, conditions.FEATURE)
 STORED = (VolumeStatus(deployment="notes", volume="data", slot=DB),)
 COPY = DataStatus(slots=(DB,), role="copy", volumes=("data",))
+EXITED = {
+    "state": "starting",
+    "healthy": False,
+    "conditions": (conditions.create(conditions.PROCESS_GONE, "exited"),),
+}
 TUNNEL_TRAFFIC = (DeviceProblem("tunnel-traffic", "no answer"),)
 
 
@@ -119,6 +125,12 @@ def test_a_replica_that_was_healthy_is_unknown_and_not_down(cause):
     assert headline.fleet_headline(taken).tab == "unreachable"
 
 
+def test_a_replica_that_a_sick_device_does_not_report_is_unknown():
+    site = stateless()
+    site.report("n1", replicas=(), **sick_report(Cause.PODMAN))
+    assert (site.row().state, site.alerts()) == ("unknown", {"device-sick"})
+
+
 def test_a_replica_that_works_without_podman_stays_healthy():
     site = stateless()
     site.report("n1", **sick_report(Cause.PODMAN))
@@ -129,7 +141,8 @@ def test_a_replica_that_works_without_podman_stays_healthy():
 def test_an_exited_replica_is_down_but_does_not_fail_the_deploy(cause):
     site = stateless()
     site.report("n1", **sick_report(cause))
-    site.run(state="failed", healthy=False)
+    site.run(**EXITED)
+    assert site.row().state == "failed"
     assert site.alerts() == {"device-sick", "workload-down"}
     assert site.status().deployments[0].state == "down"
     status = rows.deployment_status(site.state.view(NOW), "notes")
@@ -140,7 +153,7 @@ def test_an_exited_replica_is_down_but_does_not_fail_the_deploy(cause):
 def test_an_exited_replica_that_has_failed_over_is_no_longer_listed():
     site = stateless(failover="available")
     site.report("n1", **sick_report(Cause.READ_ONLY_DISK))
-    site.run(state="failed", healthy=False)
+    site.run(**EXITED)
     site.report("n2", replicas=(builders.status(WEB, 1, term=2),))
     assert [each.node for each in api_rows(site.state).replicas] == ["n2"]
     assert site.status().deployments[0].state == "healthy"
@@ -211,11 +224,20 @@ def test_a_replica_without_an_uplink_is_unknown_and_no_promotion_is_suggested():
     assert site.status().deployments[0].state == "unknown"
 
 
+def test_a_deployment_at_a_site_without_an_uplink_is_unknown():
+    site = replicated()
+    site.report("n2", data=(replace(COPY, generation=1),))
+    site.set_online("n1", is_online=False)
+    assert site.status().deployments[0].state == "down"
+    site.set_online("n2", is_online=False)
+    assert site.status().deployments[0].state == "unknown"
+
+
 def test_a_promotion_is_suggested_only_once_the_process_has_exited():
     site = replicated(failover="none")
     site.report("n1", **sick_report(Cause.READ_ONLY_DISK))
     assert conditions.find_promotion(site.row()) is None
-    site.run(state="failed", healthy=False)
+    site.run(**EXITED)
     assert conditions.find_promotion(site.row()) == Promotion("notes/data", "n2")
 
 
@@ -251,13 +273,14 @@ def test_a_rollout_ignores_the_failure_of_a_sick_device():
     assert (hub.phase, hub.versions()[:2]) == ("done", [2, 2])
 
 
-@pytest.mark.parametrize(("cause", "stays"), [(Cause.PODMAN, True), (Cause.HUNG_DISK, False)])
-def test_a_drain_takes_only_a_resigned_replica_from_its_data(cause, stays):
+@pytest.mark.parametrize("leave_data", [False, True])
+def test_a_drain_takes_a_replica_from_its_data_only_on_request(leave_data):
     site = Site(database(failover="available"))
-    site.report("n1", volumes=STORED, **sick_report(cause))
-    labels = {control_labels.DRAIN_MOVE_DATA_LABEL: control_labels.MOVE_ALL}
+    site.report("n1", volumes=STORED, **sick_report(Cause.READ_ONLY_DISK))
+    mode = "" if leave_data else control_labels.MOVE_ALL
+    labels = control_labels.with_drain_labels({}, leave_data=leave_data, move_data=mode)
     site.node("n1", scheduling="drained", labels=labels)
-    assert (site.where(DB) == ["n1"]) == stays
+    assert (site.where(DB) != ["n1"]) == leave_data
 
 
 @pytest.mark.parametrize(

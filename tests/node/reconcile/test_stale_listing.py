@@ -1,5 +1,6 @@
 """Without Podman, the last listing is corrected by the processes and the health checks."""
 
+from edge import conditions
 from edge.model import ReplicaStatus
 from node.desired.observed import ObservedState
 from node.reconcile import stale_listing
@@ -22,6 +23,7 @@ def test_an_exited_process_is_neither_running_nor_healthy_nor_a_backend():
     observed = stale_listing.correct(LISTED, lambda _: 0, {})
     assert not observed.containers[0].is_running
     assert observed.statuses[0].state != "running"
+    assert conditions.find(observed.statuses[0], conditions.PROCESS_GONE)
     assert not observed.healthy_revision(CONTAINER.slot)
     assert not observed.backends
 

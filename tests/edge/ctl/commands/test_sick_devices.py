@@ -21,15 +21,16 @@ def make_sick(site, *slots, cause=Cause.READ_ONLY_DISK, name="n1", **fields):
     site.report(name, *slots, **sick_report(cause), **fields)
 
 
-def test_a_drain_does_not_wait_for_a_device_that_cannot_store_it(site):
+def test_a_drain_does_not_wait_for_a_device_that_hangs(site):
     site.deploy(builders.workload(failover="available"))
-    make_sick(site, WEB)
+    make_sick(site, WEB, cause=Cause.HUNG_DISK)
     site.steps.append(lambda: site.report("n2", WEB, term=2))
     assert site.run("node drain n1 --wait") == 0
 
 
 @pytest.mark.parametrize(
-    ("failover", "cause"), [("none", Cause.READ_ONLY_DISK), ("available", Cause.PODMAN)]
+    ("failover", "cause"),
+    [("none", Cause.HUNG_DISK), ("available", Cause.READ_ONLY_DISK), ("available", Cause.PODMAN)],
 )
 def test_a_drain_fails_while_the_sick_device_still_serves(site, failover, cause):
     site.deploy(builders.workload(failover=failover))
