@@ -342,6 +342,12 @@ EXHAUSTIVE_PARTS = {
         integration("failover each_site mesh mesh_flood indirect_reports stalls"),
         FAILOVER,
     ),
+    "lease-stalls": Part(
+        10,
+        "30 link stalls of a strict replica with the shortest lease",
+        integration("lease_stalls"),
+        (*FAILOVER, "node/lease"),
+    ),
     "network": Part(
         10,
         "network policy, site gateways, the hub proxy and IPv6",
