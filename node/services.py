@@ -24,7 +24,7 @@ from node.functions.subscriptions import SubscriptionFactory
 from node.host_checks import HostChecks
 from node.images.source_config import SHARING_PREFIX, Claim, SourceConfig
 from node.lazy_service import LazyService, OptionalService, WakeReason
-from node.network import peers
+from node.network import link_checks, peers
 from node.network.manager import NetworkManager
 from node.reconcile.loop import Reconciler
 from node.replication import triggers as replication_triggers
@@ -39,6 +39,7 @@ from node.uplink.hub_proxy import HubProxy
 if TYPE_CHECKING:
     from node.backup.manager import BackupManager
     from node.bundles.service import BundleService
+    from node.diagnosis.service import LanDiagnosisService
     from node.floating.service import FloatingAddressService
     from node.images.sharing.service import SharingService
     from node.logs.forwarding.service import LogForwarder
@@ -141,6 +142,11 @@ class ServiceRegistry:
             is_needed=lambda: any(each.workload.collect for each in agent.replicas()),
             wakes_on=("status", "container-start", "timer"),
         )
+        self.lan_diagnosis = LazyService(
+            self._create_lan_diagnosis,
+            is_needed=self._needs_lan_diagnosis,
+            wakes_on=("status", "timer"),
+        )
         self.sharing = LazyService(self._create_sharing, wakes_on=("neighbours",))
         self.backups = LazyService(self._create_backups)
         self.calls = LazyService(self._create_call_dispatcher)
@@ -204,6 +210,22 @@ class ServiceRegistry:
     def allows_network_fallback(self) -> bool:
         """Return whether a new container may use Podman's network."""
         return not self.upgrades.loaded or self.upgrades.loaded.allows_network_fallback()
+
+    def _has_lan_symptom(self) -> bool:
+        daemon = self._daemon
+        uptime = daemon.clock() - self._started_at
+        view = daemon.failover.mesh.view
+        return link_checks.has_lan_symptom(view, uptime, has_hub=daemon.agent.has_uplink)
+
+    def _needs_lan_diagnosis(self) -> bool:
+        view = self._daemon.failover.mesh.view
+        return self._has_lan_symptom() or link_checks.has_gossiped_lan_faults(view)
+
+    def _create_lan_diagnosis(self) -> "LanDiagnosisService":
+        from node.diagnosis.service import LanDiagnosisService
+
+        daemon = self._daemon
+        return LanDiagnosisService(daemon.agent, daemon.failover.mesh, self._has_lan_symptom)
 
     def _create_bundles(self) -> "BundleService":
         from node.bundles.service import BundleService

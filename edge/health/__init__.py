@@ -46,6 +46,7 @@ _CHECKS = (
     devices.check_states,
     devices.check_replacements,
     devices.check_faults,
+    devices.check_lan_faults,
     devices.check_reconnects,
     devices.check_clocks,
     disks.check_space,

@@ -8,6 +8,7 @@ from edge.api.nodes import NodeRow, ReplicaRow
 from edge.health.problems import HUB, Kind, Problem, Severity, Subject, device_subject
 from edge.health.rows import FleetRows
 from edge.model import WELL, DeviceProblem
+from edge.model.status import DUPLICATE_ADDRESS_PROBLEM, MTU_PROBLEM
 from edge.status import legacy_status
 from edge.upgrades.releases import REBOOTING_FEATURE
 from edge.util.text_utils import join_truncated
@@ -144,7 +145,7 @@ def check_faults(rows: FleetRows) -> Iterator[Problem]:
             advice = f"edgectl node revoke {name}, then enrol the genuine device again"
             yield Problem(Kind.IDENTITY_ALARM, device_subject(row), "error", summary, advice)
         for fault in legacy_status.device_problems(row):
-            if _has_own_check(row, fault):
+            if _has_own_check(row, fault) or _lan_fault_device(fault.kind):
                 continue
             kind = KIND_BY_FAULT.get(fault.kind, Kind.DEVICE_DEGRADED)
             yield Problem(
@@ -164,6 +165,36 @@ def _has_own_check(row: NodeRow, fault: DeviceProblem) -> bool:
     if fault.kind == legacy_status.RUNTIME_PROBLEM:
         return row.state == "not ready" or sick is not None
     return fault is sick or fault.kind == disk_space.DISK_FULL_PROBLEM
+
+
+def check_lan_faults(rows: FleetRows) -> Iterator[Problem]:
+    """Yield each fault of a device's link once, whether it or its neighbours report it.
+
+    A current report counts before the last report of a device that has lost the hub.
+    """
+    problems: dict[str, Problem] = {}
+    for reporter in sorted(rows.devices.values(), key=lambda row: (not row.reporting, row.name)):
+        for fault in reporter.problems:
+            row = rows.devices.get(_lan_fault_device(fault.kind))
+            is_current = reporter.reporting and reporter.approved
+            if row and row.site == reporter.site and (is_current or row is reporter):
+                problem = Problem(
+                    Kind.DEVICE_DEGRADED,
+                    device_subject(row),
+                    "error",
+                    f"{row.name}: {fault.summary}",
+                    fault.advice,
+                    code=fault.kind.partition(":")[0],
+                    can_start_alert=is_current,
+                )
+                problems.setdefault(fault.kind, problem)
+    yield from problems.values()
+
+
+def _lan_fault_device(kind: str) -> str:
+    """Return the name of the device whose link has the fault, or "" for other kinds of problem."""
+    cause, _, name = kind.partition(":")
+    return name if cause in {MTU_PROBLEM, DUPLICATE_ADDRESS_PROBLEM} else ""
 
 
 def check_reconnects(rows: FleetRows) -> Iterator[Problem]:

@@ -157,6 +157,9 @@ class Facts(Value, frozen=True):
 
 WIFI_PROBLEM = "wifi-link"
 """The kind of `DeviceProblem` of a device on Wi-Fi at a site without a failure timeout."""
+MTU_PROBLEM = "mtu-black-hole"
+DUPLICATE_ADDRESS_PROBLEM = "duplicate-address"
+"""These two kinds continue with ``:`` and a device's name, as its neighbours report them too."""
 
 
 class DeviceProblem(Value, frozen=True):

@@ -14,6 +14,19 @@ from node.device.problems import DeviceProblems
 RELAY_PROBLEM = "mesh-traffic"
 RELAY_RECOVERY = units.HOUR
 """Seconds without relayed traffic after which an exceeded budget counts as kept again."""
+LAN_FAULTS_GOSSIP_KEY = "lan-faults"
+STARTUP_PERIOD = 30.0
+"""Seconds that a new daemon may need to connect to the hub and its neighbours."""
+
+
+def has_lan_symptom(view: MeshView, uptime: float, *, has_hub: bool) -> bool:
+    """Return whether a fault of this device's link could explain a lost connection."""
+    is_connected = has_hub and not any(each.is_indirect for each in view.peers.values())
+    return uptime >= STARTUP_PERIOD and not is_connected
+
+
+def has_gossiped_lan_faults(view: MeshView) -> bool:
+    return any(view.gossip_body(device, LAN_FAULTS_GOSSIP_KEY) for device in view.peers)
 
 
 def reaches_peers_by_wifi(state: NetworkState, wireless: Collection[int], view: MeshView) -> bool:

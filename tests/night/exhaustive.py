@@ -375,6 +375,12 @@ EXHAUSTIVE_PARTS = {
         integration("network_faults serving_container port_switch address_swap host_network"),
         NETWORK,
     ),
+    "lan-faults": Part(
+        12,
+        "an MTU black hole and a duplicate address",
+        integration("lan_faults"),
+        ("node/diagnosis", "node/floating", "netmesh"),
+    ),
     "connections": Part(
         8,
         "connections through link breaks, daemon restarts and power cuts",

@@ -9,6 +9,7 @@ OPTIONAL_PACKAGES = (
     "node.backup",
     "node.bundles.",
     "node.desired.site_needs",
+    "node.diagnosis",
     "node.failover.readiness",
     "node.images.sharing.",
     "node.logs.forwarding.",

@@ -51,3 +51,19 @@ def test_relayed_traffic_is_a_problem_until_an_hour_after_it_ends(uplink, rate, 
     assert [each.is_limitation for each in problems.current()] == limitations
     budget.check(problems, rate * now, now + 3700)
     assert not problems.current()
+
+
+@pytest.mark.parametrize(
+    ("uptime", "has_hub", "is_indirect", "is_symptom"),
+    [
+        (600, True, False, False),
+        (600, False, False, True),
+        (600, True, True, True),
+        (5, False, True, False),
+    ],
+)
+def test_only_a_lost_connection_after_the_start_is_a_symptom(
+    uptime, has_hub, is_indirect, is_symptom
+):
+    view = MeshView(at=0, peers={"d": Peer(device="d", name="n2", is_indirect=is_indirect)})
+    assert link_checks.has_lan_symptom(view, uptime, has_hub=has_hub) == is_symptom

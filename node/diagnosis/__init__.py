@@ -1,0 +1,1 @@
+"""Finds an MTU black hole or a duplicate IP address, which otherwise look like a lost uplink."""
