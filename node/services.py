@@ -39,7 +39,6 @@ from node.uplink.hub_proxy import HubProxy
 if TYPE_CHECKING:
     from node.backup.manager import BackupManager
     from node.bundles.service import BundleService
-    from node.diagnosis.service import LanDiagnosisService
     from node.floating.service import FloatingAddressService
     from node.images.sharing.service import SharingService
     from node.logs.forwarding.service import LogForwarder
@@ -221,9 +220,11 @@ class ServiceRegistry:
         view = self._daemon.failover.mesh.view
         return self._has_lan_symptom() or link_checks.has_gossiped_lan_faults(view)
 
-    def _create_lan_diagnosis(self) -> "LanDiagnosisService":
-        from node.diagnosis.service import LanDiagnosisService
-
+    def _create_lan_diagnosis(self) -> OptionalService:
+        try:
+            from node.diagnosis.service import LanDiagnosisService
+        except (ImportError, OSError):  # the disk has failed, so the daemon could not restart
+            return OptionalService()
         daemon = self._daemon
         return LanDiagnosisService(daemon.agent, daemon.failover.mesh, self._has_lan_symptom)
 
