@@ -26,6 +26,12 @@ HEARTBEAT_KEY, LEAVING_KEY = "beat", "leaving"
 """Gossip keys reserved for the mesh itself; unlike replica IDs, they contain no slash."""
 RESTART_KEY = "restart"
 """Also reserved. The body is a restart's grace period in seconds (one byte), and the session ID."""
+SICK_KEY = "sick"
+"""The key under which a device announces that it cannot do its work.
+
+The session ID precedes the body, so that the entry ends with the daemon. After a reboot, it takes
+the new daemon several seconds to find and withdraw its old entries.
+"""
 RESTART_GRACE_MAX = 60
 """The most seconds by which a daemon that does not return from a restart delays failover."""
 DEFERRED_KEY_PREFIX = "="

@@ -13,7 +13,7 @@ is not an error: a local pause is not counted against other members.
 Das, Gupta, Motivala: "SWIM", DSN 2002. Dadgar, Phillips, Currey: "Lifeguard", 2018.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from random import Random
 from types import MappingProxyType
@@ -24,7 +24,7 @@ from msgspec import Struct
 from netmesh import failure_detector, wire
 from netmesh.cipher import Cipher
 from netmesh.failure_detector import PeerFailureCheck
-from netmesh.gossip import HEARTBEAT_KEY, LEAVING_KEY, RESTART_KEY, GossipStore
+from netmesh.gossip import HEARTBEAT_KEY, LEAVING_KEY, RESTART_KEY, SICK_KEY, GossipStore
 from netmesh.handshake import HandshakeSender
 from netmesh.neighbour import (
     BROKER_ROUTE,
@@ -177,6 +177,8 @@ class Membership:
 
     def announce(self, key: str, body: bytes, now: float) -> list[MeshIoAction]:
         """Publish a gossip entry, and send it to all members at once."""
+        if key == SICK_KEY and body:
+            body = self.transport.session + body
         return self._broadcast((self.gossip.announce(key, body),), now)
 
     def withdraw(self, key: str, now: float) -> list[MeshIoAction]:
@@ -233,7 +235,7 @@ class Membership:
             beat = self.gossip.current_entry(device, HEARTBEAT_KEY)
             heartbeat = wire.encode_gossip_entry(beat) if beat else b""
             peers[device] = neighbour.snapshot(heartbeat, self.prober.restart_grace(neighbour))
-            values[device] = MappingProxyType(self.gossip.values_of_device(device))
+            values[device] = MappingProxyType(self._current_values(neighbour))
         return MeshView(
             at=now,
             peers=MappingProxyType(peers),
@@ -241,6 +243,17 @@ class Membership:
             is_isolated=self._is_isolated(now),
             reconnected_at=self._reconnected_at,
         )
+
+    def _current_values(self, neighbour: Neighbour) -> Mapping[str, bytes]:
+        """Return a member's gossip values, without a sickness from before its restart."""
+        values = self.gossip.values_of_device(neighbour.device)
+        if SICK_KEY not in values:
+            return values
+        current = dict(values)
+        entry = current.pop(SICK_KEY)
+        if entry.startswith(neighbour.session.id):
+            current[SICK_KEY] = entry[wire.SESSION_BYTES :]
+        return current
 
     def _is_isolated(self, now: float) -> bool:
         """Return whether no member is heard, and more than one has failed to answer probes."""

@@ -13,6 +13,7 @@ from msgspec import Struct, field
 from edge import sickness
 from edge.sickness import Cause
 from edge.util.text_utils import to_single_line
+from netmesh.gossip import SICK_KEY
 from netmesh.view import MeshView, Peer
 from netmesh.wire import GOSSIP_BODY_MAX
 from node.device.problems import DeviceProblems
@@ -32,9 +33,8 @@ WITNESSES_MIN = 2
 TUNNEL_PROBLEMS = frozenset({"wireguard", "tunnel-traffic"})
 CAUSE_LENGTH_MAX = 32
 
-SICK_KEY = "sick"
-"""The gossip key of the `Cause`, or of `RECOVERING`. Releases up to 0.5.0 ignore it."""
 RECOVERING = "recovering"
+"""The body of `SICK_KEY` is this, or the `Cause`. Releases up to 0.5.0 ignore that key."""
 TROUBLE_KEY = "trouble"
 """The gossip key of `Verdict.trouble`, which releases from 0.2.0 on read."""
 TUNNELS_KEY = "tunnels"

@@ -16,13 +16,14 @@ from edge.names import FleetName, NodeName, Slot
 from edge.upgrades.releases import REBOOTING_FEATURE
 from netmesh import address_gossip
 from netmesh.cipher import PairwiseKeyCipher
+from netmesh.gossip import SICK_KEY
 from netmesh.mdns.peers import MdnsSearchSchedule, PeerDiscovery
 from netmesh.mesh import Mesh, MeshCallbacks, MessageBatch, seconds_since_boot
 from netmesh.view import Address
 from node.containers.podman_runtime import PodmanRuntime
 from node.desired.agent import Agent
 from node.desired.wakeup import Wakeup
-from node.device.sickness import LOOP_IDLE_MAX, SICK_KEY
+from node.device.sickness import LOOP_IDLE_MAX
 from node.device.state_files import RunFolder
 from node.failover import restarts
 from node.failover.loop import FailoverLoop

@@ -8,7 +8,7 @@ import pytest
 
 from netmesh import wire
 from netmesh.failure_detector import DEAD_TIMEOUT_MAX
-from netmesh.gossip import LEAVING_KEY, verify_heartbeat
+from netmesh.gossip import LEAVING_KEY, SICK_KEY, verify_heartbeat
 from netmesh.membership import Membership
 from netmesh.probing import PEER_RESTART_GRACE_PERIOD, PROBE_INTERVAL
 from netmesh.transport import SendDatagram
@@ -269,6 +269,22 @@ def test_a_restarted_device_rejoins():
     net.start("n4")
     net.run_until(net.is_whole, 5)
     assert {who for _, _, who in net.deaths()} == {"n4"}
+
+
+def test_a_sickness_ends_with_the_daemon_that_announced_it():
+    net = settled()
+
+    def sickness() -> bytes:
+        return net.machines["n1"].view(net.now).gossip_body(net.devices["n2"].id, SICK_KEY)
+
+    net.say("n2", lambda machine: machine.announce(SICK_KEY, b"hung-disk", net.now))
+    net.run(1)
+    net.kill("n2")
+    net.run(3)
+    assert sickness() == b"hung-disk"
+    net.start("n2")
+    net.run_until(lambda: net.sees("n1", "n2") == "alive", 5)
+    assert sickness() == b""
 
 
 def test_a_leaving_device_is_not_declared_dead():
