@@ -165,7 +165,9 @@ def _is_managed(
     node: NodeView, target: NodeView | None, slot: Slot, names: Collection[str]
 ) -> bool:
     """Return whether replication or a move accounts for a volume; ``names`` are replicated."""
-    own = (each for each in node.data or () if replicated.describes(each, slot, names))
+    own = [each for each in node.data or () if replicated.describes(each, slot, names)]
+    if names and own and node.has_resigned:  # it classifies its original when it has recovered
+        return True
     if any((names and each.hold) or _is_followed_by_data(node, each, target) for each in own):
         return True
     # While the original is offline, another version is a restored backup that awaits promotion.

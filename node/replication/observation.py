@@ -13,11 +13,13 @@ from edge.model.replication import MAX_SYNC_INTERVAL
 from edge.names import Slot, deployment_of
 from edge.placement import data_moves, volumes
 from edge.placement.takeover_order import rendezvous_hash
+from edge.sickness import Cause
 from netmesh.view import Peer
 from node.containers.stored_volumes import StoredVolume
 from node.desired.agent import Agent
 from node.desired.site_config import MovableReplica
-from node.device.sickness import SICK_AFTER
+from node.device.sickness import SICK_AFTER, Verdict
+from node.disk.probe import PROBE_INTERVAL
 from node.failover import takeover_order
 from node.failover.claims import Side, read_claim
 from node.failover.models import FailoverInput
@@ -208,7 +210,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         claim = read_claim(self.failover.view, device, slot)
         peer = self.failover.view.peers[device]
         _, kept_at = self.rules.ownership.raised.get(slot, (0, peer.lost_at))
-        sick_for = max(SICK_AFTER, peer.failure_timeout) if has_resigned and verdict.cause else 0.0
+        sick_for = _known_sick_for(verdict, peer) if has_resigned else 0.0
         return PeerData(
             device=device,
             notice=notice,
@@ -360,6 +362,15 @@ def _with_volumes(
     removed = tuple(each for each in unit.unmounted if each not in present)
     has_volumes = missing != unit.volumes
     return replace(local, has_volumes=has_volumes, missing_volumes=missing, removed_volumes=removed)
+
+
+def _known_sick_for(verdict: Verdict, peer: Peer) -> float:
+    """Return the seconds for which a neighbour had certainly failed when it became sick."""
+    if not verdict.cause:
+        return 0.0
+    # A read-only disk counts from its last good probe, after which it may have taken more writes.
+    doubt = PROBE_INTERVAL if verdict.cause == Cause.READ_ONLY_DISK else 0.0
+    return max(SICK_AFTER, peer.failure_timeout) - doubt
 
 
 def _is_reachable(peer: Peer, now: float) -> bool:
