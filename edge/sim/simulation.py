@@ -165,6 +165,7 @@ class Simulation:
             oracle=self.oracle,
             check_start=data_monitor.check_start,
             job_failure_rate=self.scenario.job_failure_rate,
+            probes_tunnels=any(each.kind == "tunnels" for each in self.scenario.faults),
         )
         for spec in specs:
             self.nodes[spec.name] = SimDevice(

@@ -164,7 +164,7 @@ class NetworkMonitor(Struct, kw_only=True):
         source, targets = self.overlay.probe_addresses()
         has_answer = False
         for target in targets:
-            if has_answer := await wireguard.probe(source, target):
+            if has_answer := await self._probe_tunnel(source, target):
                 self._probe_at = began_at + TUNNEL_PROBE_INTERVAL
                 break
         self._announce_tunnels(has_answer=has_answer)
@@ -183,6 +183,9 @@ class NetworkMonitor(Struct, kw_only=True):
             "its neighbours are online, but do not answer through the WireGuard tunnels",
             f"allow UDP port {self.overlay.tunnel_port} between the devices of the site",
         )
+
+    async def _probe_tunnel(self, source: str, target: str) -> bool:
+        return await wireguard.probe(source, target)
 
     def _announce_tunnels(self, *, has_answer: bool) -> None:
         """Gossip whether the tunnels work, so that a neighbour can tell that its own do not."""

@@ -52,8 +52,8 @@ class DaemonContext:
     backup_server: SimBackupServer
     connect: Callable[[str], Any]
     """Returns the `SimDriver` of the device with a given ID, or None if it cannot be reached."""
-    probe_tunnels: Callable[[list[str]], bool]
-    """Returns whether any of the devices with these IDs answers through its tunnel."""
+    probe_tunnel: Callable[[str], bool] | None
+    """Returns whether the device with a given ID answers through its tunnel; None for no probes."""
     loss: Callable[[], float]
     """Returns the fraction of packets that the network loses now."""
 

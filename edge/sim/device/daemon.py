@@ -8,9 +8,8 @@ import asyncio
 from types import SimpleNamespace
 from typing import Any, cast
 
-from msgspec import structs
-
 from edge.errors import EdgeError
+from edge.sim.device import probes
 from edge.sim.device.context import DaemonContext
 from edge.sim.device.disk import FAKE_PATH
 from edge.sim.device.jobs import SimJobRunStore
@@ -25,8 +24,8 @@ from node.desired.wakeup import Wakeup
 from node.device.device import Device
 from node.device.identity import Identity
 from node.device.wallclock import ClockJumpDetector
+from node.failover.update_permits import GossipPublisher
 from node.host_checks import PODMAN_RECHECK_INTERVAL
-from node.network import monitor
 from node.reconcile.core import ReconcilerCore
 from node.reconcile.probe_tracker import ProbeTracker
 from node.reconcile.secret_rotator import SecretRotator
@@ -73,7 +72,6 @@ class SimDaemon:
         self.hub: SimUplink = self._make_uplink()
         self.reconciler = self._make_reconciler()
         self.reporter = SimReporter(parts, self.services)
-        self._tunnel_failures = 0
         self.thread.run_when_ready(self._start)
 
     @property
@@ -114,12 +112,14 @@ class SimDaemon:
         self.reporter.start(self.thread, self.context.instance.replace(" ", "-"))
         self.thread.spawn(self.reconciler.run)
         self.thread.spawn(self._watch_podman)
+        if probe := self.context.probe_tunnel:
+            self.thread.spawn(probes.create_network_monitor(probe, self.agent, self.mesh).run)
+        probes.create_disk_prober(self.context, self.agent, self.mesh).start()
         self.context.broker.join(self.hub.session)
         self.thread.after(HOUSEKEEPING_INTERVAL, self._housekeeping)
 
     def _housekeeping(self) -> None:
         self.agent.handle_clock_jump()
-        self._check_tunnels()
         self.failover.exchange.start_sync_if_due(has_hub=self.hub.is_connected)
         if self.agent.retry_after_store_error():
             self.wakeup.request_container_refresh()
@@ -129,7 +129,7 @@ class SimDaemon:
     async def _watch_podman(self) -> None:
         """Report a Podman that fails after a failed listing, as `HostChecks` does."""
         while True:
-            if self.agent.facts.trouble:
+            if self.agent.sickness.podman_problem:
                 await asyncio.sleep(PODMAN_RECHECK_INTERVAL)
             else:
                 await self.reconciler.observation_failed.wait()
@@ -139,21 +139,11 @@ class SimDaemon:
                 await self.context.sickness.reach_podman()
             except EdgeError as error:
                 problem = str(error)
-            if problem != self.agent.facts.trouble:
-                self.agent.facts = structs.replace(self.agent.facts, trouble=problem)
+            if problem != self.agent.sickness.podman_problem:
+                self.agent.sickness.podman_problem = problem
+                self.agent.apply_verdict()
                 self.wakeup.site.set()
                 self.report_due.set()
-
-    def _check_tunnels(self) -> None:
-        """Report tunnels that carry no traffic, as `NetworkMonitor` does."""
-        peers = self.mesh.membership.view(self.clock()).peers.values()
-        targets = [e.device for e in peers if e.state == "alive" and not e.is_indirect]
-        has_failed = targets and not self.context.probe_tunnels(targets)
-        self._tunnel_failures = self._tunnel_failures + 1 if has_failed else 0
-        if self._tunnel_failures < monitor.TUNNEL_FAILURES_MIN:
-            self.agent.problems.resolve("tunnel-traffic")
-        else:
-            self.agent.problems.report("tunnel-traffic", "its tunnels fail", "allow their port")
 
     async def _list_volumes(self, _deployments: object) -> list[StoredVolume]:
         await self.context.sickness.reach_podman()
@@ -232,5 +222,10 @@ class SimDaemon:
             ),
         )
         return SimReconciler(
-            core=core, site=self.site, runtime=runtime, thread=self.thread, wakeup=self.wakeup
+            core=core,
+            site=self.site,
+            runtime=runtime,
+            thread=self.thread,
+            wakeup=self.wakeup,
+            gossip=GossipPublisher(self.mesh) if self.context.probe_tunnel else None,
         )

@@ -44,6 +44,9 @@ class SimLeaseFiles(LeaseGuard):
         self._ram.leases.pop(slot, None)
         self._containers.set_lease_deadline(slot, None)
 
+    def set_fences(self, deadlines: Mapping[str, float]) -> None:
+        self._containers.fences = {k: each + self._booted_at for k, each in deadlines.items()}
+
     def read_all(self) -> Mapping[Slot, LeaseFileContent]:
         return dict(self._ram.leases)
 

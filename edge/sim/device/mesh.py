@@ -118,6 +118,25 @@ class SimMesh:
         for each in waiting:
             self._perform(each)
 
+    def in_thread(self, seconds: float, action: Callable[[], None]) -> None:
+        """Run ``action`` after a delay, in a thread that does not wait for the daemon's disk."""
+
+        def run() -> None:
+            if self.is_ended:
+                return
+            if self.kernel.now < self.frozen_until:
+                self._when_thawed(run)
+                return
+            deferred = self.deferred
+            view = self._view
+            self.deferred = None
+            action()
+            if self._view is not None:  # such a thread must not change how old the next view is
+                self._view = view
+            self.deferred = deferred
+
+        self.kernel.after(seconds, run)
+
     def receive(self, datagram: bytes, source: Address | None) -> None:
         """Handle a datagram from the network or the broker."""
         if self.is_ended:

@@ -79,6 +79,8 @@ class SimEnvironment:
     job_failure_rate: float = 0.0
     """The fraction of job runs that fail."""
     write_interval: float = WRITE_INTERVAL
+    probes_tunnels: bool = False
+    """Whether the daemons probe their tunnels. The gossip for that changes a seed's timing."""
     on_event: Callable[[str, Event], None] = lambda _name, _event: None
     """Called with a device's name for each of its events."""
     folder: Path = FAKE_PATH
@@ -400,13 +402,11 @@ class SimDevice:
             for volume, mounted in self.mounted_volumes(run).items():
                 self.environment.oracle.write(run, volume, mounted)
 
-    def _probe_tunnels(self, devices: list[str]) -> bool:
-        """Return whether a probe is answered. Only the fault ``tunnels`` makes it fail."""
-        peers = (e for e in self.environment.by_address.values() if e.spec.id in devices)
+    def _probe_tunnel(self, device: str) -> bool:
         if not self.sickness.has_tunnels:
             self.sickness.record_failure()
-            return False
-        return any(each.sickness.has_tunnels for each in peers)
+        peers = (each for each in self.environment.by_address.values() if each.spec.id == device)
+        return any(each.is_on and self.has_tunnel_to(each) for each in peers)
 
     def _connect(self, device: str) -> SimDriver | None:
         shared = self.environment
@@ -483,7 +483,7 @@ class SimDevice:
             oracle=shared.oracle,
             backup_server=shared.backup_server,
             connect=self._connect,
-            probe_tunnels=self._probe_tunnels,
+            probe_tunnel=self._probe_tunnel if shared.probes_tunnels else None,
             loss=lambda: shared.network.link_quality.loss,
         )
 

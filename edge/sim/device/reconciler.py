@@ -17,8 +17,10 @@ from edge.sim.device.runtime import SimRuntime
 from node.containers.actions import Action, ProvideSecrets, Start
 from node.desired.wakeup import Wakeup
 from node.failover.loop import FailoverLoop
+from node.failover.update_permits import GossipPublisher
+from node.network.peers import PROCESS_GOSSIP_PREFIX
 from node.reconcile.core import DesiredReplicas, ReconcilerCore
-from node.reconcile.loop import PODMAN_RETRY_INTERVAL
+from node.reconcile.loop import LISTING_OVERDUE_AFTER, PODMAN_RETRY_INTERVAL
 from node.reconcile.planner import ActionChain, PlannerInput
 from node.reconcile.probe_tracker import Probe
 
@@ -32,6 +34,8 @@ class SimReconciler:
     runtime: SimRuntime
     thread: SimMainThread
     wakeup: Wakeup
+    gossip: GossipPublisher | None
+    """Announces that containers run here, from which neighbours know whose tunnel to probe."""
     observation_failed: asyncio.Event = field(default_factory=asyncio.Event)
     puller = SimpleNamespace(retry_failed_pulls=lambda: None)
     """No pull fails."""
@@ -57,7 +61,8 @@ class SimReconciler:
         try:
             await self._observe()
         except EdgeError as error:
-            self.core.agent.emit_event("failed", "podman", str(error))
+            self.core.record_listing_error(str(error), self.thread.time())
+            self._observe_without_podman()
             self.observation_failed.set()
             return self.thread.time() + PODMAN_RETRY_INTERVAL
         return self._run_pass(desired)
@@ -67,10 +72,25 @@ class SimReconciler:
         sickness = self.runtime.sickness
         if not (self.wakeup.needs_observation or sickness.has_podman):
             return
-        finished = self.core.in_flight.begin_container_listing()
-        await sickness.reach_podman()
+        finished = self.core.begin_listing(self.thread.time())
+        if not sickness.has_podman:
+            sickness.record_failure()
+            watcher = self.thread.start_task(self._observe_while_podman_hangs())
+            try:
+                await sickness.reach_podman()
+            finally:
+                watcher.cancel()
         self.wakeup.needs_observation = False
         self.core.record_listing(self.runtime.snapshot(), finished)
+
+    async def _observe_while_podman_hangs(self) -> None:
+        while True:
+            await asyncio.sleep(LISTING_OVERDUE_AFTER)
+            self._observe_without_podman()
+
+    def _observe_without_podman(self) -> None:
+        if self.core.observe_without_podman(self.runtime.find_pid):
+            self.site.wakeup.set()
 
     def _run_pass(self, desired: DesiredReplicas) -> float:
         core = self.core
@@ -87,6 +107,9 @@ class SimReconciler:
             core.report_crash_loop(replica, reason, log="")
         for chain in result.chains:
             self.thread.spawn(partial(self._perform, chain))
+        if self.gossip:
+            has_containers = any(each.is_running for each in core.snapshot.containers)
+            self.gossip.publish({PROCESS_GOSSIP_PREFIX: b"1" if has_containers else b""})
         self.site.wakeup.set()
         return result.wake_at
 
@@ -94,7 +117,10 @@ class SimReconciler:
         if self.core.probes.active.get(probe.container.process_key) is not probe:
             return
         now = self.thread.time()
-        if self.core.probes.record_result(probe, self.runtime.probe(probe.container.id), now, now):
+        problem = self.runtime.probe(probe.container.id)
+        if problem and probe.check.command and probe.state.verdict == "healthy":
+            self.wakeup.request_container_refresh()
+        if self.core.probes.record_result(probe, problem, now, now):
             self.wakeup.request_replan()
         self.thread.call_at(probe.state.next_at, self._probe, probe)
 

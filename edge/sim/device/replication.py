@@ -26,6 +26,7 @@ from node.replication.problem_codes import NO_SPACE
 STEP_SECONDS = (0.01, 0.6)
 """Range of seconds for each step of an order."""
 ADMISSION_ATTEMPTS = 6
+STALL_POLL_INTERVAL = 1.0
 BROKEN = OrderResult(problem="the connection was closed", is_remote=True)
 READ_ONLY = OrderResult(problem="unable to open database file")
 
@@ -40,6 +41,13 @@ class SimTransfer:
     is_cancelled: bool = False
     accepted: orders.SyncOffer | None = None
     """The offer under the name that the unit has on the receiver."""
+
+    @property
+    def is_stalled(self) -> bool:
+        """Return whether the disk of one end hangs, and nothing has closed the connection."""
+        ends = (self.sender, self.receiver)
+        is_open = not self.is_cancelled and all(each.is_alive() for each in ends)
+        return is_open and any(each.context.sickness.is_disk_hung for each in ends)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -81,12 +89,13 @@ class SimDriver(OptionalService):
     def _begin_job(self, unit: Unit, order: Order, perform: Callable[[], None]) -> None:
         """Perform an order, or let it wait or fail if the device is sick."""
         sickness = self.context.sickness
+        is_remote_sync = isinstance(order, SendOrder) and not order.local
         retry = partial(self._begin_job, unit, order, perform)
         if self._needs_podman(unit, order) and not sickness.has_podman:
             self.spawn(self._await_podman(unit, retry))
         elif sickness.is_read_only:
             self.finish(unit, READ_ONLY)
-        elif sickness.is_disk_hung:
+        elif sickness.is_disk_hung and not is_remote_sync:  # that stalls after its handshake
             sickness.when_disk_responds(partial(self._after_step, retry))
         else:
             perform()
@@ -261,6 +270,11 @@ class SimDriver(OptionalService):
 
     def _complete(self, unit: Unit, transfer: SimTransfer, copy: SimCopy) -> None:
         """Commit a sync if both ends are still there. The acknowledgement may be lost."""
+        if transfer.is_stalled:
+            self.context.kernel.after(
+                STALL_POLL_INTERVAL, partial(self._complete, unit, transfer, copy)
+            )
+            return
         receiver = transfer.receiver
         offer = transfer.order.offer
         accepted = transfer.accepted or offer

@@ -14,6 +14,7 @@ A container has a fault if ``SIM_FAULT`` in its environment, the value of one of
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import count
 from random import Random
 
 from msgspec.structs import replace
@@ -29,6 +30,7 @@ from node.containers import actions, container_spec
 from node.containers.actions import Action
 from node.containers.config import config_mounts
 from node.containers.container_spec import PODMAN_RESTART_TRIES, HostSettings
+from node.containers.processes import Conmon
 from node.containers.replica import Container, JobAttempt, RuntimeSnapshot
 
 CONTAINER_START_SECONDS = (0.2, 0.8)
@@ -44,6 +46,8 @@ CONTAINER_KILL_SECONDS = (0.0, 0.1)
 """Range of seconds from SIGKILL to the exit of a container whose lease expired."""
 LEASE_CHECK_INTERVAL = 0.5
 """Seconds between two checks for containers whose lease has expired."""
+FENCE_SEARCH_ROUNDS = 4
+"""A fence has no PID file, so the watchdog finds its container only in every fourth check."""
 JOB_DURATION_SECONDS = (0.5, 20.0)
 """Range of seconds that a job run takes."""
 SIGTERM_EXIT_CODE = 143
@@ -138,6 +142,8 @@ class SimRuntime:
     """The content of each container's secret files, by container ID."""
     leases: dict[str, float] = field(default_factory=dict)
     """For each replica ID, the simulated time at which its lease expires."""
+    fences: dict[str, float] = field(default_factory=dict)
+    """For each container ID, the simulated time from which the watchdog kills the container."""
     policy_restarts: dict[str, int] = field(default_factory=dict)
     """How often Podman's restart policy has restarted each container, by container ID."""
     slept_at: float | None = None
@@ -204,6 +210,13 @@ class SimRuntime:
 
     def find_run(self, pid: int) -> ContainerRun:
         return self.container_runs[pid - 1]
+
+    def find_pid(self, container: Container) -> int:
+        """Return the PID of a container's process as the kernel knows it, or 0."""
+        return self.created[container.id].pid if container.id in self.running else 0
+
+    def find_conmons(self) -> list[Conmon]:
+        return [Conmon(pid=0, container=each, name=each) for each in sorted(self.running)]
 
     def probe(self, container: str) -> str:
         """Return why a container fails its health check, or ""."""
@@ -296,12 +309,15 @@ class SimRuntime:
     def start_lease_watchdog(self) -> None:
         """Start the watchdog that kills containers with expired leases, until power-off."""
         epoch = self.epoch
+        rounds = count()
 
         def check() -> None:
             if self.epoch != epoch:
                 return
             if self.slept_at is None:
                 self._kill_expired()
+                if next(rounds) % FENCE_SEARCH_ROUNDS == 0:
+                    self._kill_fenced()
             self.kernel.after(LEASE_CHECK_INTERVAL, check)
 
         self.kernel.after(self.rng.random() * LEASE_CHECK_INTERVAL, check)
@@ -313,6 +329,7 @@ class SimRuntime:
         self.provided.clear()
         self.secrets.clear()
         self.leases.clear()
+        self.fences.clear()
         for container in sorted(self.running):
             self._exit_action(container, "power loss", code=None)()
 
@@ -340,6 +357,11 @@ class SimRuntime:
             if run.is_strict and self.kernel.now >= self.leases.get(run.slot, NEVER):
                 end = self._exit_action(container, "killed: its lease expired")
                 self._later(self.rng.uniform(*CONTAINER_KILL_SECONDS), end)
+
+    def _kill_fenced(self) -> None:
+        for container, kill_at in sorted(self.fences.items()):
+            if self.kernel.now >= kill_at:
+                self.kill_container(container, "killed: it is fenced")
 
     def _later(self, seconds: float, effect: Callback, done: Callback = lambda: None) -> None:
         """Run ``effect`` after a delay, unless the power is cut first."""

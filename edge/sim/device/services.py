@@ -29,6 +29,9 @@ from node.upgrade import triggers
 from node.uplink.hub_connection import HubConnection
 from node.uplink.neighbours.exchange import DocumentSync
 
+SICKNESS_CHECK_INTERVAL = 2.0
+"""The most seconds between two evaluations of the symptoms by the real mesh thread."""
+
 
 @dataclass(kw_only=True, repr=False)
 class SimFailoverService(FailoverService):
@@ -52,6 +55,7 @@ class SimFailoverService(FailoverService):
             on_owner_change=self.status_due.set,
             wakeup=self.wakeups.site,
             load_data_rules=self.load_data_rules,
+            find_conmons=context.containers.find_conmons,
             process_started_at=lambda pid: (
                 context.containers.find_run(pid).began_at - context.booted_at
             ),
@@ -70,6 +74,12 @@ class SimFailoverService(FailoverService):
         self.report_due.set()
         self.thread.spawn(self.failover_loop.run)
         self.thread.spawn(partial(self._drain_outbox, link))
+        self._watch_sickness()
+
+    def _watch_sickness(self) -> None:
+        mesh = cast("SimMesh", self.mesh)
+        self.check_sickness(mesh.now)
+        mesh.in_thread(SICKNESS_CHECK_INTERVAL, self._watch_sickness)
 
     def _create_mesh(self) -> SimMesh:  # type: ignore[override]
         context = self.context

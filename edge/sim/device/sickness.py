@@ -40,7 +40,7 @@ class SimSickness:
     active: set[SicknessKind] = field(default_factory=set)
     began_at: float = 0.0
     noticed_at: float | None = None
-    """When the daemon began its first write, request or probe that the faults made fail."""
+    """When the daemon began its first write, listing or probe that the faults made fail."""
     _podman_delay: float = REPLY_TIMEOUT
     _waiting: list[Callback] = field(default_factory=list)
 
@@ -108,7 +108,6 @@ class SimSickness:
         """Return when Podman performs a request; raise `RuntimeFailure` if the request fails."""
         deadline = self.kernel.now + self._podman_delay
         while not self.has_podman:
-            self.record_failure()
             if self.kernel.now >= deadline:
                 raise RuntimeFailure("cannot use Podman: it fails, or does not answer")
             await asyncio.sleep(PODMAN_POLL_INTERVAL)
