@@ -28,6 +28,8 @@ class Cause(StrEnum):
 
 
 DISK_CAUSES = frozenset({Cause.READ_ONLY_DISK, Cause.DISK_ERROR, Cause.HUNG_DISK})
+HUNG_CAUSES = frozenset({Cause.HUNG_DISK, Cause.HUNG_DAEMON})
+"""The causes with which a device neither finishes its work nor reports an error."""
 _REPLACE_DISK = "if it happens again, replace its disk and run `edgectl node replace {node}`"
 _TEXTS: dict[str, tuple[str, str]] = {
     Cause.READ_ONLY_DISK: (

@@ -24,8 +24,8 @@ class PeerData(Struct, frozen=True, kw_only=True):
     notice: Notice
     is_present: bool
     """Whether the neighbour can be reached, and has not resigned (`Verdict.gives_up`)."""
-    has_failed_disk: bool = False
-    """Whether the neighbour is sick for a cause that keeps it from finishing a sync."""
+    is_hung: bool = False
+    """Whether the neighbour is sick, and can neither finish a sync nor close its connection."""
     details: NoticeDetails = NoticeDetails()
     tolerated_for: float = 0.0
     """The seconds for which the neighbour was already lost, but not yet declared dead or sick."""

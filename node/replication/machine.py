@@ -191,10 +191,18 @@ class UnitMachine(Struct, kw_only=True):
         if isinstance(self.order, SendOrder):
             return isinstance(self.state, PrimaryRules) and self.state.is_wanted(self.order, inputs)
         if isinstance(self.order, ReceiveOrder):
-            # A sender whose disk hangs keeps the connection open, which would block a takeover.
-            senders = inputs.reachable - {e.device for e in inputs.peers if e.has_failed_disk}
-            return inputs.record is not None and inputs.record.peer in senders
+            return inputs.record is not None and inputs.record.peer in self._senders(inputs)
         return True
+
+    def _senders(self, inputs: UnitInput) -> frozenset[str]:
+        """Return the neighbours whose syncs are worth waiting for.
+
+        A sick primary may still serve, so its syncs are welcome until they delay the takeover.
+        """
+        is_awaited = inputs.local.is_assigned or inputs.waiting_device
+        is_due = is_awaited and inputs.now >= self.original.takeover_at(inputs)
+        stuck = (e.device for e in inputs.peers if e.is_hung or (is_due and not e.is_present))
+        return inputs.reachable.difference(stuck)
 
     def finish(self, inputs: UnitInput, result: OrderResult) -> None:
         """Record the end of the order in progress."""

@@ -13,7 +13,7 @@ from edge.model.replication import MAX_SYNC_INTERVAL
 from edge.names import Slot, deployment_of
 from edge.placement import data_moves, volumes
 from edge.placement.takeover_order import rendezvous_hash
-from edge.sickness import Cause, can_save
+from edge.sickness import HUNG_CAUSES, Cause
 from netmesh.view import Peer
 from node.containers.stored_volumes import StoredVolume
 from node.desired.agent import Agent
@@ -215,7 +215,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             device=device,
             notice=notice,
             is_present=device in reachable and not has_resigned,
-            has_failed_disk=not can_save(verdict.cause),
+            is_hung=verdict.cause in HUNG_CAUSES,
             details=announcement.details,
             tolerated_for=max(peer.tolerated_for, sick_for),
             side=(claim.side if claim else Side.UNKNOWN) or notice.side,

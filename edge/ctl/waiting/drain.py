@@ -286,7 +286,7 @@ class Drain(Operation[FleetRows], kw_only=True):
 
 def _is_hung(row: NodeRow) -> bool:
     cause = sickness.cause_of(row.sickness) if row.sickness else ""
-    return cause in {sickness.Cause.HUNG_DISK, sickness.Cause.HUNG_DAEMON}
+    return cause in sickness.HUNG_CAUSES
 
 
 def _leftovers(rows: FleetRows) -> list[ReplicaRow]:
