@@ -19,6 +19,7 @@ FAILOVER = ("node/failover", "netmesh")
 ROLLOUTS = ("node/rollout", "node/desired", "hub/rollouts", "edge/rollout")
 REPLICATION = ("node/replication", "edge/status/replicated_data.py", "edge/placement/data_moves.py")
 NETWORK = ("node/network", "node/containers/network", "edge/services")
+SICKNESS = ("node/device/sickness.py", "node/disk", "node/failover", "node/replication")
 PACKAGES = ("edge/image/package", "edge/install", "node/systemd", "hub/systemd")
 IMAGES = ("edge/image", "firmware-images", "node/boot")
 FORMATS = ("edge/documents", "edge/model", "edge/api", "node/device", "hub/store")
@@ -395,6 +396,18 @@ EXHAUSTIVE_PARTS = {
             "lab_changes lab_board lab_device_faults"
         ),
         ("node/boot", "node/device", "node/uplink", "edge/lab", "edge/ctl/lab"),
+    ),
+    "sick-primary": Part(
+        25,
+        "a broken disk, Podman or tunnel on the device that has the replicas and the address",
+        (f"{integration('sick_devices')[0]} -k primary",),
+        SICKNESS,
+    ),
+    "sick-standby": Part(
+        30,
+        "the same on a standby, and on the holder of the address",
+        (f"{integration('sick_devices')[0]} -k \"'not primary'\"",),
+        SICKNESS,
     ),
     "hub": Part(
         15,

@@ -97,8 +97,11 @@ RELEASE_PARTS = {
     "release-shop": Part(15, "the example shop at three sites", on_labs("shop")),
     "release-soak": Part(
         10,
-        "a real application through five events",
-        on_labs("soak::a_real_application_keeps_working_through_ordinary_events[split]"),
+        "a real application through five events, and a disk that turns read-only",
+        on_labs(
+            "sick_devices::sick_primary_fails_over[read-only-disk]",
+            "soak::a_real_application_keeps_working_through_ordinary_events[split]",
+        ),
     ),
     "release-network": Part(
         20,

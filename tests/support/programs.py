@@ -9,9 +9,11 @@ import ctypes
 import gc
 import importlib
 import multiprocessing
+import multiprocessing.connection
 import os
 import subprocess
 import sys
+import threading
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -37,6 +39,8 @@ STREAM_MODES = {"stdin": "r", "stdout": "a", "stderr": "a"}
 CLONE_NEWNS = 0x20000  # linux/sched.h
 SERVER = multiprocessing.get_context("forkserver")
 SERVER.set_forkserver_preload([__name__, HUB, *EDGECTL_MODULES, *LAZY_IMPORTS])
+EXIT_CODE_LOCK = threading.Lock()
+"""An exit code can be read only once, and starting a process reads those of all others."""
 
 
 class ForkedProgram:
@@ -56,14 +60,16 @@ class ForkedProgram:
         self._process = SERVER.Process(
             target=_run_in_child, args=(command, folder, streams, dict(environment), mounts)
         )
-        self._process.start()
+        with EXIT_CODE_LOCK:
+            self._process.start()
         self.pid = self._process.pid
 
     def poll(self) -> int | None:
-        return self._process.exitcode
+        with EXIT_CODE_LOCK:
+            return self._process.exitcode
 
     def wait(self, timeout: float | None = None) -> int:
-        self._process.join(timeout)
+        multiprocessing.connection.wait([self._process.sentinel], timeout)
         if (code := self.poll()) is None:
             raise subprocess.TimeoutExpired(self.args, timeout)
         return code
