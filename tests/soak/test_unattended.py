@@ -47,6 +47,14 @@ def test_only_a_stated_loss_is_accepted(sold_at, stated, in_forks, passes):
 
 
 @pytest.mark.parametrize(
+    ("sold_at", "passes"), [((125, 130), True), ((105, 130), False), ((130, 150), False)]
+)
+def test_a_sick_primary_may_lose_only_its_last_sales_before_the_takeover(sold_at, passes):
+    loss = Loss(list(map(sale, sold_at)), 100, stated=10, taken_over_at=140)
+    assert any(checks.check_loss(loss)) != passes
+
+
+@pytest.mark.parametrize(
     ("second", "passes"),
     [(status("n1"), True), (status("n3"), False), (status("n1", "running"), False), ({}, False)],
 )
@@ -79,11 +87,16 @@ def test_a_tail_warns_once_and_a_fork_is_critical():
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_25_events_have_every_kind_and_enough_failovers(seed):
-    sequence = events.random_sequence(25, seed, devices=2)
+@pytest.mark.parametrize(("devices", "left_out"), [(2, "blocked-tunnels"), (3, "even-split")])
+def test_25_events_have_every_kind_and_enough_failovers_and_sicknesses(seed, devices, left_out):
+    sequence = events.random_sequence(25, seed, devices)
     assert len(sequence) == 25
-    assert {events.parse(each)[0] for each in sequence} == set(events.ACTIONS.values())
-    assert sum(each in events.FAILOVERS for each in sequence) > 25 / 3
+    actions = {events.parse(each)[0] for each in sequence}
+    assert actions == set(events.ACTIONS.values()) - {events.ACTIONS[left_out]}
+    sicknesses = list(filter(events.is_sickness, sequence))
+    assert len(sicknesses) == 9
+    failovers = [each for each in sequence if each in events.FAILOVERS]
+    assert len(failovers) + sum(each.endswith(":db") for each in sicknesses) > 25 / 2
 
 
 def test_the_two_device_shop_differs_only_in_its_failover():

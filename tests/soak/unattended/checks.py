@@ -15,13 +15,13 @@ TOLERANCE = 10.0
 """Seconds. `plan` estimates a container's start, which takes longer on a host shared by a fleet."""
 ALERT_LATENCY = 20.0
 """Seconds from the end of a fault until a device has booted and reported to the hub."""
-HARDWARE_ALERTS = frozenset({"device-gone", "redundancy-lost", "voter-lost"})
+HARDWARE_ALERTS = frozenset({"device-gone", "device-sick", "redundancy-lost", "voter-lost"})
 DATA_ALERT = "data-left-behind"
 
 
 @dataclass(slots=True)
 class Fault:
-    """Devices that lack power or a network until a person brings that back."""
+    """Devices that lack power or a network, or are sick, until a person repairs them."""
 
     devices: frozenset[str]
     began_at: float
@@ -49,6 +49,8 @@ class Loss:
     """The seconds of writes that a takeover's event says may be missing."""
     in_forks: Collection[str] = ()
     """The sales in the forks of a split in which both sides had the clients."""
+    taken_over_at: float = 0.0
+    """When a neighbour started the database of a sick device, which may serve until then."""
 
 
 def longest_outage(sales: Sequence[Attempt], start: float, end: float) -> float:
@@ -70,15 +72,17 @@ def check_service(
 
 
 def check_loss(loss: Loss) -> Iterator[str]:
-    """Only sales from the stated time before the fault may be missing."""
+    """Only sales from the stated time before the database stopped serving may be missing."""
     missing = [each for each in loss.missing if each.key not in loss.in_forks]
     if loss.stated is None:
         if missing:
             yield f"{len(missing)} sales are missing, and no event states a loss"
         return
-    if older := [each for each in missing if each.ended_at < loss.fault_at - loss.stated]:
+    late = (each.started_at for each in missing if each.started_at < loss.taken_over_at)
+    stopped_at = max((loss.fault_at, *late))
+    if older := [each for each in missing if each.ended_at < stopped_at - loss.stated]:
         yield f"{len(older)} missing sales are older than the stated {loss.stated} s"
-    if newer := [each for each in missing if each.started_at > loss.fault_at]:
+    if newer := [each for each in missing if each.started_at > stopped_at]:
         yield f"{len(newer)} sales that were made after the fault began were rolled back"
 
 

@@ -1,15 +1,20 @@
 """The events of an unattended run, and their seeded random sequence.
 
-A fault lasts until the clients are served again without the device. The only commands that change
-anything are `deploy`, `node replace`, and `volumes promote` where a critical alert asks for it.
+A fault lasts until the clients are served again without the device, and a sickness for more than a
+minute. The only commands that change anything are `deploy`, `node replace`, and `volumes promote`
+where a critical alert asks for it.
 """
 
+import math
 import random
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 
+from edge.lab.device_faults import DeviceFault
+from tests.soak import agreement
 from tests.soak.session import SoakError
 from tests.soak.unattended.checks import Fault
 from tests.soak.unattended.hardware import ROUTER, UPLINK
@@ -22,6 +27,10 @@ PAST_FAILOVER = FAILOVER_AFTER + 8
 PAST_MAX_LAG = MAX_LAG + 3
 REDUNDANCY_ALERT_WITHIN = 5 * 60 + 60.0
 STEADY_SALES = 8
+SICKNESS_DETECTION = 45.0
+"""Seconds by which a sickness may lengthen the outage that `plan` predicts."""
+SICKNESS_DURATION = agreement.OUTAGE_REPORTED_AFTER + 3 * agreement.REPORT_INTERVAL
+"""Seconds after which the hub's reports must show what the sickness has kept from the clients."""
 
 
 @dataclass(slots=True)
@@ -38,6 +47,8 @@ class Outcome:
     did_both_serve: bool = False
     is_disk_lost: bool = False
     is_promoted: bool = False
+    taken_over_at: float = 0.0
+    """When a neighbour started the database of a sick device."""
 
 
 def update(shop: Shop, _: str) -> Outcome:
@@ -139,22 +150,54 @@ def replace_on_alert(shop: Shop, device: str) -> Outcome:
     return outcome
 
 
+def fall_sick(fault: DeviceFault, shop: Shop, device: str) -> Outcome:
+    """Leave a device sick until an alert names it, and then do what the alert advises."""
+    has_database = device in shop.database_hosts()
+    shop.hardware.break_device(device, fault)
+    with _fault(shop, device) as outcome:
+        outcome.limit += SICKNESS_DETECTION
+        # Podman restarts a container that is not `strict`, and a replica that works may stay.
+        if has_database and not (shop.is_pair and fault == DeviceFault.HUNG_PODMAN):
+            shop.expect(lambda: set(shop.database_hosts()) - {device}, "a takeover of the database")
+            outcome.taken_over_at = time.monotonic()
+        _wait_for_service(shop, outcome, at_least=SICKNESS_DURATION)
+
+        def is_reported() -> bool:
+            alerts = (each for each in shop.query("alerts") if not each["is_resolving"])
+            return any(e["kind"] == "device-sick" and device in e["subjects"] for e in alerts)
+
+        shop.expect(is_reported, f"device-sick to name {device}")
+        if fault == DeviceFault.BLOCKED_TUNNELS:
+            shop.hardware.open_firewall(device)
+        elif fault == DeviceFault.DAMAGED_PODMAN:
+            outcome.is_disk_lost = True
+            _swap_device(shop, device, shop.hardware.read_status(device)["device"])
+        else:
+            shop.hardware.power_off(device)
+            shop.hardware.power_on(device)
+    return outcome
+
+
 @contextmanager
 def _replacement(shop: Shop, device: str) -> Iterator[Outcome]:
     """Let a device die, and put a blank one in its place when the block ends."""
     old_id = shop.hardware.read_status(device)["device"]
-    join_file = shop.lab.folder / f"join-{old_id}.toml"
-    command = ("node", "replace", device)
     shop.hardware.power_off(device)
     with _fault(shop, device) as outcome:
         outcome.is_disk_lost = True
         _wait_for_service(shop, outcome)
         yield outcome
-        shop.edgectl(*command, f"--old-id={old_id}", "--yes", f"--file={join_file}", "--no-wait")
-        shop.hardware.swap(device, join_file)
-        shop.expect(lambda: shop.hardware.read_status(device), f"the new {device} to enrol")
-        new_id = shop.hardware.read_status(device)["device"]
-        shop.edgectl(*command, f"--new-id={new_id}", "--powered-off", "--timeout=3m")
+        _swap_device(shop, device, old_id)
+
+
+def _swap_device(shop: Shop, device: str, old_id: str) -> None:
+    join_file = shop.lab.folder / f"join-{old_id}.toml"
+    command = ("node", "replace", device)
+    shop.edgectl(*command, f"--old-id={old_id}", "--yes", f"--file={join_file}", "--no-wait")
+    shop.hardware.swap(device, join_file)
+    shop.expect(lambda: shop.hardware.read_status(device), f"the new {device} to enrol")
+    new_id = shop.hardware.read_status(device)["device"]
+    shop.edgectl(*command, f"--new-id={new_id}", "--powered-off", "--timeout=3m")
 
 
 @contextmanager
@@ -234,6 +277,7 @@ ACTIONS: dict[str, Action] = {
     "site-power-cut": cut_site_power,
     "replace": replace,
     "replace-on-alert": replace_on_alert,
+    **{fault.value: partial(fall_sick, fault) for fault in DeviceFault},
 }
 ROLES = ("db", "standby", "third")
 WITHOUT_ROLE = ("update", "site-power-cut")
@@ -259,14 +303,33 @@ def parse(event: str) -> tuple[Action, str]:
     return ACTIONS[name], role
 
 
+def is_sickness(event: str) -> bool:
+    return _kind(event) in set(DeviceFault)
+
+
+def _kind(event: str) -> str:
+    return event.partition(":")[0]
+
+
 def random_sequence(count: int, seed: int, devices: int) -> list[str]:
-    """Return events of which 45 % are failovers of the database. 25 events have every kind."""
+    """Return events of which a third are sicknesses, and half are faults of the database's device.
+
+    25 events have every kind.
+    """
     rng = random.Random(seed)
 
-    def draw(deck: tuple[str, ...], number: int) -> list[str]:
-        rounds, rest = divmod(number, len(deck))
-        return [*deck * rounds, *rng.sample(deck, rest)]
+    def draw(deck: Sequence[str], number: int) -> list[str]:
+        rounds, rest = divmod(max(number, 0), len(deck))
+        cards = rng.sample(deck, len(deck))
+        kinds = [_kind(card) for card in cards]
+        new_kinds_first = sorted(range(len(cards)), key=lambda i: kinds[i] in kinds[:i])
+        return [*deck * rounds, *(cards[index] for index in new_kinds_first[:rest])]
 
-    events = [ONCE, *draw(FAILOVERS, round(0.45 * count))]
+    # In a pair, neither device can tell whose tunnels fail, so nothing moves.
+    faults = [each for each in DeviceFault if devices > 2 or each != DeviceFault.BLOCKED_TUNNELS]
+    sicknesses = math.ceil(count / 3)
+    events = [ONCE, *draw([f"{fault}:db" for fault in faults], math.ceil(sicknesses / 2))]
+    events += draw([f"{e}:{role}" for e in faults for role in ROLES[1:devices]], sicknesses // 2)
+    events += draw(FAILOVERS, round(0.3 * count))
     events += draw(OTHERS + OTHERS_BY_SITE_SIZE[devices], count - len(events))
     return rng.sample(events, count)

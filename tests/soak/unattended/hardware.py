@@ -12,9 +12,10 @@ from edge.ctl.lab.lab_fleet import LabFleet
 from edge.lab.board import disk
 from edge.lab.controller import LabController
 from edge.lab.daemons import NODE_PROGRAM
+from edge.lab.device_faults import DeviceFault
 from edge.lab.network import filters, switch
 from node import status
-from tests.support import own_boot
+from tests.support import own_boot, sick_site
 from tests.support.labs import Lab
 from tests.support.manual_node import faketime_environment
 from tests.support.podman_box import run
@@ -29,7 +30,7 @@ CLOCK_ERROR = -3600
 class Hardware:
     """Does to the devices what weather, wear and people in the shop do."""
 
-    def __init__(self, lab: Lab, disk_mib: int | None) -> None:
+    def __init__(self, lab: Lab, disk_mib: int) -> None:
         self.layout = lab.layout
         self.devices = [node.name for node in self.layout.nodes]
         self.failed_at = 0.0
@@ -53,6 +54,7 @@ class Hardware:
             self._controller.kill(device)
 
     def power_on(self, device: str, *, has_clock: bool = True) -> None:
+        disk.mount(self.layout.machine(device))  # repairs a disk that has become read-only
         machine = self._controller.boot(device)
         (machine.run / own_boot.NTP_FLAG).parent.mkdir(parents=True)
         command, environment = self._daemons.daemon_command_and_env(device)
@@ -84,6 +86,16 @@ class Hardware:
         shutil.copy(join_file, folder / "join.toml")
         self._install_disk(device)
         self.power_on(device)
+
+    def break_device(self, device: str, fault: DeviceFault) -> None:
+        """Make a device sick. A broken Podman shows only once a container exits, so all do."""
+        self._daemons.faults.break_device(device, fault)
+        self.failed_at = time.monotonic()
+        if fault in sick_site.PODMAN_FAULTS:
+            sick_site.kill_containers(self.layout.machine(device))
+
+    def open_firewall(self, device: str) -> None:
+        filters.unblock_udp_port(self.layout, self.layout.machine(device))
 
     def unplug(self, device: str) -> None:
         self._controller.cut(device)
@@ -122,10 +134,9 @@ class Hardware:
         draft.replace(draft.with_suffix(""))
 
     def _install_disk(self, device: str) -> None:
-        """Move a device's files to a small ext4 file system, if the run asks for one."""
-        if self._disk_mib:
-            machine = self.layout.machine(device)
-            options = ("-q", "-m0", "-b4096", "-d", str(machine.folder))
-            run("mkfs.ext4", *options, str(disk.image_path(machine)), f"{self._disk_mib}M")
-            shutil.rmtree(machine.folder)
-            disk.mount(machine)
+        """Move a device's files to an ext4 file system of its own."""
+        machine = self.layout.machine(device)
+        options = ("-q", "-m0", "-b4096", "-d", str(machine.folder))
+        run("mkfs.ext4", *options, str(disk.image_path(machine)), f"{self._disk_mib}M")
+        shutil.rmtree(machine.folder)
+        disk.mount(machine)

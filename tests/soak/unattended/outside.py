@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import socket
 import threading
 import time
 from collections.abc import Iterator
@@ -11,19 +12,24 @@ from contextlib import contextmanager
 from tests.soak.observations import Attempt
 from tests.soak.unattended.checks import Notification
 from tests.support.receivers import Receiver
-from tests.support.shop_example import ERRORS, ShopClient
+from tests.support.shop_example import ERRORS, PRICE, ShopClient
 
 SALE_INTERVAL = 0.5
 SALE_TIMEOUT = 5.0
+TILL_PORT = 9100
+SALES_PER_SCAN = 4
 
 
 class Observer:
-    """Sells through the floating address, and reads a webhook in Alertmanager's format."""
+    """Sells through the floating address and the till, and reads an Alertmanager webhook."""
 
-    def __init__(self, client: ShopClient, webhook: Receiver) -> None:
+    def __init__(self, client: ShopClient, till_address: str, webhook: Receiver) -> None:
         self.client = client
         self.webhook = webhook
         self.sales: list[Attempt] = []
+        self.scans: list[Attempt] = []
+        """The sales at the till, which cannot fail over."""
+        self._till_address = till_address
         self.notifications: list[Notification] = []
         self._notified: set[tuple[str, str, bool]] = set()
         self._stopping = threading.Event()
@@ -48,6 +54,8 @@ class Observer:
         """Sales overlap, so that one that hangs does not lengthen the measured outage."""
         for number in itertools.count():
             pool.submit(self._sell, f"s{number}")
+            if number % SALES_PER_SCAN == 0:
+                pool.submit(self._scan)
             while self.webhook.posted:
                 self._record(*json.loads(self.webhook.posted.pop(0)[1]))
             if self._stopping.wait(SALE_INTERVAL):
@@ -60,6 +68,17 @@ class Observer:
         except ERRORS as error:
             result = {"error": repr(error)}
         self.sales.append(Attempt(started_at, time.monotonic(), key, **result))
+
+    def _scan(self) -> None:
+        started_at = time.monotonic()
+        try:
+            with socket.create_connection((self._till_address, TILL_PORT), SALE_TIMEOUT) as till:
+                till.sendall(f"{PRICE}\n".encode())
+                answer = till.recv(1000).decode()
+            error = "" if f" {PRICE / 100:.2f} " in answer else f"no receipt: {answer!r}"
+        except OSError as failure:
+            error = repr(failure)
+        self.scans.append(Attempt(started_at, time.monotonic(), error=error))
 
     def _record(self, alert: dict) -> None:
         """The hub repeats an alert every minute and when it ends, which pages nobody."""

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from tempfile import TemporaryDirectory, mkdtemp
 
-from tests.soak import images
+from tests.soak import agreement, images
 from tests.soak.session import SoakError
 from tests.soak.unattended import checks, events
 from tests.soak.unattended.events import Outcome
@@ -19,6 +19,7 @@ from tests.support import labs, receivers
 
 QUIET_WITHIN = 330.0
 """Seconds. `status` reports a device that kept reconnecting for five minutes more."""
+DISK_MIB = 8192
 SMALL_DISK_MIB = 570
 """Room for the images, the reserve of a standby, the database and about two tails."""
 
@@ -30,7 +31,7 @@ def run(sequence: Sequence[str], devices: int, *, has_small_disks: bool) -> Coun
         labs.lab(Path(folder), "--site", f"{SITE}:{devices}") as lab,
         receivers.receiving(host=lab.layout.host_address) as webhook,
     ):
-        hardware = Hardware(lab, SMALL_DISK_MIB if has_small_disks else None)
+        hardware = Hardware(lab, SMALL_DISK_MIB if has_small_disks else DISK_MIB)
         hardware.prepare()
         images.push_all(lab.registry, lab.folder)
         shop = Shop(lab, hardware, webhook)
@@ -38,7 +39,7 @@ def run(sequence: Sequence[str], devices: int, *, has_small_disks: bool) -> Coun
         try:
             shop.open()
             log(f"{hardware.podman_version()} in {folder}; plan predicts {shop.predicted:g} s")
-            with shop.outside.running():
+            with shop.outside.running(), shop.watcher.running():
                 shop.expect_none(shop.find_unsettled)
                 for number, event in enumerate(sequence, start=1):
                     log(f"{number}/{len(sequence)} {event}")
@@ -83,10 +84,12 @@ class Audit:
         shop.record(checks.check_service(*period, outcome.limit))
         lost = self._check_data(outcome, device)
         self._check_notifications()
+        shop.record(shop.watcher.find_contradictions())
         successor = shop.find_device("db")
         self.counts.update(events=1, failovers=int(successor != primary))
         self.counts["outages above the estimate"] += 0 < outcome.limit < outage
         self.counts.update(promotions=int(outcome.is_promoted))
+        self.counts.update(sicknesses=int(events.is_sickness(event)))
         log(
             f"    {device or 'site'}: outage {outage:.0f} s of {outcome.limit:.0f} s, {lost} sales"
             f" lost, database {primary} → {successor}, {len(self._diverged)} diverged volumes,"
@@ -102,6 +105,11 @@ class Audit:
         shop.expect_none(
             lambda: checks.check_data_alerts(received, self._forks, self._warnings_due)
         )
+        time.sleep(agreement.CHECK_DELAY)
+        shop.record(shop.watcher.find_contradictions())
+        self.counts["checked reports"] = shop.watcher.checked
+        if not shop.watcher.checked or all(each.error for each in shop.outside.scans):
+            shop.record(["the hub's reports were not compared with a working till"])
         shop.record(checks.check_service(shop.outside.sales, outcome.fault_at, time.monotonic(), 0))
         self._check_data(outcome, "")
         self._check_notifications()
@@ -138,7 +146,8 @@ class Audit:
         if outcome.is_promoted:  # its age is unknown to the device, but was checked before the cut
             lags = [CURRENT_COPY_AGE + SALE_INTERVAL]
         in_forks = kept if outcome.did_both_serve else ()
-        loss = checks.Loss(missing, outcome.fault_at, max(lags, default=None), in_forks)
+        stated = max(lags, default=None)
+        loss = checks.Loss(missing, outcome.fault_at, stated, in_forks, outcome.taken_over_at)
         shop.record(checks.check_loss(loss))
         return len(missing)
 

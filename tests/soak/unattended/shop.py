@@ -14,6 +14,7 @@ import tomli
 
 from edge.ctl.output.toml import format_manifest
 from tests.soak import images
+from tests.soak.agreement import HubWatcher, Service
 from tests.soak.session import SoakError
 from tests.soak.unattended import checks
 from tests.soak.unattended.checks import Fault
@@ -53,7 +54,20 @@ class Shop:
         self._address = hardware.layout.floating_address
         self._certificate = shop_example.write_certificate(lab.folder / "shop.pem", self._address)
         client = shop_example.ShopClient(self._address, self._certificate, SALE_TIMEOUT)
-        self.outside = Observer(client, webhook)
+        self.outside = Observer(client, lab.address(TILL_DEVICE), webhook)
+        website = Service(
+            name="the website",
+            deployment="shop",
+            workloads=("nginx", "web", "db"),
+            attempts=self.outside.sales,
+        )
+        till = Service(
+            name="the till",
+            deployment="shop",
+            workloads=("till", "web", "db"),
+            attempts=self.outside.scans,
+        )
+        self.watcher = HubWatcher(lab, (website, till))
 
     def open(self) -> None:
         receivers = self.hardware.layout.hub.state / "alerts.toml"
