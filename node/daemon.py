@@ -27,6 +27,8 @@ from node.device.cdi_watcher import CdiWatcher
 from node.device.device import Device
 from node.device.store import WIPE_FILE_NAME
 from node.device.wallclock import ClockJumpDetector
+from node.disk.journal_mapping import JournalMapping
+from node.disk.module_copies import ModuleCopies
 from node.disk.monitor import DiskMonitor
 from node.failover import restarts
 from node.failover.service import FailoverService
@@ -81,6 +83,7 @@ class _Daemon:
         settings.run.mkdir(mode=0o711, parents=True, exist_ok=True)
         clock = ClockJumpDetector(device.clock() - seconds_since_boot())
         self.disks = DiskMonitor(settings)
+        self.system_journal = JournalMapping()
         self.agent = Agent(
             device=device,
             evicted=self.disks.evicted,
@@ -149,7 +152,7 @@ class _Daemon:
         self.agent.emit_event("started", self.device.name, text)
         async with asyncio.TaskGroup() as group:
             tasks = [
-                group.create_task(each)
+                group.create_task(systemd.delay_crash(each))
                 for each in (
                     self.hub.run(),
                     self.services.run(),
@@ -167,6 +170,7 @@ class _Daemon:
                     self.custom_metrics.run(),
                     self.renewal.run(),
                     self._housekeeping(),
+                    ModuleCopies().install(),
                     systemd.ping_watchdog(),
                     self.hub_proxy.run(),
                 )
@@ -216,6 +220,7 @@ class _Daemon:
             await asyncio.sleep(HOUSEKEEPING_INTERVAL - elapsed)
             await self.host_checks.check_hardware()
             self.runtime.logs.rotate()
+            self.system_journal.refresh()
             self.services.wake("timer")
             self.agent.handle_clock_jump()
             self.failover.exchange.start_sync_if_due(has_hub=self.hub.is_connected)

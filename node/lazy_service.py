@@ -1,6 +1,7 @@
 """The protocol of the daemon's optional services, which are imported when first needed."""
 
 import asyncio
+import errno
 from collections.abc import Callable
 from typing import Generic, Literal, TypeVar
 
@@ -75,9 +76,18 @@ class LazyService(Generic[_Service_co]):
         return self.loaded
 
     def wake(self) -> None:
-        """Wake the service if it is loaded or has become needed."""
+        """Wake the service if it is loaded or has become needed.
+
+        If the disk cannot read the service's code, the next wake-up tries again.
+        """
         if self.loaded or self._is_needed() or (self._is_first_wakeup and self._has_stored_state()):
-            self.load().wake()
+            try:
+                service = self.load()
+            except OSError as error:
+                if error.errno == errno.EIO:
+                    return
+                raise
+            service.wake()
         self._is_first_wakeup = False
 
     async def run(self) -> None:

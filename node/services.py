@@ -18,7 +18,8 @@ from node.containers.podman_api import PodmanApi
 from node.containers.podman_runtime import PodmanRuntime
 from node.desired.agent import Agent
 from node.desired.wakeup import Wakeup
-from node.device import zstd_support
+from node.device import systemd, zstd_support
+from node.disk.journal_mapping import JournalMapping
 from node.failover.service import FailoverService
 from node.functions.subscriptions import SubscriptionFactory
 from node.host_checks import HostChecks
@@ -68,6 +69,7 @@ class DaemonParts(Protocol):
 
     settings: Settings
     agent: Agent
+    system_journal: JournalMapping
     wakeup: Wakeup
     report_due: asyncio.Event
     status_due: asyncio.Event
@@ -157,7 +159,7 @@ class ServiceRegistry:
         """Run each service once it is loaded, until cancelled."""
         async with asyncio.TaskGroup() as self._tasks:
             for service in self._all:
-                self._tasks.create_task(service.run())
+                self._tasks.create_task(systemd.delay_crash(service.run()))
             await upgrade_triggers.poll_after_startup(self.upgrades.wake)
             await asyncio.Event().wait()  # remote calls add their tasks to the group
 
@@ -422,6 +424,7 @@ class ServiceRegistry:
             has_copies=lambda: self.replication.loaded is not None,
             list_backups=lambda: self.backups.loaded.list_backups() if self.backups.loaded else (),
             failure_log=self._exchange.failure_log,
+            journal=daemon.system_journal,
             pause_folder=daemon.settings.pause_folder,
             podman_store=lambda: daemon.host_checks.disks.store,
         )

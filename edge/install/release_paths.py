@@ -23,6 +23,7 @@ STOP_UPDATER_SCRIPT = """\
 if [ -d /run/systemd/system ]; then
     systemctl -q stop edge-upgrade.path edge-upgrade.service || true
     systemctl -q stop edge-replication.socket edge-replication.service 2>/dev/null || true
+    systemctl -q stop edge-reset.path 2>/dev/null || true
 fi
 """
 RESET_NODE_SCRIPT = f"""\

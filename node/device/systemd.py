@@ -8,16 +8,18 @@ Without systemd, nothing is sent.
 import asyncio
 import os
 import socket
-from collections.abc import Mapping
+import sys
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 
-from edge.util import text_utils
+from edge.util import files, text_utils
 
 NOTIFY_SOCKET_ENV_VAR = "NOTIFY_SOCKET"
 WATCHDOG_ENV_VAR = "WATCHDOG_USEC"
 WATCHDOG_PINGS_PER_TIMEOUT = 3
 """Watchdog pings sent within each ``WatchdogSec=`` period."""
 MICROSECOND = 1e-6
+DISK_POLL_INTERVAL = 10.0  # seconds
 
 
 def notify(*lines: str, environment: Mapping[str, str] = os.environ) -> None:
@@ -52,3 +54,23 @@ async def ping_watchdog() -> None:
     while interval := watchdog_interval():
         notify("WATCHDOG=1")
         await asyncio.sleep(interval)
+
+
+def can_restart() -> bool:
+    """Return whether the daemon's code can be read. A failed disk prevents that."""
+    return bool(files.read_small_file_or_empty(__file__))
+
+
+async def delay_crash(task: Awaitable[None], can_restart: Callable[[], bool] = can_restart) -> None:
+    """Run a task, and raise its exception only once systemd can start the daemon again.
+
+    Until then the other tasks go on, so that the device can report its fault and be rebooted.
+    """
+    try:
+        await task
+    except Exception as error:
+        if not can_restart():
+            print(f"edge-node: a task has ended: {error!r}", file=sys.stderr)  # noqa: T201
+        while not can_restart():  # noqa: ASYNC110 - a disk sets no event
+            await asyncio.sleep(DISK_POLL_INTERVAL)
+        raise

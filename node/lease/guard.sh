@@ -115,7 +115,8 @@ while [ -d "$folder" ]; do
     ??) seconds=0.$pause ;;
     *) seconds=${pause%??}.${pause#?} ;;
     esac
-    sleep "$seconds" &
+    # On a failed disk `sleep` cannot start. The loop then spins, but must not flood the journal.
+    sleep "$seconds" 2>/dev/null &
     # Unlike `sleep`, `wait` returns on a signal; the sleep is then no longer needed.
     wait $! || kill $! 2>/dev/null
 done

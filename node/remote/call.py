@@ -25,6 +25,7 @@ from node.containers.container_spec import HostSettings
 from node.containers.replica import Container, Replica
 from node.containers.runtime import Runtime
 from node.desired.agent import Agent
+from node.disk.journal_mapping import JournalMapping
 from node.network.manager import NetworkManager
 from node.reconcile.loop import Reconciler
 from node.remote.stream import CallStream
@@ -90,6 +91,7 @@ class HandlerContext:
     """The folder that is locked while containers are paused for a snapshot."""
     podman_store: Callable[[], str] = str
     """Returns Podman's storage folder as last known, or ""."""
+    journal: JournalMapping | None = None
     helper_containers: set[str] = field(default_factory=set)
     """Names of the helper containers that are copying volumes now."""
 

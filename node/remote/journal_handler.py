@@ -9,10 +9,12 @@ from edge.remote.bodies import JournalRequest
 from edge.util import files
 from edge.util.units import KIB, MIB
 from node.remote.call import RemoteCall
+from node.remote.journal_file import JournalFile
 from node.remote.stream import CallStream
 
 CHUNK_BYTES = 16 * KIB
 MAX_FAILURE_LOG_BYTES = 4 * MIB
+FOLLOW_INTERVAL = 1.0  # seconds
 
 
 def journalctl_command(request: JournalRequest) -> list[str]:
@@ -49,6 +51,9 @@ async def serve(call: RemoteCall, stream: CallStream) -> None:
         )
     except FileNotFoundError as error:
         raise ConfigError("cannot read the journal: the device has no journalctl") from error
+    except OSError as error:
+        await _send_from_mapping(call, request, stream, error)
+        return
     assert process.stdout is not None  # noqa: S101 - it is a pipe
     try:
         if request.since is not None and request.lines is not None:
@@ -62,6 +67,22 @@ async def serve(call: RemoteCall, stream: CallStream) -> None:
         with suppress(ProcessLookupError):
             process.kill()
         await process.communicate()
+
+
+async def _send_from_mapping(
+    call: RemoteCall, request: JournalRequest, stream: CallStream, error: OSError
+) -> None:
+    """Send the lines of journald's current file, because journalctl cannot start."""
+    mapping = call.context.journal
+    if mapping is None or mapping.content is None:
+        raise RuntimeFailure(f"cannot read the journal: cannot run journalctl: {error.strerror}")
+    journal = JournalFile(mapping.content, request, call.context.agent.device.clock())
+    while True:
+        if lines := await asyncio.to_thread(journal.read_new_lines):
+            await stream.send(lines)
+        if not request.follow:
+            return
+        await asyncio.sleep(FOLLOW_INTERVAL)
 
 
 async def _first_line_after(output: asyncio.StreamReader, cutoff: float) -> bytes:

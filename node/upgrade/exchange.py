@@ -45,6 +45,11 @@ class Exchange(Struct, frozen=True):
         """Return the file whose creation makes systemd start the updater."""
         return self.settings.run / "upgrade-request.json"
 
+    @property
+    def reset_file(self) -> Path:
+        """Return the file whose creation makes systemd reboot at once, without the updater."""
+        return self.settings.run / "reset-request"
+
     def blob_file(self, digest: str) -> Path:
         """Return where the daemon puts a blob that it has downloaded and verified."""
         return self.settings.state / "releases" / digest.removeprefix("sha256:")

@@ -33,6 +33,8 @@ UPDATER_TIMEOUT = 30.0
 """Seconds for the updater to take the request."""
 SHUTDOWN_TIMEOUT = 180.0
 """Seconds for systemd to stop this daemon."""
+RESET_TIMEOUT = 60.0
+"""Seconds for systemd to reset the device. It first writes out the other disks' caches."""
 UPDATER_BUSY = "an upgrade is being written to the disk"
 REQUESTS_FILE = StateFile("reboot-requests.json", dict[str, bool], on_damage="ignore")
 """ID → whether the updater got it, oldest first. The run folder's copy has only this boot's IDs."""
@@ -158,8 +160,8 @@ class Reboot(Struct):
             self.exchange.write_request(Request(id=self.request.id, action="reboot"))
         # Timers, because the call may end before the daemon does.
         loop = asyncio.get_running_loop()
-        loop.call_later(UPDATER_TIMEOUT, self._cancel, False)  # noqa: FBT003
-        loop.call_later(SHUTDOWN_TIMEOUT, self._cancel, True)  # noqa: FBT003
+        loop.call_later(UPDATER_TIMEOUT, self._handle_timeout, False)  # noqa: FBT003
+        loop.call_later(SHUTDOWN_TIMEOUT, self._handle_timeout, True)  # noqa: FBT003
 
     @contextmanager
     def _ending_downtime_on_error(self) -> Iterator[None]:
@@ -173,13 +175,24 @@ class Reboot(Struct):
         if self._is_unconfirmed:
             self.coordinator.end()
 
-    def _cancel(self, even_if_taken: bool) -> None:
-        """Start the replicas again if the reboot does not happen."""
-        if self._is_newest and (even_if_taken or self.exchange.request_file.exists()):
-            if not even_if_taken:
-                with suppress(StoreError):
-                    files.remove(self.exchange.request_file)
-            self.coordinator.end()
+    def _handle_timeout(self, even_if_taken: bool) -> None:
+        """Cancel a reboot that does not happen, or reset a device whose disk prevents it."""
+        if not (self._is_newest and (even_if_taken or self.exchange.request_file.exists())):
+            return
+        if not even_if_taken:
+            with suppress(StoreError):
+                files.remove(self.exchange.request_file)
+        if self.coordinator.has_failed_disk and self.coordinator.is_down:
+            with suppress(StoreError):
+                files.write_without_fsync(str(self.exchange.reset_file), b"")
+                asyncio.get_running_loop().call_later(RESET_TIMEOUT, self._cancel_reset)
+                return
+        self.coordinator.end()
+
+    def _cancel_reset(self) -> None:
+        with suppress(StoreError):
+            files.remove(self.exchange.reset_file)
+        self.coordinator.end()
 
     async def follow(self) -> None:
         """Report the shutdown, or after the boot the recovery of the replicas."""

@@ -6,6 +6,7 @@ is unreachable, the hub only learns of changes later.
 """
 
 import asyncio
+import errno
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
@@ -121,6 +122,8 @@ class HubConnection(Struct, kw_only=True):
     )
     _notice_due: asyncio.TimerHandle | None = None
     _broker: MqttClient | None = None
+    _certificate: bytes = b""
+    """The certificate as last read, so that a device with a failed disk can still connect."""
     _has_stored_subscription: bool = False
     _trust: int = 0
     """The version of the trust document when the retained messages were last requested."""
@@ -207,13 +210,17 @@ class HubConnection(Struct, kw_only=True):
         self._trust = trust.version
         self._hubs = (trust.hubs, trust.ca)
         parts = urlsplit(trust.hubs[0].broker)
-        certificate = device.certificate.read_bytes()
+        try:
+            self._certificate = device.certificate.read_bytes()
+        except OSError as error:
+            if error.errno != errno.EIO or not self._certificate:
+                raise
         return connection.MqttSettings(
             host=parts.hostname or "",
             port=parts.port or BROKER_PORT,
             through=self._proxy,
             client_id=device.name,
-            tls=tls.device_context(trust.ca.encode(), certificate, device.identity.tls),
+            tls=tls.device_context(trust.ca.encode(), self._certificate, device.identity.tls),
             check_certificate=device.verify_peer_certificate,
             will=connection.LastWill(topic=self._status_topic, payload=_encode_status("offline")),
             keepalive=self.profile.keepalive,

@@ -114,6 +114,16 @@ async def test_device_is_offline_until_it_has_reconnected(tmp_path):
         assert states == ["offline", "online"]
 
 
+async def test_reconnects_although_the_disk_cannot_read_the_certificate(tmp_path):
+    site = long_lived_site(tmp_path)
+    async with running(site.mosquitto()), linked(site) as link:
+        link.agent.device.certificate.unlink()
+        link.agent.device.certificate.symlink_to("/proc/self/mem")  # reading it fails with EIO
+        link.reconnected.clear()
+        await link.reconnect()
+        await eventually(link.reconnected.is_set)
+
+
 async def next_event(link, hub) -> dict[str, object]:
     """Send events when the link asks, as the daemon does; return the next one at the hub."""
     while link.agent.journal.unsent_events():

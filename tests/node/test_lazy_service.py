@@ -1,6 +1,7 @@
 """An optional service is created once, and only when something needs it."""
 
 import asyncio
+import errno
 
 import pytest
 
@@ -43,3 +44,18 @@ async def test_a_request_starts_the_service_and_its_crash_reaches_the_daemon():
     service.load()
     with pytest.raises(LookupError):
         await task
+
+
+def test_a_service_that_the_disk_cannot_read_is_loaded_at_a_later_wakeup():
+    errors = [OSError(errno.EIO, "Input/output error")]
+
+    def create():
+        if errors:
+            raise errors.pop()
+        return Recorder()
+
+    service = LazyService(create, is_needed=lambda: True)
+    service.wake()
+    assert service.loaded is None
+    service.wake()
+    assert service.loaded.wakeups == 1

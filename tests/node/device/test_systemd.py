@@ -1,10 +1,12 @@
 """The sd_notify messages to systemd."""
 
+import asyncio
 import socket
 
 import pytest
 
 from node.device import systemd
+from tests.support import virtual_time
 
 
 @pytest.fixture
@@ -58,3 +60,22 @@ def test_missing_socket_is_ignored(tmp_path):
 def test_watchdog_is_pinged_three_times_per_timeout(value, seconds):
     assert systemd.watchdog_interval({systemd.WATCHDOG_ENV_VAR: value}) == pytest.approx(seconds)
     assert systemd.watchdog_interval({}) == 0.0
+
+
+async def crash():
+    raise OSError("Input/output error")
+
+
+def test_a_crash_ends_the_daemon_at_once_while_its_disk_works():
+    with pytest.raises(OSError, match="Input"):
+        asyncio.run(asyncio.wait_for(systemd.delay_crash(crash()), 1))
+
+
+def test_a_crash_waits_until_the_daemon_can_be_restarted():
+    async def scenario():
+        clock = asyncio.get_running_loop().time
+        with pytest.raises(OSError, match="Input"):
+            await systemd.delay_crash(crash(), lambda: clock() >= 3600)
+        assert clock() >= 3600
+
+    virtual_time.run(scenario())

@@ -49,6 +49,8 @@ class Device:
         """The result of the busy probe; None if it never returns."""
         self.is_updater_busy = False
         self.is_read_only = False
+        self.can_start_updater = True
+        self.can_reset = True
         self.lasting_cause = ""
         self.dropped_states = set()
         self.reboots = 0
@@ -108,7 +110,8 @@ class Device:
         await asyncio.wait([serving])
         if not serving.cancelled() and isinstance(serving.exception(), ConfigError):
             raise CommandExit(ExitCode.FAILURE, str(serving.exception()))
-        if self.exchange.take_request():
+        is_reset = self.can_reset and self.exchange.reset_file.exists()
+        if is_reset or (self.can_start_updater and self.exchange.take_request()):
             self._boot()
         return lines
 
@@ -244,6 +247,27 @@ def test_the_command_fails_if_the_device_comes_back_sick(device, cause):
     report = next(each for each in reports if each and each.state == "back")
     assert Reboot(node="n1", unhealthy_before={SLOT}).progress(report, 0.0).state == "failed"
     assert device.reboots == 1
+
+
+def test_a_failed_disk_that_cannot_start_the_updater_ends_in_a_reset(device):
+    device.can_start_updater = False
+    device.fall_sick(Cause.DISK_ERROR)
+    assert device.reboot() == "done"
+    assert device.reboots == 1
+
+
+@pytest.mark.parametrize(("cause", "can_reset"), [(Cause.PODMAN, True), (Cause.DISK_ERROR, False)])
+def test_the_command_fails_if_nothing_reboots_the_device(device, cause, can_reset):
+    """A device whose disk works is never reset."""
+    device.can_start_updater = False
+    device.can_reset = can_reset
+    device.fall_sick(cause)
+    with pytest.raises(CommandExit):
+        device.reboot()
+    assert not device.reboots
+    assert not device.tracker.is_stopping
+    assert not device.exchange.reset_file.exists()
+    assert not device.exchange.request_file.exists()
 
 
 def begin_trial(device):
