@@ -157,7 +157,10 @@ class HubWatcher:
                 ended_at=time.monotonic(),
                 replicas=json.loads(ps.stdout),
                 is_ok=overview["ok"] or not status.returncode,
-                deployments={each["name"]: each["state"] for each in overview["deployments"]},
+                deployments={
+                    each["name"]: "unknown" if each.get("may_serve") else each["state"]
+                    for each in overview["deployments"]
+                },
             )
             self.reports.append(report)
 

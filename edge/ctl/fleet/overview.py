@@ -46,6 +46,13 @@ class Item(Struct, frozen=True, kw_only=True):
     state: str
     ok: bool
     detail: str = ""
+    may_serve: bool = False
+    """For a deployment that is ``down``: whether the hub only cannot confirm that it serves."""
+
+    @property
+    def displayed_state(self) -> str:
+        """Return the state for people. Scripts have always got ``down`` in both cases."""
+        return "unknown" if self.may_serve else self.state
 
 
 class HeldSite(Struct, frozen=True, kw_only=True):
@@ -172,7 +179,7 @@ def format_overview(overview: Overview, columns: int) -> str:
         ("Rollouts", overview.rollouts, overview.rollouts, "status -o json"),
         ("Alerts", overview.alerts, overview.alerts, "alerts"),
     ):
-        counts = Counter(item.state for item in items)
+        counts = Counter(item.displayed_state for item in items)
         summary = ", ".join(f"{count} {state}" for state, count in counts.items())
         lines.append(f"{title + ':':13}{summary or 'none'}")
         lines += (_shorten(line, columns) for line in _list_items(listed, command, limit))
@@ -211,7 +218,8 @@ def _list_items(items: Sequence[Item], command: str, limit: int) -> Iterator[str
     shown = items if len(items) <= limit else items[: limit - 1]
     width = max((len(item.name) for item in shown), default=0)
     for item in shown:
-        yield f"  {item.name:{width}}  {item.state}{': ' if item.detail else ''}{item.detail}"
+        detail = f": {item.detail}" if item.detail else ""
+        yield f"  {item.name:{width}}  {item.displayed_state}{detail}"
     if len(shown) < len(items):
         yield f"  and {len(items) - len(shown)} more; see `edgectl {command}`"
 
@@ -281,17 +289,11 @@ def _deployment(
     detail += f"; {problems[0].summary.removeprefix(f'{name}/')}"
     if any(row.job is None for row in replicas):
         healthy -= {row.slot for row in replicas if row.state == "done"}  # jobs serve nobody
-    state = "degraded" if healthy else _state_without_healthy_replica(rows, replicas)
-    return Item(name=name, state=state, ok=False, detail=detail)
-
-
-def _state_without_healthy_replica(rows: FleetRows, replicas: Sequence[ReplicaRow]) -> str:
-    """Return "down" only if none of a deployment's replicas may be serving."""
-    services = [row for row in replicas if row.wanted and row.state != "done"]
-    may_serve = [rows.may_be_running(e) and not is_original_lost(rows, e) for e in services]
-    if not any(may_serve):
-        return "down"
-    return "unknown" if all(may_serve) else "degraded"
+    if healthy:
+        return Item(name=name, state="degraded", ok=False, detail=detail)
+    services = (row for row in replicas if row.wanted and row.state != "done")
+    may_serve = any(rows.may_be_running(e) and not is_original_lost(rows, e) for e in services)
+    return Item(name=name, state="down", ok=False, detail=detail, may_serve=may_serve)
 
 
 def _rollout(

@@ -119,7 +119,7 @@ def test_a_replica_that_was_healthy_is_unknown_and_not_down(cause):
     site = stateless()
     site.report("n1", **sick_report(cause))
     assert (site.row().state, site.row().healthy, site.healthy_count()) == ("unknown", False, 0)
-    assert site.status().deployments[0].state == "unknown"
+    assert site.status().deployments[0].displayed_state == "unknown"
     taken = snapshot.take_snapshot(site.state, snapshot.DashboardExtras(), NOW)
     assert taken.replicas[WEB].state == "unknown"
     assert headline.fleet_headline(taken).tab == "unreachable"
@@ -144,7 +144,7 @@ def test_an_exited_replica_is_down_but_does_not_fail_the_deploy(cause):
     site.run(**EXITED)
     assert site.row().state == "failed"
     assert site.alerts() == {"device-sick", "workload-down"}
-    assert site.status().deployments[0].state == "down"
+    assert site.status().deployments[0].displayed_state == "down"
     status = rows.deployment_status(site.state.view(NOW), "notes")
     workloads = site.state.ledger.deployments["notes"].workloads
     assert all_at_once.rollout_from_status(status, workloads).phase == "rolling"
@@ -156,7 +156,7 @@ def test_an_exited_replica_that_has_failed_over_is_no_longer_listed():
     site.run(**EXITED)
     site.report("n2", replicas=(builders.status(WEB, 1, term=2),))
     assert [each.node for each in api_rows(site.state).replicas] == ["n2"]
-    assert site.status().deployments[0].state == "healthy"
+    assert site.status().deployments[0].displayed_state == "healthy"
 
 
 @pytest.mark.parametrize("is_connected", [True, False])
@@ -221,16 +221,18 @@ def test_a_replica_without_an_uplink_is_unknown_and_no_promotion_is_suggested():
     alive = Neighbour(device=site.devices["n1"].id, name="n1", state="alive")
     site.report("n2", neighbours=(alive,))
     assert conditions.find_promotion(site.row()) is None
-    assert site.status().deployments[0].state == "unknown"
+    assert site.status().deployments[0].displayed_state == "unknown"
 
 
 def test_a_deployment_at_a_site_without_an_uplink_is_unknown():
     site = replicated()
     site.report("n2", data=(replace(COPY, generation=1),))
     site.set_online("n1", is_online=False)
-    assert site.status().deployments[0].state == "down"
+    assert site.status().deployments[0].displayed_state == "down"
     site.set_online("n2", is_online=False)
-    assert site.status().deployments[0].state == "unknown"
+    (deployment,) = site.status().deployments
+    assert deployment.displayed_state == "unknown"
+    assert (deployment.state, deployment.may_serve) == ("down", True)  # as scripts expect
 
 
 def test_a_promotion_is_suggested_only_once_the_process_has_exited():
