@@ -6,6 +6,7 @@ one with ``-k "primary and hung-disk"``, and add ``-s`` to see the measured outa
 
 import itertools
 import json
+import math
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -14,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from edge.lab.device_faults import DeviceFault
+from node.network.monitor import CHECK_INTERVAL, TUNNEL_PROBE_INTERVAL
 from tests.soak import agreement
 from tests.support import sick_site
 from tests.support.labs import wait
@@ -22,6 +24,8 @@ from tests.support.sick_site import DEVICES, MOVABLE, REPLICATED, SickSite
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 EXTRA_OUTAGE_MAX = 45.0
 """Seconds more than after a power cut. They count from the fault, before the daemon can notice."""
+FIRST_TUNNEL_PROBE = CHECK_INTERVAL * math.ceil(TUNNEL_PROBE_INTERVAL / CHECK_INTERVAL)
+"""Seconds more for blocked tunnels, which fail no write and no listing, but only the next probe."""
 TAKEOVER_TIMEOUT = 120.0
 WATCHED_FOR = 2 * agreement.REPORT_INTERVAL + agreement.CHECK_DELAY
 """Seconds until two more reports of the hub can be checked."""
@@ -61,8 +65,9 @@ def test_sick_primary_fails_over(fault: str, power_cut_outages, tmp_path: Path) 
         assert_alert(site, sick)
         site.repair(sick, DeviceFault(fault))
         assert_redundancy_returns(site, sick)
+        unnoticed_for = FIRST_TUNNEL_PROBE if fault == DeviceFault.BLOCKED_TUNNELS else 0.0
         for name in MOVABLE:
-            assert outages[name] <= power_cut_outages[name] + EXTRA_OUTAGE_MAX, name
+            assert outages[name] - unnoticed_for <= power_cut_outages[name] + EXTRA_OUTAGE_MAX, name
 
 
 @pytest.mark.parametrize("fault", FAULTS)
