@@ -20,6 +20,8 @@ from node.device.problems import DeviceProblems
 
 SICK_AFTER = 30.0
 """Seconds for which a symptom must last. A slow SD card stalls for several seconds in a pull."""
+PODMAN_DOUBTED_AFTER = 10.0
+"""Seconds without a requested listing after which nothing should rely on Podman."""
 RECOVERY_MIN, RECOVERY_MAX = 300.0, 3600.0
 """Seconds for which a device is recovering after a sickness. Each relapse doubles the time."""
 YIELD_PERIOD = 30.0
@@ -157,6 +159,10 @@ class SicknessMonitor(Struct, kw_only=True):
     def has_symptom(self, cause: Cause, *, since: float) -> bool:
         """Return whether a symptom lasts from that time or an earlier one."""
         return self._symptoms.get(cause, Symptom(inf)).since <= since
+
+    def is_podman_failing(self, now: float) -> bool:
+        """Return whether Podman has owed a listing for long. That is known before the verdict."""
+        return self.has_symptom(Cause.PODMAN, since=now - PODMAN_DOUBTED_AFTER)
 
     def evaluate(self, view: MeshView, failure_timeout: float, now: float) -> bool:
         """Update the verdict; return whether it has changed. Call this every few seconds."""

@@ -655,7 +655,10 @@ class FailoverLoop:
         starts = (self.process_started_at(each.pid) for each in running)
         since = min((each for each in starts if each is not None), default=None)
         # A sick device keeps a job that is in the middle of a run, as it keeps a healthy service.
-        is_working_job = self.agent.sickness.verdict.cause and any(e.attempt for e in running)
+        # The claim must say so before the mesh thread gossips the verdict.
+        monitor = self.agent.sickness
+        lacks_podman = monitor.is_podman_failing(now)
+        is_working_job = any(e.attempt for e in running) and (lacks_podman or monitor.verdict.cause)
         return LocalReplicaState(
             is_running=bool(running) or slot in local.busy,
             is_starting=not running and slot in local.busy,

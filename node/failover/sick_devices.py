@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Collection, Container, Iterable, Mapping
 from contextlib import suppress
+from math import inf
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -58,13 +59,21 @@ class VerdictExchange(Struct, kw_only=True):
             if not (each.is_replicated or each.follows) and boot_wait.has_data(each, image_volumes)
         )
         unprepared = {
-            str(slot): "it does not have the image or the secrets yet"
+            str(slot): obstacle
             for slot, owner in owners.items()
             if inputs.may_work_on_sick_peer(owner, slot)
-            and not self.agent.could_start_replicas([slot])
+            and (obstacle := self._find_obstacle(inputs.own_verdict, slot))
         }
         refused = {**unprepared, **inputs.refused}
         return replace(inputs, with_only_copy=frozenset(with_only_copy), refused=refused)
+
+    def _find_obstacle(self, verdict: Verdict, slot: Slot) -> str:
+        """Return why this device must not take a replica that may work on a sick one, or ""."""
+        if verdict.sick_since > -inf:  # a fault that they share ends at different probes
+            return "it has only just recovered itself"
+        if not self.agent.could_start_replicas([slot]):
+            return "it does not have the image or the secrets yet"
+        return ""
 
 
 def _causes(verdicts: Mapping[str, Verdict]) -> dict[str, str]:
@@ -90,17 +99,25 @@ class ContainerFence(Struct, kw_only=True):
     find_conmons: Callable[[], Iterable[Conmon]]
     _deadlines: dict[str, float] | None = None
     """Container ID → when the guard kills it; None until the previous daemon's are removed."""
+    _names: dict[str, str] = {}
+    """The names of the fenced containers, by ID."""
 
     def update(self, verdict: Verdict, given_up: Collection[str], now: float) -> None:
-        """Fence the running containers of the ``given_up`` replicas, and no others."""
+        """Fence the containers of the ``given_up`` replicas, and no others.
+
+        A fence outlasts the kill, because Podman's restart policy may revive the container.
+        """
         is_needed = given_up and verdict.cause not in {"", Cause.TUNNELS}
-        containers = [
-            each.container
-            for each in (self.find_conmons() if is_needed else ())
-            if any(container_spec.is_container_of(each.name, slot) for slot in given_up)
-        ]
+        names = {}
+        if is_needed:
+            names = self._names | {each.container: each.name for each in self.find_conmons()}
+        self._names = {
+            container: name
+            for container, name in names.items()
+            if any(container_spec.is_container_of(name, slot) for slot in given_up)
+        }
         before = self._deadlines or {}
-        deadlines = {each: before.get(each, now + KILL_DELAY) for each in containers}
+        deadlines = {each: before.get(each, now + KILL_DELAY) for each in self._names}
         with suppress(StoreError):  # the next step tries again
             if deadlines != self._deadlines:
                 self.guard.set_fences(deadlines)

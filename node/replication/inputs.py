@@ -178,6 +178,8 @@ class UnitInput(Struct, frozen=True, kw_only=True):
     own_refusal: str = ""
     verdict: Verdict = HEALTHY
     """Whether this device is sick."""
+    is_podman_failing: bool = False
+    """Whether Podman has owed a listing for some time, even if the device is not sick yet."""
     is_store_failing: bool = False
     """Whether the disk with the volumes has errors. What is read from it may then be incomplete."""
     reachable: frozenset[str] = frozenset()

@@ -96,6 +96,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             refusals={device: why for device, why in refusals.items() if why},
             own_refusal=admission.receiver_refusal(ledger, spec, ledger.me),
             verdict=self.failover.own_verdict,
+            is_podman_failing=self.agent.sickness.is_podman_failing(self.now),
             is_store_failing=self.agent.sickness.is_store_failing,
             reachable=reachable,
             in_contact=self._in_contact(reachable, GOSSIP_PROPAGATION_DELAY),

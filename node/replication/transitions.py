@@ -3,7 +3,6 @@
 from msgspec.structs import replace
 
 from edge.model.replication import MoveState
-from edge.sickness import Cause
 from node.replication import divergence, lost_target, primary
 from node.replication.inputs import RecordChange, UnitDecision, UnitInput
 from node.replication.lineage import Position
@@ -73,7 +72,7 @@ def step_transition(
     move: MoveState = "starting" if record.peer and record.role == "promoting" else ""
     was_in_use = record.role == "demoting" or history.is_chosen
     is_safe = inputs.local.is_stopped or not (was_in_use or inputs.local.is_running)
-    if history.divergence.common and inputs.verdict.cause not in {"", Cause.TUNNELS}:
+    if history.divergence.common and (inputs.is_podman_failing or inputs.is_store_failing):
         is_safe = False  # the comparison would fail, and unchanged data would be set aside
     return UnitDecision(
         order=_order(inputs, record, has_failed=has_failed) if is_safe else None,
