@@ -44,7 +44,7 @@ class BackupChecker:
             self._is_restore_due = False
             if missing := self._client.sales - self._served_rows():
                 site.report("bad-restore", f"{server} serves without {len(missing)} sales")
-        can_upload = server and site.backup_server.is_up
+        can_upload = server and site.backup_server.is_up and site.nodes[server].sickness.has_podman
         conditions = can_upload and site.network.is_connected(server, BROKER) and server
         if not conditions or conditions != self._conditions:
             self._disturbed_at = site.now

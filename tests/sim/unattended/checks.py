@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from math import inf
 
 from edge.health import Kind, Problem
+from edge.sim.device.node import SimDevice
 from edge.sim.network import BROKER
 from node.device.event import Event
 from tests.sim.unattended.agreement import AgreementChecker
@@ -42,6 +43,7 @@ REJOIN_SECONDS = 3.0
 HUB_DELAY = 15.0
 """Seconds that the hub may take to learn that a fault has ended."""
 DIVERGED_NOTIFICATION_TIMEOUT = 240.0
+SICKNESS_NOTIFICATION_TIMEOUT = 120.0
 OUTAGE_ALERTS = frozenset({"workload-down", "device-gone", "address-down"})
 SICK = "device-sick"
 HARDWARE_ALERTS = frozenset({"redundancy-lost", "replication-lag", "voter-lost"})
@@ -192,10 +194,18 @@ class Checker:
         if not any(name in (*row.subjects, *row.text.split()) for row in rows):
             self._site.report("no-alert", f"nobody was notified that {name} is dead")
 
-    def check_sickness_notified(self, name: str) -> None:
+    def check_sickness_notified(self, node: SimDevice) -> None:
+        site = self._site
+        noticed_at = node.sickness.noticed_at
+        if noticed_at is None or site.now < noticed_at + SICKNESS_NOTIFICATION_TIMEOUT:
+            return
+        if site.shop.devices == 2 and not node.sickness.has_tunnels:
+            return  # neither device knows that it is the sick one
+        if site.shop.devices == 1 and node.sickness.is_disk_hung:
+            return  # nobody can report the cause, so the hub notifies as for a dead device
         rows = [each.row for each in self.alerts.firing.values() if each.row.kind == SICK]
-        if not any(name in row.subjects for row in rows):
-            self._site.report("no-alert", f"nobody was notified that {name} is sick")
+        if not any(node.name in row.subjects for row in rows):
+            site.report("no-alert", f"nobody was notified that {node.name} is sick")
 
     def check_stale_backup_shown(self) -> None:
         if all(each.kind is not Kind.BACKUP_STALE for each in self.alerts.current_problems()):
@@ -256,7 +266,8 @@ class Checker:
         failed_at = incident.began_at
         if incident.event.is_sickness:  # a sick device serves for as long as it can
             failed_at = max(failed_at, self.client.served_at.get(incident.target, failed_at))
-        return 0 <= failed_at - write.at <= min(incident.stated_loss, planned_loss)
+        is_stated = incident.began_at - write.at <= incident.stated_loss
+        return is_stated and 0 <= failed_at - write.at <= planned_loss
 
     def _may_fork(self) -> bool:
         event = self.incident.event

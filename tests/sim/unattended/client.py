@@ -22,8 +22,8 @@ class Client:
         """The device whose database answered the last request."""
         self.served_at: dict[str, float] = {}
         """When each device's database last answered."""
-        self.answers: dict[str, str] = {}
-        """The device on which each replica did its part of the last request, by replica ID."""
+        self.answers: dict[str, ContainerRun] = {}
+        """The container that did each replica's part of the last request, by replica ID."""
         self._site = site
         self._sold_at = 0.0
         self._interface = SimInterface(
@@ -40,7 +40,7 @@ class Client:
             database = self._connect_directly()
         else:
             database = web and self._route(site.nodes[web.node], DATABASE)
-        self.answers = {each.slot: each.node for each in (web, database) if each}
+        self.answers = {each.slot: each for each in (web, database) if each}
         self.is_served = database is not None
         if database:
             self.served_at[database.node] = site.now

@@ -31,13 +31,16 @@ with the floating ``address``.
     +replace              the sick device is switched off, and replaced
 """
 
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from random import Random
+from typing import TypeVar
 
 from edge.sim.device.sickness import SICKNESS_KINDS
 from edge.util.units import HOUR
 from tests.sim.unattended.shops import BACKUP_INTERVAL, Shop
 
+T = TypeVar("T")
 WEIGHTS = {"update": 2, "power": 5, "cable": 4, "split": 4, "death": 1, "blackout": 3, "wait": 0}
 BACKUP_WEIGHTS = WEIGHTS | {"fire": 3, "server": 2, "wait": 2}
 TARGETS = {"db": 7, "copy": 3, "spare": 1, "web": 1, "none": 0, "address": 0}
@@ -46,6 +49,18 @@ FIRE_CHANCES = {"revoke-first": 0.3, "hub-restart": 0.3, "cut-restore": 0.4}
 OPTIONS = frozenset({"no-hub", "no-clock", "clients", "tie", *BACKUP_CHANCES, *FIRE_CHANCES})
 OPTIONS |= {"kill", "move", "reboot", "replace"}
 KINDS = frozenset({*BACKUP_WEIGHTS, *SICKNESS_KINDS, "move"})
+SICKNESS_SHARE = 1 / 3
+SICKNESS_TARGETS = {"db": 6, "copy": 3, "address": 2, "spare": 1, "web": 1}
+SICKNESS_ENDS = {
+    "read-only": {"reboot": 4, "replace": 1},
+    "hung-disk": {"": 3, "reboot": 2, "replace": 1},
+    "hung-podman": {"": 1, "reboot": 1},
+    "damaged-podman": {"": 2, "replace": 1},
+    "tunnels": {"": 5, "replace": 1},
+}
+"""The weights of the options that end each sickness. Without one, it ends by itself."""
+SICKNESS_SECONDS = {(5, 30): 2, (30, 60): 2, (60, 110): 3, (150, 220): 3}
+"""It ends before the verdict, around it, around a takeover, or long after that."""
 STALE_TIMEOUT = BACKUP_INTERVAL + 310
 """Seconds until `status` fails, five minutes after a missed backup."""
 STALE_NOTIFICATION_TIMEOUT = STALE_TIMEOUT + 1860
@@ -88,7 +103,23 @@ def draw_events(shop: Shop, seed: int, count: int) -> list[SiteEvent]:
     draw = _draw_backup_event if shop.has_backup else _draw_event
     weights = BACKUP_WEIGHTS if shop.has_backup else WEIGHTS
     kinds = (rng.choices(list(weights), list(weights.values()))[0] for _ in range(count))
-    return [draw(kind, shop, rng) for kind in kinds]
+    drawn = [draw(kind, shop, rng) for kind in kinds]
+    rng = Random(f"{seed} sicknesses")
+    return [_draw_sickness(shop, rng) if rng.random() < SICKNESS_SHARE else e for e in drawn]
+
+
+def _draw_sickness(shop: Shop, rng: Random) -> SiteEvent:
+    has_tunnels = shop.devices > 1 and not shop.is_directly_cabled
+    kind = rng.choice([each for each in SICKNESS_ENDS if has_tunnels or each != "tunnels"])
+    ends = {k: v for k, v in SICKNESS_ENDS[kind].items() if shop.devices > 1 or k != "replace"}
+    chances = {"no-hub": 0.2, "kill": 0.6 if kind.endswith("podman") else 0.2}
+    options = _draw_options(chances, rng) | {_choose(ends, rng)} - {""}
+    seconds = round(rng.uniform(*_choose(SICKNESS_SECONDS, rng)))
+    return SiteEvent(kind, _choose(SICKNESS_TARGETS, rng), seconds, options)
+
+
+def _choose(weights: Mapping[T, int], rng: Random) -> T:
+    return rng.choices(list(weights), list(weights.values()))[0]
 
 
 def _draw_backup_event(kind: str, shop: Shop, rng: Random) -> SiteEvent:

@@ -145,6 +145,8 @@ class UnattendedRun:
         if "move" in event.options:
             self._move_web_server(avoided=node)
         self._wait(event.seconds)
+        if "no-hub" not in event.options:
+            self._checker.check_sickness_notified(node)
         if event.options.isdisjoint({"reboot", "replace"}):
             self._simulation.injector.end_sickness(node.name, event.kind)
             return

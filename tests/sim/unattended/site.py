@@ -26,6 +26,7 @@ class Site:
             )
         )
         self.simulation.environment.write_interval = BACKGROUND_WRITE_INTERVAL
+        self.simulation.environment.probes_tunnels = True
         self.nodes = self.simulation.nodes
         self.network = self.simulation.network
         self.backup_server = self.simulation.environment.backup_server
