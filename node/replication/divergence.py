@@ -227,7 +227,9 @@ def after_comparison(inputs: UnitInput, record: UnitRecord, result: OrderResult)
         # Without a lease, containers keep writing while the daemon is down and cannot set the fork
         # flag.
         settings = inputs.settings if inputs.failover != "strict" else None
-        if settings and result.unsynced_for > settings.lag_limit:
+        # A write that has waited for a hung disk is dated to the end of the sickness.
+        was_sick = inputs.primary is not None and inputs.primary.is_successor
+        if settings and result.unsynced_for > settings.lag_limit and not was_sick:
             record = record.with_divergence(tail=None, is_replaced=False)
         return _set_aside(record.with_divergence(common=None))
     record = record.with_divergence(common=None, tail=None, is_replaced=False)

@@ -244,7 +244,7 @@ class SimDriver(OptionalService):
             kernel = self.context.kernel
             files = {name: volume.files for name, volume in local.items()}
             copy = SimCopy(files=files, snapshot=snapshot, taken_at=kernel.now)
-            if order.marker and order.offer.mode != "precopy":
+            if order.marker and order.offer.mode != "precopy" and self.context.sickness.can_write:
                 self.context.storage.write_marker(order.marker, unit, snapshot.position)
                 self.context.storage.sent[order.marker] = (snapshot.position, dict(files))
             delay = self.rng.uniform(*STEP_SECONDS)

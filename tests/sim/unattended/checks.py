@@ -70,6 +70,8 @@ class Incident:
     """The seconds before the fault whose writes may be missing, according to a takeover's event."""
     tails: set[str] = field(default_factory=set)
     """The devices whose event has stated that they set writes aside."""
+    notifications: list[Notification] = field(default_factory=list)
+    """In a long event, an alert may also end."""
 
 
 def _is_fork(problem: Problem) -> bool:
@@ -236,7 +238,7 @@ class Checker:
             site.report("needless-fork", f"{min(forks)} after {self.incident.event}")
         self.forks |= forks
         self.unannounced |= dict.fromkeys(sorted(new), site.now + DIVERGED_NOTIFICATION_TIMEOUT)
-        for notification in self.alerts.firing.values():
+        for notification in (*self.alerts.firing.values(), *self.incident.notifications):
             self._mark_announced(notification)
         missing = self.client.sales - site.live_rows()
         self.client.sales -= missing
@@ -301,6 +303,7 @@ class Checker:
                 self.unannounced.pop(name, None)
 
     def _check_notification(self, notification: Notification) -> None:
+        self.incident.notifications.append(notification)
         self._mark_announced(notification)
         row = notification.row
         if notification.is_critical and not self._needs_person(notification):
