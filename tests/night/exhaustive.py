@@ -409,6 +409,12 @@ EXHAUSTIVE_PARTS = {
         (f"{integration('sick_devices')[0]} -k \"'not primary'\"",),
         SICKNESS,
     ),
+    "sick-commands": Part(
+        20,
+        "status, drain, promote and replace while a device is sick",
+        integration("sick_commands"),
+        (*SICKNESS, "edge/health", "edge/ctl/waiting", "hub/fleet"),
+    ),
     "hub": Part(
         15,
         "one hub: crashes, restores, moves and external brokers",
