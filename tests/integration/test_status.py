@@ -45,7 +45,7 @@ def test_status_follows_the_fleet(tmp_path):
 
         site.edgectl("maintenance", "a", "1h")
         devices.lose("n1")
-        site.until("web is unknown", lambda: states()["web"] == "unknown")
+        site.until("web is down", lambda: states()["web"] == "down")
         assert "n1" in site.edgectl("status", code=1).stdout
 
         site.edgectl("status", "--context", "nowhere", code=3)
