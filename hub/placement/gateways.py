@@ -3,7 +3,7 @@
 - Two sites are linked if a workload of one may connect to a service of the other that is exposed to
   the fleet (`reach = "fleet"` in its manifest).
 - Each end has one gateway device: the previous one while it is online, otherwise the first by name.
-  The site's other devices route through it.
+  A sick or rebooting device is the last choice. The site's other devices route through it.
 - The two gateways keep one port of the UDP relay on the hub's machine.
 - The operator configures the relay's address and ports (`hub.settings`).
 """
@@ -138,13 +138,14 @@ def _choose_gateway(sites: GatewayInput, site: str, remote: str) -> DeviceStatus
     last = sites.last.get(site)
     before = {each.site: each.by for each in last.doors} if last else {}
     eligible = [each for each in sites.members[site] if is_eligible(each, sites.numbers)]
-    eligible = [each for each in eligible if not _is_rebooting(each, sites)] or eligible
+    eligible = [each for each in eligible if not _is_last_choice(each, sites)] or eligible
     unchanged = (each for each in eligible if each.device == before.get(remote))
     return next(unchanged, eligible[0] if eligible else None)
 
 
-def _is_rebooting(status: DeviceStatus, sites: GatewayInput) -> bool:
-    return status.name in sites.rebooting or REBOOTING_FEATURE in status.features
+def _is_last_choice(status: DeviceStatus, sites: GatewayInput) -> bool:
+    is_rebooting = status.name in sites.rebooting or REBOOTING_FEATURE in status.features
+    return is_rebooting or status.has_resigned
 
 
 def is_eligible(status: DeviceStatus, numbers: Mapping[str, int]) -> bool:

@@ -117,6 +117,13 @@ def test_work_grows_linearly_with_the_number_of_calling_sites():
     assert work(100) < 2.1 * work(50)
 
 
+def test_the_gateway_leaves_a_sick_device_unless_it_is_the_only_one():
+    sick = replace(FLEET["a1"], has_resigned=True)
+    last = {"a": replace(builders.plan(A1, A2), doors=plan_links()["a"])}
+    for members, gateway in (([sick, FLEET["a2"]], A2), ([sick], A1)):
+        assert plan_links(last=last, members={**MEMBERS, "a": members})["a"][0].by == gateway.id
+
+
 def test_the_gateway_leaves_a_device_that_reports_a_reboot_unless_it_is_the_only_one():
     reads = schemas.encode_capabilities(schemas.newest_schema(), "", (REBOOTING_FEATURE,))
     rebooting = replace(FLEET["a1"], latest=received_report(A1, schemas=reads))
