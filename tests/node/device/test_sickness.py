@@ -47,7 +47,7 @@ def neighbours(**gossip):
     return MeshView(at=0.0, peers=peers, gossip=gossip)
 
 
-@pytest.mark.parametrize("cause", [*causes.DISK_CAUSES, Cause.PODMAN])
+@pytest.mark.parametrize("cause", [*sorted(causes.DISK_CAUSES), Cause.PODMAN])
 def test_a_symptom_makes_a_device_sick_after_30_seconds(cause):
     device = Device()
     assert device.suffer(cause, 29) == sickness.HEALTHY
