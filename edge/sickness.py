@@ -51,7 +51,8 @@ _TEXTS: dict[str, tuple[str, str]] = {
     ),
     Cause.PODMAN: (
         "Podman does not work",
-        "see `edgectl logs --system {node}`, then run `edgectl node reboot {node}`",
+        "see `edgectl logs --system {node}`, then run `edgectl node reboot {node}`; "
+        "if it stays broken, reinstall the device and run `edgectl node replace {node}`",
     ),
 }
 _UNKNOWN_TEXTS = ("it cannot run containers", "see `edgectl logs --system {node}`")

@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 from edge.api.nodes import NodeRow
 from edge.health.problems import Kind, Problem, Severity, deployment_subject, device_subject
 from edge.health.rows import FleetRows
+from edge.model import VolumeStatus
 from edge.model.replication import TAILS_FEATURE, DataStatus, TailStatus
 from edge.names import deployment_of
 from edge.placement import data_moves, replicated, volumes
@@ -63,7 +64,7 @@ def check_diverged(rows: FleetRows) -> Iterator[Problem]:
     """Yield the versions that devices kept when another became the original, unless mounted."""
     for device in rows.devices.values():
         yield from _tails(rows, device)
-        for stored in (each for each in device.volumes or () if each.divergence != "tail"):
+        for stored in _volumes_without_tails(device):
             deployment = rows.effective.get(stored.deployment)
             if deployment is None or not data_moves.is_diverged_volume(stored.volume):
                 continue
@@ -92,6 +93,14 @@ def check_diverged(rows: FleetRows) -> Iterator[Problem]:
                 summary,
                 replicated.version_advice(f"{stored.deployment}/{origin}@{device.name}"),
             )
+
+
+def _volumes_without_tails(device: NodeRow) -> Iterator[VolumeStatus]:
+    """Yield a device's volumes that are no tails. One that cannot ask Podman does not mark them."""
+    tails = {(e.deployment, volume) for e in device.tails for volume in (e.volume, *e.others)}
+    for stored in device.volumes or ():
+        if stored.divergence != "tail" and (stored.deployment, stored.volume) not in tails:
+            yield stored
 
 
 def _tails(rows: FleetRows, device: NodeRow) -> Iterator[Problem]:

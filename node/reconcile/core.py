@@ -102,6 +102,7 @@ class ReconcilerCore(Struct, kw_only=True):
     in_flight: InFlightActions = field(default_factory=InFlightActions)
     _listed: ObservedState = field(default_factory=ObservedState)
     """The observed state of the last pass, without the corrections made since."""
+    _listing_began: float = 0.0
     _readiness: Readiness = field(default_factory=dict)
     _hours_at: float = float("inf")
     """The next time at which a replica's active hours start or end."""
@@ -143,18 +144,19 @@ class ReconcilerCore(Struct, kw_only=True):
 
         The first listing counts only once it has failed, because Podman starts slowly after a boot.
         """
+        self._listing_began = now
         if self._listed.is_complete:
             self.agent.sickness.note(Cause.PODMAN, now)
         return self.in_flight.begin_container_listing()
 
-    def record_listing_error(self, error: str, now: float) -> None:
+    def record_listing_error(self, error: str) -> None:
         """Log why a listing has failed. A full disk is no sickness: `node.disk` repairs that."""
         self.agent.emit_event("failed", "podman", error)
         has_full_disk = any(e.kind == DISK_FULL_PROBLEM for e in self.agent.problems.current())
         if has_full_disk or backoff.is_disk_full(error):
             self.agent.sickness.clear(Cause.PODMAN)
         else:
-            self.agent.sickness.note(Cause.PODMAN, now, error)
+            self.agent.sickness.note(Cause.PODMAN, self._listing_began, error)
 
     def observe_without_podman(self, find_pid: PidFinder) -> bool:
         """Update the observed state while a listing is overdue; return whether it has changed."""

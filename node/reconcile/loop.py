@@ -145,7 +145,7 @@ class Reconciler(Struct, kw_only=True):
         try:
             await self._observe(group, (*desired.blue, *desired.current, *desired.standbys))
         except EdgeError as error:
-            core.record_listing_error(str(error), self.clock())
+            core.record_listing_error(str(error))
             self._observe_without_podman()
             self.observation_failed.set()
             return self.clock() + PODMAN_RETRY_INTERVAL

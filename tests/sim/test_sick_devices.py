@@ -24,6 +24,7 @@ from edge.sim.scenario.generators import fake_workload
 from edge.sim.scenario.scenario import Scenario
 from edge.sim.simulation import Simulation
 from hub.api import health_rows
+from node.containers.podman_api import REPLY_TIMEOUT
 from node.device.sickness import SicknessMonitor
 from node.lease.protocol import KILL_BEFORE_EXPIRY_SECONDS
 from tests.sim.unattended import scenario
@@ -542,6 +543,18 @@ def test_the_data_of_a_hung_disk_never_wins_after_a_takeover(delay, failover, re
     assert {row for row, write in writes if write.run is successor} <= site.live_rows()
     assert site.divergences() == ["tail"]
     assert not site.violations()
+
+
+def test_a_device_that_boots_with_a_hung_podman_is_sick_when_its_first_listing_fails():
+    site = Site((MODES["stateless"],), devices=1)
+    node = site.owner()
+    node.cut_power()
+    node.boot()
+    node.sickness.begin("hung-podman")
+    site.wait(REPLY_TIMEOUT - 5)
+    assert not site.rows().devices[node.name].sickness
+    site.wait(20)
+    assert site.rows().devices[node.name].sickness
 
 
 @pytest.mark.long

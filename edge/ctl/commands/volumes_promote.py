@@ -69,10 +69,12 @@ def fetch_volume_revision(
 
 def prepare_promotion(fleet: Fleet, request: PromoteVolumeRequest, node: str) -> PreparedPromotion:
     """Check a promotion and describe its effects, without changing anything."""
-    refuse_sick_device(fleet.snapshot.nodes(), node, f"cannot promote {request.title} on {node}")
+    problem = f"cannot promote {request.title} on {node}"
+    refuse_sick_device(fleet.snapshot.nodes(), node, problem)
     listing = volumes.list_volumes(fleet, [node], has_sizes=False)
     deployment, rows = fetch_volume_revision(fleet, request, node)
     holders = data_holders.find_holders(fleet, request, node, deployment)
+    refuse_kept_replicas(rows.nodes, [slot for each in holders for slot in each.slots], problem)
     notes = _describe_choice(_without_unrestored(listing, rows.replicas), request, node, holders)
     _refuse_diverged(deployment, request, node, listing)
     workload = users.find_owner(deployment, request, rows.nodes)
@@ -113,7 +115,6 @@ def prepare_promotion(fleet: Fleet, request: PromoteVolumeRequest, node: str) ->
         notes.append(f"{replica.slot} would move from {replica.node} to {node}; {effect}")
     draft = None
     if workload.failover == "none" and replica.node != node:
-        problem = f"cannot promote {request.title} on {node}"
         draft = reattach.prepare_reassignment(fleet, replica.slot, node, problem)
     return PreparedPromotion(
         request=request,
@@ -134,6 +135,15 @@ def refuse_sick_device(nodes: Iterable[NodeRow], node: str, problem: str) -> Non
                 f"choose a copy on another device in `edgectl volumes`, or {row.sickness.advice}"
             )
             why = f"{node} is sick: {row.sickness.summary}"
+            raise CommandExit(ExitCode.FAILURE, f"{problem}: {why}; {advice}")
+
+
+def refuse_kept_replicas(nodes: Iterable[NodeRow], slots: Sequence[str], problem: str) -> None:
+    """Refuse to change the data of replicas that still work on a device whose Podman has failed."""
+    for row in nodes:
+        if row.sickness and any(slot in row.kept_slots for slot in slots):
+            why = f"the workload still runs on {row.name}, whose Podman cannot stop it"
+            advice = f"repair {row.name} as `edgectl doctor` advises, or switch it off"
             raise CommandExit(ExitCode.FAILURE, f"{problem}: {why}; {advice}")
 
 

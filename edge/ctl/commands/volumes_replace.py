@@ -159,10 +159,7 @@ def _prepare(
     current = unit.current
     volumes.require_versions(unit.status.nodes, node, problem)
     volumes_promote.refuse_sick_device(unit.status.nodes, node, problem)
-    if current and any(slot in current.kept_slots for slot in unit.slots):
-        why = f"the workload still runs on {current.name}, whose Podman cannot stop it"
-        advice = f"repair {current.name} as `edgectl doctor` advises, or switch it off"
-        raise CommandExit(ExitCode.FAILURE, f"{problem}: {why}; {advice}")
+    volumes_promote.refuse_kept_replicas(unit.status.nodes, unit.slots, problem)
     is_working = current is not None and current.reporting and not current.has_resigned
     data_follows = unit.is_replicated and is_working
     if current and data_follows:

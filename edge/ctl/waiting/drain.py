@@ -23,7 +23,7 @@ from edge.placement.left_behind import LeftBehindVolume
 from edge.trust import Ledger
 from edge.util.text_utils import join_truncated
 
-LEAVE_DATA_HINT = "use --leave-data to restart replicas elsewhere with empty volumes"
+LEAVE_DATA_HINT = "use --leave-data to restart replicas without `replicate` with empty volumes"
 KEEPS_DATA_HINT = "a workload with `replicate` moves only with its data"
 STRANDED_HINT = "keep the device, and see `edgectl volumes`"
 OFFLINE_HINT = "is offline, and may run replicas until it learns of the drain"

@@ -61,7 +61,7 @@ class SimReconciler:
         try:
             await self._observe()
         except EdgeError as error:
-            self.core.record_listing_error(str(error), self.thread.time())
+            self.core.record_listing_error(str(error))
             self._observe_without_podman()
             self.observation_failed.set()
             return self.thread.time() + PODMAN_RETRY_INTERVAL

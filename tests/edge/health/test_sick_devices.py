@@ -3,13 +3,21 @@
 import pytest
 from msgspec.structs import replace
 
-from edge import conditions, control_labels
+from edge import conditions, control_labels, health
 from edge.conditions import Promotion
+from edge.ctl.commands import volumes_promote
 from edge.ctl.fleet import overview
+from edge.ctl.output.exits import CommandExit
 from edge.ctl.rollout import all_at_once
 from edge.documents import schemas
 from edge.model import DeviceProblem, Failure, Neighbour, Port, Serve, VolumeStatus
-from edge.model.replication import REPLICATION_FEATURE, CopyStatus, DataStatus, Replicate
+from edge.model.replication import (
+    REPLICATION_FEATURE,
+    CopyStatus,
+    DataStatus,
+    Replicate,
+    TailStatus,
+)
 from edge.services.floating_address import AddressStatus, encode_status
 from edge.sickness import Cause
 from hub.api import rows
@@ -76,6 +84,9 @@ class Site(Fleet):
 
     def alerts(self):
         return {each.kind for each in detected(self.state) if not each.only_sustains}
+
+    def has_problem(self, kind):
+        return any(each.kind is kind for each in health.find_problems(api_rows(self.state)))
 
     def status(self):
         return overview.summarise(api_rows(self.state), ())
@@ -241,6 +252,24 @@ def test_a_promotion_is_suggested_only_once_the_process_has_exited():
     assert conditions.find_promotion(site.row()) is None
     site.run(**EXITED)
     assert conditions.find_promotion(site.row()) == Promotion("notes/data", "n2")
+
+
+def test_a_tail_is_no_fork_although_podman_cannot_list_its_label():
+    site = replicated()
+    name = "data-diverged-1"
+    site.report("n3", volumes=(VolumeStatus(deployment="notes", volume=name),))
+    assert site.has_problem(health.Kind.VOLUME_DIVERGED)
+    site.report("n3", tails=(TailStatus(id="1", deployment="notes", volume=name),))
+    assert not site.has_problem(health.Kind.VOLUME_DIVERGED)
+
+
+def test_no_copy_is_promoted_over_a_replica_that_podman_cannot_stop():
+    site = replicated()
+    site.report("n1", **sick_report(Cause.PODMAN))
+    with pytest.raises(CommandExit):
+        volumes_promote.refuse_kept_replicas([site.node_row()], [DB], "cannot promote")
+    site.run(**EXITED)
+    volumes_promote.refuse_kept_replicas([site.node_row()], [DB], "cannot promote")
 
 
 def test_a_sick_standby_is_no_redundancy_until_it_is_replaced():
