@@ -30,15 +30,17 @@ class Cause(StrEnum):
 DISK_CAUSES = frozenset({Cause.READ_ONLY_DISK, Cause.DISK_ERROR, Cause.HUNG_DISK})
 HUNG_CAUSES = frozenset({Cause.HUNG_DISK, Cause.HUNG_DAEMON})
 """The causes with which a device neither finishes its work nor reports an error."""
+_REBOOT = "`edgectl node reboot {node}`"
 _REPLACE_DISK = "if it happens again, replace its disk and run `edgectl node replace {node}`"
+_REINSTALL = "if it stays broken, reinstall the device and run `edgectl node replace {node}`"
 _TEXTS: dict[str, tuple[str, str]] = {
     Cause.READ_ONLY_DISK: (
         "its disk has become read-only",
-        f"run `edgectl node reboot {{node}}`; {_REPLACE_DISK}",
+        f"run {_REBOOT}; {_REPLACE_DISK}",
     ),
     Cause.DISK_ERROR: (
         "its disk fails with I/O errors",
-        f"run `edgectl node reboot {{node}}`; {_REPLACE_DISK}",
+        f"run {_REBOOT}; {_REPLACE_DISK}",
     ),
     Cause.HUNG_DISK: ("its disk does not respond", f"power-cycle {{node}}; {_REPLACE_DISK}"),
     Cause.HUNG_DAEMON: (
@@ -51,8 +53,7 @@ _TEXTS: dict[str, tuple[str, str]] = {
     ),
     Cause.PODMAN: (
         "Podman does not work",
-        "see `edgectl logs --system {node}`, then run `edgectl node reboot {node}`; "
-        "if it stays broken, reinstall the device and run `edgectl node replace {node}`",
+        f"see `edgectl logs --system {{node}}`, then run {_REBOOT}; {_REINSTALL}",
     ),
 }
 _UNKNOWN_TEXTS = ("it cannot run containers", "see `edgectl logs --system {node}`")
