@@ -18,11 +18,11 @@ from edge.sim.hub import SimStateWriter
 SIMULATOR_ONLY = {
     SimDisk: {
         *("snapshot", "restore", "write_unsynced", "fsync", "simulate_power_loss"),
-        *("_require_space", "_write_state_file"),
+        *("begin_write", "_require_space", "_write_state_file"),
     },
     SimJournal: set(),
     SimExchange: set(),
-    SimFailoverService: {"start"},
+    SimFailoverService: {"start", "_watch_sickness"},
     SimServices: {"start"},
     SimReporter: {"start"},
     SimUplink: {"__post_init__", "_receive", "_on_connection", "_enqueue"},
