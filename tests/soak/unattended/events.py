@@ -163,7 +163,7 @@ def fall_sick(fault: DeviceFault, shop: Shop, device: str) -> Outcome:
         _wait_for_service(shop, outcome, at_least=SICKNESS_DURATION)
 
         def is_reported() -> bool:
-            alerts = (each for each in shop.query("alerts") if not each["is_resolving"])
+            alerts = (each for each in shop.query("alerts") if not each.get("is_resolving"))
             return any(e["kind"] == "device-sick" and device in e["subjects"] for e in alerts)
 
         shop.expect(is_reported, f"device-sick to name {device}")
