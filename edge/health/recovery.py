@@ -31,6 +31,7 @@ def is_interrupted(rows: FleetRows, row: ReplicaRow) -> bool:
     related = (row, *(each for group in needed_replicas(rows, row) for each in group))
     return any(
         each.state == "unknown"
+        or (not each.healthy and _is_on_sick_device(rows, each))
         or any(conditions.find(each, conditions.HOLD, code) for code in FAILOVER_HOLDS)
         for each in related
     )
@@ -55,6 +56,7 @@ def recovery_time(rows: FleetRows, row: ReplicaRow) -> float:
         return max(own_wait, *waits) + TAKEOVER_TIME + START_TIME
     siblings = rows.replicas_at_site.get((row.full_workload_name, row.site), ())
     instances = [each for each in siblings if each.slot == row.slot and each.state != "unknown"]
+    instances = [each for each in instances if not _is_on_sick_device(rows, each)]
     if any(e.state in conditions.FAILING_STATES or e.is_marked_unhealthy for e in instances):
         return 0.0
     is_starting = any(each.state in {"pulling", "starting"} for each in instances)
@@ -85,6 +87,11 @@ def needed_replicas(rows: FleetRows, row: ReplicaRow) -> Iterator[Sequence[Repli
             yield group
 
 
+def _is_on_sick_device(rows: FleetRows, row: ReplicaRow) -> bool:
+    device = rows.devices.get(row.node)
+    return device is not None and device.sickness is not None
+
+
 def _wait(rows: FleetRows, row: ReplicaRow) -> float:
     """Return the longest of the waits before a takeover, which all run at the same time."""
     deployment = rows.ledger.deployments[row.deployment]
@@ -108,7 +115,7 @@ def _can_recover(rows: FleetRows, row: ReplicaRow) -> bool:
         return False
     if spec.failover == "strict" and not _may_have_quorum(rows, row.site):
         return False
-    connected = rows.connected_devices(row.site)
+    connected = [each for each in rows.connected_devices(row.site) if not each.sickness]
     if any(each.name == row.node for each in connected):
         return True
     if not connected or spec.failover == "none" or "@" in row.replica:

@@ -29,6 +29,7 @@ from node.device.sickness import SicknessMonitor
 from node.lease.protocol import KILL_BEFORE_EXPIRY_SECONDS
 from tests.sim.unattended import scenario
 from tests.sim.unattended.checks import SICKNESS_DELAY, SICKNESS_DELAY_MAX
+from tests.sim.unattended.shops import SHOPS, Shop
 
 SETTLED_AT = 33.0
 VERDICT_SECONDS = 55.0
@@ -250,6 +251,18 @@ def test_clients_are_served_and_the_reports_are_true(kind, role, shop, hub):
 def test_the_checks_fail_without_a_verdict(script, code, monkeypatch):
     monkeypatch.setattr(SicknessMonitor, "evaluate", lambda *_: False)
     assert code in scenario.play_script("three-strict", script).codes
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("kind", ["read-only", "damaged-podman"])
+@pytest.mark.parametrize(("shop", "is_expected"), [("slow-pair", True), ("single", False)])
+def test_workload_down_waits_only_for_an_expected_takeover(kind, shop, is_expected, monkeypatch):
+    slow = Shop(devices=2, replicate=Replicate(failover_after=100.0))
+    monkeypatch.setitem(SHOPS, "slow-pair", slow)
+    result = scenario.play_script(shop, f"{kind}:db:150+kill")
+    assert not result.problems
+    notified = [each.text for each in result.lines if each.kind == "notified"]
+    assert any("workload-down" in each for each in notified) != is_expected
 
 
 @pytest.mark.long

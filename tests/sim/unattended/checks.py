@@ -16,6 +16,7 @@ from math import inf
 
 from edge.health import Kind, Problem
 from edge.sim.device.node import SimDevice
+from edge.sim.fleet import SIM_START_TIME
 from edge.sim.network import BROKER
 from node.device.event import Event
 from tests.sim.unattended.agreement import AgreementChecker
@@ -313,8 +314,8 @@ class Checker:
         row = notification.row
         if row.kind == DIVERGED:
             return not self.forks.isdisjoint(row.subjects) or self._may_fork()
-        if row.kind == SICK:
-            return notification.at - self._sick_at <= HUB_DELAY
+        if row.kind == SICK:  # a site's uplink may delay the news until the sickness is over
+            return row.began_at - SIM_START_TIME - self._sick_at <= HUB_DELAY
         if row.kind in HARDWARE_ALERTS:
             return notification.at - self._degraded_at <= HUB_DELAY
         return row.kind in OUTAGE_ALERTS and notification.at - self._helpless_at <= HUB_DELAY
