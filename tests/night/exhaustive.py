@@ -708,6 +708,12 @@ EXHAUSTIVE_PARTS = {
         stock(None, "replication"),
         (*REPLICATION, "node/systemd"),
     ),
+    "stock-13-sick": Part(
+        20,
+        "a failed disk, a hung Podman and exhausted memory on Debian 13",
+        stock(13, "sick_device"),
+        ("node/systemd", "node/disk", "node/reboot", "node/remote", "node/upgrade"),
+    ),
     "stock-12-events": Part(25, "soak events on Debian 12", stock(12, "soak"), PACKAGES),
     "stock-13-events": Part(25, "the same on Debian 13", stock(13, "soak"), PACKAGES),
     "debian-install-12": Part(

@@ -55,5 +55,6 @@ DEBIAN_SELECTIONS = {12: "bookworm", 13: "\"'not bookworm'\""}
 STOCK_SYSTEM = "apparmor compose hub sandbox uninstall"
 STOCK_NETWORK = "firewalls tunnel"
 STOCK_FILES = (
-    f"{STOCK_SYSTEM} {STOCK_NETWORK} first_fleet floating_address replication shipping soak"
+    f"{STOCK_SYSTEM} {STOCK_NETWORK} first_fleet floating_address replication shipping"
+    " sick_device soak"
 )

@@ -129,6 +129,10 @@ class Machine:
     def cut_power(self) -> None:
         """Switch it off without a shutdown."""
         self.guest.kill()
+        self.reconnect()
+
+    def reconnect(self) -> None:
+        """Close the shared SSH connection, which does not notice a reset of the machine."""
         self._ssh("", b"", "-O", "exit")
 
     def copy_disk(self, name: str) -> None:
