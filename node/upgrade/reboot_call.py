@@ -29,8 +29,8 @@ RETRY_DELAY = 10.0
 """Seconds after a failed handover, so that the replicas settle."""
 CONFIRMATION_TIMEOUT = 60.0
 """Seconds for the client to confirm a reboot that cannot be stored."""
-UPDATER_TIMEOUT = 30.0
-"""Seconds for the updater to take the request."""
+UPDATER_TIMEOUT = 60.0
+"""Seconds for the updater to take the request. A sick device may be slow to start it."""
 SHUTDOWN_TIMEOUT = 180.0
 """Seconds for systemd to stop this daemon."""
 RESET_TIMEOUT = 60.0
