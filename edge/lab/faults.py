@@ -12,6 +12,7 @@ from collections.abc import Iterable, Sequence
 
 from edge.errors import LabError
 from edge.lab import device_faults, processes
+from edge.lab.board import cgroups
 from edge.lab.controller import LabController
 from edge.lab.device_faults import DeviceFault
 from edge.lab.layout import LabLayout, LabMachine
@@ -20,12 +21,13 @@ from edge.lab.network.filters import TrafficDirection
 
 CPU_HOG_PROCESS_NAME = "hog"
 CPU_HOG_SECONDS = 30.0
-# Runs $1 busy loops for $2 seconds. SIGTERM ends all of them.
+# Runs each script from $2 on for $1 seconds. SIGTERM ends all of them.
 CPU_HOG_SCRIPT = """
 trap 'trap - TERM; kill 0' TERM
-while [ "$1" -gt "${count:=0}" ]; do
-    timeout --foreground "$2" sh -c 'while :; do :; done' &
-    count=$((count + 1))
+seconds=$1
+shift
+for script; do
+    timeout --foreground "$seconds" sh -c "$script" &
 done
 wait
 """
@@ -78,9 +80,13 @@ class FaultInjector:
         os.kill(self._pid(name, title), signal.SIGCONT)
 
     def start_cpu_hog(self, name: str, loops: int, seconds: float = CPU_HOG_SECONDS) -> None:
-        """Run busy loops on a lab machine, at normal priority, to load the host's CPUs."""
+        """Run busy loops on a lab machine, at normal priority, to load the host's CPUs.
+
+        The host's load does not slow a board down, so each of its CPU groups gets that many loops.
+        """
         self._controller.stop_process(name, CPU_HOG_PROCESS_NAME)
-        argv = ("sh", "-c", CPU_HOG_SCRIPT, "sh", str(loops), f"{seconds:g}")
+        scripts = cgroups.busy_loop_scripts(self._lab.machine(name)) * loops
+        argv = ("sh", "-c", CPU_HOG_SCRIPT, "sh", f"{seconds:g}", *scripts)
         self._controller.start(name, CPU_HOG_PROCESS_NAME, argv, {})
 
     def break_device(self, name: str, fault: DeviceFault) -> None:

@@ -304,8 +304,8 @@ def loops(inside: tuple[int, int]) -> list[int]:
     """The processes of n2 that do nothing but loop."""
     belongs = processes.match_network_namespace(inside)
     pids = [int(path.name) for path in Path("/proc").glob("[0-9]*")]
-    busy = "while :; do :; done"
-    return [p for p in pids if belongs(p) and processes.command_line(p)[-1:] == [busy]]
+    busy = ["sh", "-c", "while :; do :; done"]
+    return [p for p in pids if belongs(p) and processes.command_line(p) == busy]
 
 
 def test_status_lists_active_faults(fleet, lab):

@@ -8,7 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from edge.errors import LabError
-from edge.lab import programs
+from edge.lab import processes, programs
 from edge.lab.board import disk, limits
 from edge.lab.board.limits import CpuGroup
 from edge.lab.layout import LabMachine
@@ -16,7 +16,8 @@ from edge.lab.layout import LabMachine
 CGROUP_ROOT = Path("/sys/fs/cgroup")
 MIN_QUOTA_SHARE = 0.85
 """A board that gets less of its CPU quota is limited by the host, so its timings are not valid."""
-BUSY_LOOP_SCRIPT = "timeout 1 sh -c 'while :; do :; done' || true"
+BUSY_LOOP = "while :; do :; done"
+BUSY_LOOP_SCRIPT = f"timeout 1 sh -c '{BUSY_LOOP}' || true"
 
 
 def is_v2() -> bool:
@@ -65,13 +66,25 @@ def exec_prefix(machine: LabMachine, group: CpuGroup) -> tuple[str, ...]:
     return "sh", "-ec", f'{script}exec "$@"', "sh"
 
 
+def busy_loop_scripts(machine: LabMachine) -> list[str]:
+    """Return a shell script that keeps a CPU busy; on a board, one for each CPU group."""
+    if not machine.is_board:
+        return [BUSY_LOOP]
+    return [join_script(machine, group) + BUSY_LOOP for group in limits.CPU_CORES]
+
+
 def move_daemon_children(machine: LabMachine) -> None:
-    """Move the daemon's child processes to their own group, as if they ran on another core."""
+    """Move the daemon's child processes to their own group, as if they ran on another core.
+
+    A busy loop stays, because it is there to compete with the daemon.
+    """
     with suppress(OSError, ValueError):  # a process or the machine is just starting or stopping
         # In this order, because a new daemon writes its PID before it joins.
         members = member_pids(machine, "daemon")
         daemon = int(_daemon_pid_file(machine).read_text())
         for pid in members - {daemon}:
+            if BUSY_LOOP in " ".join(processes.command_line(pid)):
+                continue
             for path in _member_cgroups(machine, "children"):
                 (path / "cgroup.procs").write_text(str(pid))
 
