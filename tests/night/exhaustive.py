@@ -269,6 +269,12 @@ EXHAUSTIVE_PARTS = {
         integration("disk_reserve full_disk full_disk_systemd"),
         ("node/disk", "node/device"),
     ),
+    "no-false-sickness": Part(
+        20,
+        "boards under full load, and a full disk, are not sick",
+        integration("no_false_sickness full_disk_is_no_sickness"),
+        ("node/device/sickness.py", "node/disk", "node/reconcile", "node/network/monitor.py"),
+    ),
     "log-forwarding": Part(
         6, "a log collector on a packaged device", integration("log_forwarding"), ("node/logs",)
     ),
