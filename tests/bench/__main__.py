@@ -49,6 +49,7 @@ BENCHES = {
     "mesh": "mesh traffic, false failure detections and cold start time",
     "sites": "mesh traffic and failure detection time for 2 to 50 devices (simulated)",
     "idle": "memory, CPU and traffic of an idle device",
+    "sickness": "disk writes and idle CPU of detecting sickness, compared with release 0.5.0",
     "board": "applications and faults on small boards, compared with release 0.3.0",
     "size": "installed size of the packages, compared with release 0.3.0",
     "services": "resource use of an idle device in a large site with many services",

@@ -8,6 +8,7 @@ each shared page once and in full, as on a device where nothing else runs Python
 """
 
 import os
+import time
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -17,6 +18,7 @@ from tests.bench.measure import BenchFailed
 
 PROC = Path("/proc")
 TICKS = os.sysconf("SC_CLK_TCK")
+CPUCLOCK_SCHED = 2
 KIB = 1024
 MIB = 1024 * 1024
 # Fields of /proc/PID/stat after the parenthesised name: utime, stime, cutime, cstime.
@@ -52,6 +54,12 @@ def memory(pids: Iterable[int]) -> Memory:
 def cpu(pids: Iterable[int]) -> float:
     """Return the CPU seconds used by these processes and their exited children."""
     return sum(_times(pid, OWN_TIMES) + _times(pid, CHILDRENS_TIMES) for pid in pids)
+
+
+def precise_cpu(pids: Iterable[int]) -> float:
+    """Like `cpu`, but read each process's own time in nanoseconds instead of clock ticks."""
+    # The clock's ID is what clock_getcpuclockid(3) returns, which Python does not offer.
+    return sum(time.clock_gettime(~pid << 3 | CPUCLOCK_SCHED) + children_cpu(pid) for pid in pids)
 
 
 def own_cpu(pid: int) -> float:

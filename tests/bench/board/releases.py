@@ -61,19 +61,23 @@ def current() -> Release:
 
 
 def baseline() -> Release:
-    """Return release 0.3.0, built and unpacked once by its own code."""
     commit, _ = packaged_fleet.RELEASES[BASELINE]
+    return earlier(BASELINE, commit)
+
+
+def earlier(version: str, commit: str) -> Release:
+    """Return an earlier release, built and unpacked once by its own code."""
     source = debian.CACHE / f"bench-{commit}"
     source.mkdir(parents=True, exist_ok=True)
     with (source / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not (source / packages.STAMP.relative_to(measure.ROOT)).exists():
-            measure.progress(f"building the packages of {BASELINE} in {source}")
+            measure.progress(f"building the packages of {version} in {source}")
             packaged_fleet.export_commit(commit, source)
             measure.run(("git", "init", "--quiet", str(source)))  # it lists its files with git
             environment = {**os.environ, "PYTHONPATH": str(source)}
             measure.run((sys.executable, "-c", PREPARE_SCRIPT), cwd=source, env=environment)
-    return _unpacked_release(BASELINE, source)
+    return _unpacked_release(version, source)
 
 
 def find_figure(figures: Iterable[Measurement], what: str, who: str = CURRENT) -> Measurement:
