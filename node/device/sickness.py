@@ -170,6 +170,8 @@ class SicknessMonitor(Struct, kw_only=True):
             self._awake_since = now
         self._evaluated_at = now
         before = self._state
+        if not (self._symptoms or before[0] or now > self.loop_ran_at + LOOP_IDLE_MAX):
+            return False  # an idle device does this all the time
         symptoms = self._current_symptoms(view, now)
         began_by = now - max(SICK_AFTER, failure_timeout)
         lasting = {

@@ -37,8 +37,9 @@ class VerdictExchange(Struct, kw_only=True):
     def step(self, view: MeshView, now: float) -> bool:
         """Gossip this device's trouble and read the neighbours'; return whether a cause changed."""
         self.agent.sickness.loop_ran_at = now
-        trouble = sickness.encode_trouble(self.agent.sickness.verdict.trouble)
-        self.gossip.publish({sickness.TROUBLE_KEY: trouble})
+        trouble = self.agent.sickness.verdict.trouble
+        if trouble or self.gossip.entries:
+            self.gossip.publish({sickness.TROUBLE_KEY: sickness.encode_trouble(trouble)})
         before = _causes(self.verdicts)
         verdicts = ((device, sickness.read_verdict(view, device)) for device in view.peers)
         self.verdicts = {device: each for device, each in verdicts if each != HEALTHY}
@@ -108,6 +109,8 @@ class ContainerFence(Struct, kw_only=True):
         A fence outlasts the kill, because Podman's restart policy may revive the container.
         """
         is_needed = given_up and verdict.cause not in {"", Cause.TUNNELS}
+        if not (is_needed or self._names) and self._deadlines == {}:
+            return
         names = {}
         if is_needed:
             names = self._names | {each.container: each.name for each in self.find_conmons()}
