@@ -11,12 +11,14 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
+from edge import control_labels
 from edge.documents import Deployment
 from edge.errors import StoreError
 from edge.model import ReplicaPlace
 from edge.names import Counter, matches_site, site_and_number
 from edge.runs import dependencies
 from edge.runs.dependencies import Dependency
+from edge.sickness import Cause
 from edge.util import decoding
 from netmesh.view import MeshView
 from node.desired.agent import Agent
@@ -192,11 +194,27 @@ class ReadinessExchange:
             running = (each.version for each in containers if each.is_running)
             is_broken = any(agent.rollouts.bake.has_failed(place.slot, each) for each in running)
             return min(previous, status.version - 1) if status.old_running and not is_broken else 0
+        if self._is_frozen_in_move(status.version, need.deployment):
+            return need.deployment.version
         # An unchanged container is healthy in the new revision before its restore point is saved.
         is_unchecked = data.checked.get(place.slot, 0) < status.version
         if workload.replication and (is_unchecked or place.slot in data.waits):
             return min(previous, status.version, place.version - 1)
         return status.version
+
+    def _is_frozen_in_move(self, version: int, newest: Deployment) -> bool:
+        """Return whether only a failed Podman keeps a replica from a revision that moves others.
+
+        Such a revision changes no program, so a moved dependant need not wait for a restore point.
+        """
+        running = self._agent.revisions.get((newest.name, version))
+        if running is None or self._agent.sickness.verdict.cause != Cause.PODMAN:
+            return False
+        before, after = (
+            [control_labels.without_move_requests(each) for each in revision.workloads]
+            for revision in (running, newest)
+        )
+        return before == after
 
     def _track_missing(self, entries: Mapping[str, Sequence[ReadinessEntry]], now: float) -> None:
         """Record since when a local replica has needed a workload that no device has."""
