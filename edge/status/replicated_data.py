@@ -59,14 +59,16 @@ class ReplicatedUnit(Struct, frozen=True, kw_only=True):
             + ("incomplete" if copy.age is None else f"{format_duration(copy.age)} old")
             for copy in self.copies
         )
-        state = join_truncated(states) or "no other device has a copy"
+        # A device that has booted without Podman does not know of its copies.
+        no_copies = "that device is sick" if self.device.is_sick else "no other device has a copy"
+        state = join_truncated(states) or no_copies
         cause = f"; {self.problem}" if self.problem else ""
         return f"replication of {self.slot} on {self.device.name} is behind: {state}{cause}"
 
     @property
     def advice(self) -> str:
         """Return the next step for a unit that is behind."""
-        if self.copies or self.problem:
+        if self.copies or self.problem or self.device.is_sick:
             return f"edgectl ps {deployment_of(self.slot)}"
         return f"add a device at site {self.device.site}, or run edgectl node approve NAME"
 

@@ -382,7 +382,8 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         elif cause == "return" and move.goal.target in inputs.leaving_data:
             move.problem = f"{inputs.name(move.goal.target)}: is drained with --leave-data"
         elif inputs.is_store_failing or inputs.verdict.cause == Cause.PODMAN:
-            move.problem = f"{inputs.name(inputs.me)}: its disk or its Podman has failed"
+            part = "Podman" if inputs.verdict.cause == Cause.PODMAN else "disk"
+            move.problem = f"{inputs.name(inputs.me)}: its {part} has failed"
         elif not (inputs.is_busy or move.problem or move.snapshot):
             mode = move.step(inputs, _targets(inputs, record, move.goal))
         if mode and cause != "request" and _lacks_points(inputs, record, move.target):
