@@ -78,6 +78,8 @@ LOG_TIMEOUT = 5.0
 LOG_FRAME_HEADER_BYTES = 8
 """Each log frame starts with its stream ID, three zero bytes and its length."""
 NEVER_STARTED_YEAR = "0001"  # Go's zero time
+DAMAGED_LAYER_ERROR = "getting graph driver info"
+"""How Podman fails to inspect a container whose layer was not synced before a power cut."""
 INSPECT_IP_ADDRESS_FIELDS = ("IPAddress", "GlobalIPv6Address")  # in order of preference
 
 
@@ -244,8 +246,8 @@ class PodmanRuntime:
         """Start a container, which also resets Podman's restart counter.
 
         A container that can never start is removed, so that the next reconcile recreates it. That
-        happens if a host folder that it masks no longer exists (as in /run after a power cut), or
-        if its network is unsupported.
+        happens if a host folder that it masks no longer exists (as in /run after a power cut), if
+        its network is unsupported, or if its layer is damaged.
 
         A job's start is never sent twice, because its process may have run and exited in between.
         """
@@ -315,7 +317,12 @@ class PodmanRuntime:
 
     async def process_owner(self, container: str) -> UserIds:
         """Return the user and group of a container's process, running or not."""
-        return await run_in_thread(self._owner, container)
+        try:
+            return await run_in_thread(self._owner, container)
+        except RuntimeFailure as error:
+            if DAMAGED_LAYER_ERROR in str(error):  # as in `start`, which it would never reach
+                await self.remove(container)
+            raise
 
     async def mount_points(self, container: str) -> frozenset[str]:
         """Return the paths in a container at which something is mounted."""
@@ -398,8 +405,13 @@ class PodmanRuntime:
         return info
 
     def _can_never_start(self, container: str, problem: str) -> bool:
-        """Return whether a container masks a missing host folder or uses an unsupported network."""
-        details = self._api.inspect(container)
+        """Return whether a container has a damaged layer, a stale mask or an unusable network."""
+        try:
+            details = self._api.inspect(container)
+        except RuntimeFailure as error:
+            if DAMAGED_LAYER_ERROR in str(error):
+                return True
+            raise
         mounts = (each for each in details.get("Mounts") or () if each["Type"] == "bind")
         binds = [ContainerMount(m["Source"], m["Destination"]) for m in mounts]
         masks = details.get("HostConfig", {}).get("Tmpfs") or ()

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from edge.errors import RuntimeFailure
 from edge.model import Health, Port
 from node.containers import container_spec
 from node.containers.actions import Stop
@@ -99,6 +100,20 @@ async def test_recovers_a_paused_container(device, web):
     paused = await device.running(wanted)
     device.box.podman("pause", paused.id)
     assert (await device.running(wanted)).is_running
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("step", ["start", "process_owner"])
+async def test_recreates_a_container_whose_layer_was_not_synced(device, web, step):
+    """A disk that fails just after a container was created leaves its layer's files empty."""
+    wanted = replica(web, command=SLEEP)
+    damaged = await device.running(wanted)
+    await device.runtime.stop(damaged.id, is_immediate=True)
+    upper = device.box.podman("inspect", "--format={{.GraphDriver.Data.UpperDir}}", damaged.id)
+    Path(upper.strip()).with_name("lower").write_text("")
+    with pytest.raises(RuntimeFailure):
+        await getattr(device.runtime, step)(damaged.id)
+    assert (await device.running(wanted)).id != damaged.id
 
 
 async def test_recreates_a_removed_container(device, web):
