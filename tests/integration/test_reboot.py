@@ -109,7 +109,7 @@ class Site:
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory):
-    with labs.lab(tmp_path_factory.mktemp("reboot"), "--nodes", "3") as lab:
+    with labs.lab(tmp_path_factory.mktemp("reboot"), "--profile=disk", "--nodes=3") as lab:
         lab.edgectl("deploy", lab.manifest("shop", SHOP), "--yes")
         wait(lambda: len(sites.answering(lab, NODES, 8080)) == 3, "every device serves the port")
         yield Site(lab)
@@ -165,3 +165,29 @@ def test_replicas_start_again_if_the_updater_does_not_answer(site):
     site.lab.edgectl("node", "reboot", home, "--now", code=1)
     assert not site.exchange(home).request_file.exists()
     wait(lambda: site.lab.fetch(home, "/log", DB_PORT).count("start") == 3, "db runs again")
+
+
+def test_a_device_with_a_read_only_disk_reboots_once_and_keeps_its_data(site):
+    lab = site.lab
+    (home,) = site.holders("db")
+    exchange = site.exchange(home)
+    exchange.write_record(Record(system="package"))
+    wait(lambda: lab.fetch(home, "/log", DB_PORT), "db runs")
+    lab.lab("break", home, "read-only-disk")
+
+    def is_sick() -> bool:
+        alerts = lab.rows_or_none("alerts")
+        return any(each["kind"] == "device-sick" and not each["ended_at"] for each in alerts)
+
+    wait(is_sick, "the device is sick", within=180)
+    with ThreadPoolExecutor() as pool:
+        command = pool.submit(lab.edgectl, "node", "reboot", home)
+        wait(exchange.request_file.exists, "the request for the updater", within=300)
+        assert exchange.take_request().action == "reboot"
+        lab.run(home, "edge-node leave --within 120")  # as edge-leave.service does
+        lab.lab("kill", home)
+        lab.lab("boot", home)
+        print(command.result().stderr)
+    assert not exchange.request_file.exists()
+    assert site.holders("db") == [home]
+    assert "stop" in lab.fetch(home, "/log", DB_PORT)  # from the first reboot
