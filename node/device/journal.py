@@ -131,9 +131,10 @@ class Journal:
             files.write(self.path, b"".join(_line(each) for each in self.events))
             self.lines = len(self.events)
             return
+        may_follow_torn_line = self.unwritten and self.unwritten == event.seq - 1
         try:
             with self.path.open("ab") as file:
-                file.write(_line(event))
+                file.write((b"\n" if may_follow_torn_line else b"") + _line(event))
         except OSError as error:
             raise StoreError(f"cannot write {self.path}: {error.strerror}") from error
 

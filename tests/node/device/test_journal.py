@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from edge.errors import StoreError
 from edge.events import details
 from node.device import journal
 
@@ -73,6 +74,18 @@ def test_torn_line_is_skipped(tmp_path):
     assert len(again.events) == 1
     again.add("k", "s", "two", 2.0)
     assert len(journal.load(tmp_path / "events.jsonl").events) == len(("one", "two"))
+
+
+def test_an_event_survives_the_half_line_that_a_full_disk_left(tmp_path):
+    path = tmp_path / "events.jsonl"
+    log = journal.load(path)
+    path.symlink_to("/dev/full")
+    with pytest.raises(StoreError):
+        log.add("failed", "web", "first", 1.0)
+    path.unlink()
+    path.write_bytes(b'{"seq":1,')
+    log.add("failed", "web", "second", 2.0)
+    assert [each.text for each in journal.load(path).events] == ["second"]
 
 
 def test_cursor_is_saved_periodically(tmp_path):
