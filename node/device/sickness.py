@@ -54,6 +54,11 @@ class Verdict(Struct, frozen=True, kw_only=True):
     sick_since: float = -inf
     """On the device itself, until `YIELD_PERIOD` after its sickness: when that sickness began."""
 
+    @property
+    def can_stop_containers(self) -> bool:
+        """Return False if Podman may be unable to stop a container, or to tell that it has."""
+        return self.cause in {"", Cause.TUNNELS}
+
     def gives_up(self, *, is_working: bool, has_only_copy: bool = False) -> bool:
         """Return whether the device counts as dead for a replica: it has resigned.
 

@@ -95,7 +95,8 @@ class DowntimeExchange:
         if not inputs.is_leaving or handover.find_takers(inputs, ownership, me, candidates):
             return False
         running = (slot for slot, local in inputs.local.items() if local.is_running)
-        return all(ownership.owner_device_id(slot) == me for slot in running)
+        can_stop = inputs.own_verdict.can_stop_containers
+        return not can_stop or all(ownership.owner_device_id(slot) == me for slot in running)
 
     def unhealthy_replicas(self) -> tuple[str, ...]:
         """Return this device's services that are not healthy."""

@@ -571,7 +571,9 @@ class FailoverLoop:
         if not self.is_leaving:
             return False
         slots = self.failover.ownership.owners.keys() - self.load_downtime().inputs.held
-        return not any(e in self.outcome.owned or self._local_replica(e).is_running for e in slots)
+        can_stop = self.agent.sickness.verdict.can_stop_containers
+        running = {each for each in slots if can_stop and self._local_replica(each).is_running}
+        return not running and slots.isdisjoint(self.outcome.owned)
 
     def _notify_of_owner_change(self) -> None:
         """Keep the status file current. `edge-node leave` polls it until no container is busy."""

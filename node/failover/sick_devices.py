@@ -10,7 +10,6 @@ from msgspec.structs import replace
 from edge.errors import StoreError
 from edge.names import Slot
 from edge.placement import NodeView
-from edge.sickness import Cause
 from netmesh.view import MeshView
 from node.containers import container_spec
 from node.containers.processes import Conmon
@@ -108,7 +107,7 @@ class ContainerFence(Struct, kw_only=True):
 
         A fence outlasts the kill, because Podman's restart policy may revive the container.
         """
-        is_needed = given_up and verdict.cause not in {"", Cause.TUNNELS}
+        is_needed = given_up and not verdict.can_stop_containers
         if not (is_needed or self._names) and self._deadlines == {}:
             return
         names = {}

@@ -10,6 +10,7 @@ import pytest
 from edge import envelope
 from edge.errors import RuntimeFailure, StoreError
 from edge.names import Slot
+from edge.sickness import Cause
 from netmesh.view import MeshView, Peer, SiteMemberList
 from node.desired.decide import FailoverDecision
 from node.desired.observed import ObservedState
@@ -384,6 +385,18 @@ def test_handover_is_complete_only_after_the_local_replica_stopped(start: Start)
     site.agent.observed = ObservedState(busy=frozenset({SLOT}))
     assert not site.has_handed_over_all_replicas
     site.agent.observed = ObservedState()
+    assert site.has_handed_over_all_replicas
+
+
+def test_a_sick_device_leaves_without_waiting_for_podman(start: Start) -> None:
+    site = start()
+    site.leave()
+    site.step()
+    site.failover.ownership.owners[SLOT] = ReplicaOwner(device=N2.id, term=2)
+    site.agent.observed = ObservedState(busy=frozenset({SLOT}))
+    site.agent.sickness.note(Cause.READ_ONLY_DISK, 0.0)
+    for now in range(40):
+        site.agent.sickness.evaluate(site.mesh.view, 0.0, float(now))
     assert site.has_handed_over_all_replicas
 
 
