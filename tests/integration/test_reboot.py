@@ -172,7 +172,7 @@ def test_a_device_with_a_read_only_disk_reboots_once_and_keeps_its_data(site):
     (home,) = site.holders("db")
     exchange = site.exchange(home)
     exchange.write_record(Record(system="package"))
-    wait(lambda: all(each["healthy"] for each in lab.rows_or_none("ps")), "all are healthy")
+    wait(lambda: all(each["healthy"] for each in lab.rows("ps")), "all are healthy")
     lab.lab("break", home, "read-only-disk")
 
     def is_sick() -> bool:
