@@ -714,9 +714,15 @@ EXHAUSTIVE_PARTS = {
         stock(None, "replication"),
         (*REPLICATION, "node/systemd"),
     ),
+    "stock-12-sick": Part(
+        20,
+        "a failed disk, a hung Podman and exhausted memory on Debian 12",
+        stock(12, "sick_device"),
+        ("node/systemd", "node/disk", "node/reboot", "node/remote", "node/upgrade"),
+    ),
     "stock-13-sick": Part(
         20,
-        "a failed disk, a hung Podman and exhausted memory on Debian 13",
+        "the same on Debian 13",
         stock(13, "sick_device"),
         ("node/systemd", "node/disk", "node/reboot", "node/remote", "node/upgrade"),
     ),
