@@ -124,7 +124,7 @@ class Agent:
             self.intake.refusals["journal: disk full"] += 1
 
     def apply_verdict(self) -> None:
-        """Show whether this device is sick in its problems and facts, which the hub gets."""
+        """Update the problems and facts that report this device's sickness to the hub."""
         self.sickness.report(self.device.name)
         self.facts = replace(self.facts, trouble=self.sickness.verdict.trouble)
 

@@ -72,7 +72,10 @@ class ModuleCopies:
         return spec_from_file_location(name, copy.source, loader=loader)
 
     def _copy(self, source: Path) -> ModuleCopy:
-        """Prefer the bytecode, because a small board takes seconds to compile the modules."""
+        """Copy a module into memory.
+
+        Its bytecode is preferred, because a small board takes seconds to compile the modules.
+        """
         bytecode = Path(cache_from_source(str(source)))
         is_bytecode = bytecode.exists() and bytecode.stat().st_mtime >= source.stat().st_mtime
         content = zlib.compress((bytecode if is_bytecode else source).read_bytes())
