@@ -367,7 +367,7 @@ def _with_volumes(
 
 def _known_sick_for(verdict: Verdict, peer: Peer) -> float:
     """Return the seconds for which a neighbour had certainly failed when it became sick."""
-    if verdict.cause in {"", Cause.TUNNELS}:  # without tunnels, it still takes writes and syncs
+    if not verdict.cause:
         return 0.0
     # A read-only disk counts from its last good probe, after which it may have taken more writes.
     doubt = PROBE_INTERVAL if verdict.cause == Cause.READ_ONLY_DISK else 0.0
