@@ -12,8 +12,8 @@ from msgspec.structs import replace
 from edge.api.nodes import LostVolume
 from edge.documents import Report
 from edge.model import VolumeStatus
-from edge.names import Slot, deployment_of, parts_of
-from edge.placement import data_moves, replicated, volumes
+from edge.names import Slot, deployment_of, parts_of, workload_of
+from edge.placement import data_moves, filters, replicated, volumes
 from edge.trust import Ledger
 from edge.util import decoding
 from hub.fleet.backup_records import BackupsByDevice, volume_key
@@ -81,6 +81,22 @@ def losses_by_device(
     return losses
 
 
+def selected_node(slot: Slot, ledger: Ledger, reports: Mapping[str, ReceivedReport]) -> str:
+    """Return the device name in a per-device replica's ID, or "" if it no longer gets the replica.
+
+    The name may have passed to a replacement. A stopped workload still selects its devices.
+    """
+    name, _, node = parts_of(slot)
+    device = ledger.names.get(node, "")
+    settings = ledger.word_on(device)
+    deployment = ledger.deployments.get(deployment_of(slot))
+    workload = deployment.workloads_by_name.get(name) if deployment else None
+    if settings is None or workload is None:
+        return ""
+    labels = {**settings.labels, **(reports[device].labels if device in reports else {})}
+    return "" if filters.eligible(workload, site=ledger.site_of(device), labels=labels) else node
+
+
 def losses_of_newcomers(
     log: LossLog,
     ledger: Ledger,
@@ -106,9 +122,16 @@ def losses_of_newcomers(
     for loss in (each for each in per_device if each.node in last_seen):
         site, seen_at = last_seen[loss.node]
         for device in (each for each in sites.get(site, ()) if join_time(each) > seen_at):
-            stored = reports[device].report.volumes or ()
-            if any((e.deployment, e.volume) == (loss.deployment, loss.volume) for e in stored):
+            if any(_takes_place_of(e, loss) for e in reports[device].report.volumes or ()):
                 yield device, loss
+
+
+def _takes_place_of(volume: VolumeStatus, loss: LostVolume) -> bool:
+    if volume.deployment != loss.deployment:
+        return False
+    if loss.from_image and volume.from_image:  # its generated name differs on each device
+        return workload_of(volume.slot) == workload_of(loss.slot)
+    return volume.volume == loss.volume
 
 
 def _current_slots(loss: LostVolume, ledger: Ledger) -> list[str]:

@@ -289,6 +289,8 @@ class HubState(Struct, kw_only=True):
         return (*self.losses_by_device().get(device, ()), *awaited.get(device, ()))
 
     def _last_node(self, slot: Slot) -> str:
+        if "@" in slot:  # a per-device replica has no entry in `slot_owners`
+            return lost_volumes.selected_node(slot, self.ledger, self.reports)
         return self.slot_owners[slot].node if slot in self.slot_owners else ""
 
     def plan_upgrade(self, statuses: Mapping[NodeName, DeviceStatus], now: float) -> UpgradePlan:

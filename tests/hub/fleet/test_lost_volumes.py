@@ -2,6 +2,8 @@
 
 import pytest
 
+from edge.ctl.deploy.revisions import overrides
+from edge.model import VolumeStatus
 from edge.model.backup_status import BackupRecord
 from hub.fleet import lost_volumes
 from hub.fleet.backup_records import VolumeBackup, volume_key
@@ -12,6 +14,8 @@ from tests.support.builders import NOW
 from tests.support.health import detected
 from tests.support.stateful import Fleet, database
 
+TILL = {"role": "till"}
+
 
 def revoke(fleet, *nodes):
     ids = tuple(fleet.devices[each].id for each in nodes)
@@ -20,6 +24,13 @@ def revoke(fleet, *nodes):
 
 def alerts(fleet):
     return [each.subject for each in detected(fleet.state, now=NOW) if each.kind == "data-lost"]
+
+
+def issue_certificate(hub, node):
+    """Record that a device joined just after the others' last reports."""
+    key = hub.state.ledger.members[hub.devices[node].id].member.keys.tls
+    times = {"issued_at": NOW + 1, "not_after": 2 * NOW}
+    hub.state.issued[node] = [IssuedCertificate(serial=1, subject=node, key=key, pem=b"", **times)]
 
 
 @pytest.fixture
@@ -106,10 +117,7 @@ def test_only_a_newcomer_with_another_name_lacks_the_data_of_a_per_device_replic
     hub.replace("n2")
     hub.join("n4")
     for node in ("n2", "n4"):
-        key = hub.state.ledger.members[hub.devices[node].id].member.keys.tls
-        times = {"issued_at": NOW + 1, "not_after": 2 * NOW}
-        certificate = IssuedCertificate(serial=1, subject=node, key=key, pem=b"", **times)
-        hub.state.issued[node] = [certificate]
+        issue_certificate(hub, node)
         hub.runs(node, f"notes/db@{node}", NOW + 2)
     assert alerts(hub) == ["notes/data@n4"]
     hub.state.losses = hub.state.losses.without(hub.state.missing_volumes("n4"))
@@ -123,3 +131,55 @@ def test_a_lost_volume_that_has_a_backup_table_again_points_to_its_backups():
     hub.deploy(backup_hub.backed_up())
     (alert,) = detected(hub.state, "data-lost")
     assert "--from" in alert.text
+
+
+def per_device_hub(every="*", *, stored=None):
+    """Return a hub whose device n1 has the only instance of a per-device replica's volume."""
+    hub = backup_hub.BackupHub(every=every, backup=None)
+    hub.node("n1", labels=TILL)
+    volume = stored or VolumeStatus("notes", "data", "notes/db@n1")
+    hub.report("n1", replicas=(builders.status("notes/db@n1", 1),), volumes=(volume,))
+    return hub
+
+
+def replace_till(hub):
+    hub.revoke("n1")
+    hub.join("n1", replaces="n1", labels=TILL)
+
+
+@pytest.mark.parametrize("every", ["*", "role=till"])
+@pytest.mark.parametrize("is_stopped", [False, True])
+def test_a_namesake_lacks_the_data_of_a_per_device_replica(every, is_stopped):
+    hub = per_device_hub(every)
+    if is_stopped:
+        hub.deploy(overrides.stop_workload(database(every=every)))
+    replace_till(hub)
+    assert alerts(hub) == ["notes/data@n1"]
+    hub.state.losses = hub.state.losses.without(hub.state.missing_volumes("n1"))
+    assert alerts(hub) == []
+
+
+def test_a_namesake_lacks_the_data_only_once_the_workload_selects_it():
+    hub = per_device_hub("role=till")
+    hub.replace("n1")
+    assert alerts(hub) == []
+    hub.deploy(database(every="*"))
+    assert alerts(hub) == ["notes/data@n1"]
+
+
+@pytest.mark.parametrize("node", ["n1", "n4"])
+def test_the_loss_of_a_per_device_anonymous_volume_is_reported(node):
+    hub = per_device_hub(stored=VolumeStatus("notes", "db-n1", "notes/db@n1", from_image=True))
+    hub.revoke("n1")
+    hub.join(node, **({"replaces": node} if node == "n1" else {}))
+    issue_certificate(hub, node)
+    new = VolumeStatus("notes", f"db-{node}", f"notes/db@{node}", from_image=True)
+    hub.report(node, NOW + 2, volumes=(new,))
+    assert alerts(hub) == [f"notes/db-n1@{node}"]
+
+
+def test_a_restore_by_hand_can_end_a_per_device_replicas_wait_for_its_backup():
+    hub = backup_hub.BackupHub(every="*").runs("n1", "notes/db@n1", last=backup_hub.record())
+    hub.replace("n1")
+    assert alerts(hub) == []
+    assert [each.volume for each in hub.state.missing_volumes("n1")] == ["data"]
