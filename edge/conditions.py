@@ -45,6 +45,8 @@ LOG_FORWARDING = "log-forwarding"
 """``failed``: a collector does not get all logs, because of ``problem``."""
 COMPATIBLE_COPY = "compatible-copy"
 """``running``: a downgraded device runs the revision's copy for Tutti 0.2.0. Set by the hub."""
+ROLLED_BACK = "rolled-back"
+"""The device has rolled back the assigned revision, which is the code. Set by the hub."""
 RECOVERY = "recovery"
 """No online device has the replica's current data.
 

@@ -407,12 +407,21 @@ def _replicas_on(
         if slot in reported and _runs_compatible_copy(view, device, status):
             runs_copy = conditions.create(conditions.COMPATIBLE_COPY, "running")
             row = row.with_note(compatible.RUNS_COPY_REASON, runs_copy)
+        if _is_rolled_back(device, row):
+            row = row.with_note("", conditions.create(conditions.ROLLED_BACK, str(row.wanted)))
         if alarm and slot not in reported:
             row = structs.replace(row, reason=alarm, conditions=())
         if not _sick_reason(device, link):
             yield _with_device_state(view, row, device, candidates, is_reported=slot in reported)
         elif row.wanted or _may_have_process(status):
             yield _with_sickness(row, device, status)  # the device may never forget the others
+
+
+def _is_rolled_back(device: DeviceStatus, row: ReplicaRow) -> bool:
+    """Return whether a replica runs an earlier revision because its assigned one has failed."""
+    if device.report is None or not 0 < row.revision < row.wanted:
+        return False
+    return any((e.slot, e.version) == (row.slot, row.wanted) for e in device.report.failures)
 
 
 def _with_device_state(

@@ -6,7 +6,7 @@ from edge.ctl.output.exits import ExitCode
 from edge.sim import network
 from edge.sim.results import runner
 from edge.sim.simulation import Simulation
-from tests.sim.sites import BY_SITE, app, builds, three_sites
+from tests.sim.sites import BY_SITE, app, builds, deploy_app, output_of, three_sites
 from tests.sim.test_commands import deploy, run, world
 
 __all__ = ["world"]
@@ -73,3 +73,17 @@ def test_replica_that_returned_keeps_the_failover_mode_of_its_revision(world, ol
     running = [e.node for e in runs if e.is_running and e.slot.endswith("~c") and e.version == 1]
     assert not runner.check_safety(world)
     assert (owner in running) == (old != "strict")
+
+
+@pytest.mark.long
+@three_sites
+def test_start_fails_if_the_site_rolls_back_from_the_target_of_a_failed_deploy(world) -> None:
+    assert deploy_with_fault_at_c(world, 1, "") == ExitCode.OK
+    assert run(world, "stop shop --site c --yes --timeout 60s") == ExitCode.OK
+    assert deploy_with_fault_at_c(world, 2, "crash") == ExitCode.OK
+    assert deploy_app(world, 3, fault="crash") == ExitCode.ROLLOUT_FAILED
+    start = "start shop --site c --yes --timeout 60s"
+    assert run(world, start) == ExitCode.ROLLOUT_FAILED
+    assert builds(world.run_for(30)) == {"a": "2", "b": "2", "c": "1"}
+    assert "warning:" in output_of(world, start)
+    assert run(world, start) == ExitCode.OK

@@ -179,6 +179,39 @@ def test_start_does_not_succeed_if_the_deployment_is_deleted_meanwhile(world) ->
 
 @long
 @three_sites
+@pytest.mark.parametrize(("first", "second"), [("stop", "start"), ("start", "stop")])
+@pytest.mark.parametrize(("other", "code"), [("web", "OVERTAKEN"), ("db", "OK")])
+def test_wait_ends_only_if_a_later_command_reverses_it(world, first, second, other, code) -> None:
+    assert deploy(world, {"db": app(1), "web": app(1)}) == ExitCode.OK
+    assert stop(world, "b", "shop/db" if first == "stop" else "shop/web") == ExitCode.OK
+    now = world.kernel.now
+    pairs = network.links_of_host(owner_at(world, "b"), [network.BROKER])
+    world.injector.schedule_fault(SimFault(at=now, until=now + 6, kind="cut", pairs=pairs))
+    run_later(world, f"{second} shop/{other} --site b --yes --timeout 60s", 2.0)
+    assert run(world.run_for(0.1), f"{first} shop/web --site b --yes") == ExitCode[code]
+
+
+@long
+@three_sites
+@pytest.mark.parametrize("rollout", [BY_SITE, QUICK | {"waves": ["1", "100%"]}])
+@pytest.mark.parametrize("stopped_for", [10, 120])
+@pytest.mark.parametrize("delay", [0.05, 2.0])
+def test_rollout_continues_when_its_stopped_canary_starts(world, rollout, stopped_for, delay):
+    rollout = rollout | {"healthy_for": "10s"}
+    assert deploy_app(world, 1, rollout=rollout) == ExitCode.OK
+    table = {"name": "shop", "workload": {"web": app(2)}, "rollout": rollout}
+    Path("shop.toml").write_text(toml.format_manifest(table))
+    run_later(world, "deploy shop.toml --yes --timeout 1s", 0.0)
+    (canary,) = newest(world.run_for(delay)).rollout.waves[0].nodes
+    site = world.nodes[canary].spec.site
+    assert stop(world, site) == ExitCode.OK
+    assert set(builds(world.run_for(stopped_for)).values()) == {"1"}
+    assert start(world, site) == ExitCode.OK
+    assert builds(world.run_for(90)) == {"a": "2", "b": "2", "c": "2"}
+
+
+@long
+@three_sites
 def test_offline_bundle_has_the_stop_of_its_own_site(world) -> None:
     assert deploy_app(world, 1) == ExitCode.OK
     for site in "bc":

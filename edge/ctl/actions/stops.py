@@ -5,6 +5,7 @@ from collections.abc import Iterator
 
 from msgspec import Struct
 
+from edge import conditions
 from edge.api.deployments import Status
 from edge.api.nodes import NodeRow
 from edge.ctl.deploy.planning import site_stops
@@ -12,7 +13,8 @@ from edge.ctl.deploy.revisions import held_sites, overrides, stopped_sites
 from edge.ctl.fleet import sites
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.remote import targets
-from edge.ctl.waiting import loop, watch
+from edge.ctl.waiting import loop
+from edge.ctl.waiting.deploy import DeploymentRows
 from edge.ctl.waiting.moves import FleetRows
 from edge.ctl.waiting.site_stops import SiteStarted, SiteStopped, StartReceived
 from edge.documents import Deployment, SiteStop, schemas
@@ -34,7 +36,7 @@ class PreparedStop(Struct, frozen=True, kw_only=True):
     is_new: bool
     """False if the same request is in force, so that the command only waits."""
     workloads: frozenset[str]
-    """The workloads whose replicas a start waits for."""
+    """The workloads whose replicas the command waits for."""
     warnings: tuple[str, ...] = ()
 
 
@@ -116,32 +118,53 @@ def submit(
     fleet: Fleet, prepared: PreparedStop, timeout: float | None, *, allow_unplaced: bool
 ) -> Status:
     """Sign the stop or start, and wait until the site has obeyed it; raise on any other outcome."""
-    if prepared.is_new:
-        fleet.submit(prepared.document)
     site = prepared.document.site
     deployment = prepared.deployment
+    before = None if prepared.is_stop else fleet.hub.status(deployment.name)[0]
+    if prepared.is_new:
+        fleet.submit(prepared.document)
     if prepared.is_stop:
-        step = SiteStopped(deployment=deployment, site=site, stop=prepared.document)
-        status = watch.wait_for_revision(fleet, [step], timeout)
+        step = SiteStopped(
+            deployment=deployment, site=site, stop=prepared.document, workloads=prepared.workloads
+        )
+        status = _wait_for_site(fleet, prepared, step, timeout)
         _warn_of_offline_standbys(fleet, prepared.document)
         return status
-    before, _ = fleet.hub.status(deployment.name)
-    if start := prepared.document if prepared.is_new else _earlier_start(fleet, prepared):
+    if start := prepared.document if prepared.is_new else _stored_document(fleet, prepared):
         timeout = _wait_for_receipt(fleet, start, prepared.workloads, timeout)
+    replicas = before.replicas if before else ()
     started = SiteStarted(
         deployment=deployment,
         site=site,
+        stop=prepared.document,
         workloads=prepared.workloads,
         allow_unplaced=allow_unplaced,
         known_failures={each.slot for each in before.failures} if before else (),
+        known_rollbacks={e.slot for e in replicas if conditions.find(e, conditions.ROLLED_BACK)},
     )
-    return watch.wait_for_revision(fleet, [started], timeout)
+    return _wait_for_site(fleet, prepared, started, timeout)
 
 
-def _earlier_start(fleet: Fleet, repeated: PreparedStop) -> SiteStop | None:
-    """Return the start that a command repeats; None if the site was never stopped."""
+def _wait_for_site(
+    fleet: Fleet, prepared: PreparedStop, step: SiteStopped | SiteStarted, timeout: float | None
+) -> Status:
+    """Wait for a step, and follow the later stops and starts of its site meanwhile."""
+
+    def fetch(etag: str, wait: float) -> tuple[DeploymentRows | None, str]:
+        status, etag = fleet.hub.status(prepared.deployment.name, etag, wait)
+        fleet.snapshot.fetch(prepared.document.stream)
+        stored = _stored_document(fleet, prepared)
+        if stored and stored.version >= prepared.document.version:
+            step.stop = stored
+        return (DeploymentRows(status) if status else None), etag
+
+    return loop.wait(step, loop.Poller(fetch, notify=fleet.ui.print_message), timeout).status
+
+
+def _stored_document(fleet: Fleet, prepared: PreparedStop) -> SiteStop | None:
+    """Return the site's last known stop or start; None if the site was never stopped."""
     stored = fleet.ledger.newest(SiteStop).values()
-    return next((each for each in stored if each.stream == repeated.document.stream), None)
+    return next((each for each in stored if each.stream == prepared.document.stream), None)
 
 
 def _wait_for_receipt(

@@ -2,6 +2,8 @@
 
 from collections.abc import Collection
 
+from msgspec.structs import replace
+
 from edge import conditions
 from edge.api.deployments import Status
 from edge.api.nodes import ReplicaRow
@@ -19,6 +21,13 @@ RUNNING_STATES = frozenset({"starting", "running", "stopping"})
 
 class _SiteStep(RevisionStep, kw_only=True):
     site: str
+    workloads: Collection[str]
+    """The workloads that the command stops or starts."""
+    stop: SiteStop
+    """The site's newest stop or start, which may be that of a later command."""
+
+    def _superseded(self, cause: str) -> Progress:
+        return Progress("superseded", f"cannot finish {self.subject}: {cause} meanwhile")
 
     def _end(self, replicas: list[ReplicaRow], verb: str) -> Progress:
         """Succeed, unless a device that may have one of the replicas is offline."""
@@ -39,15 +48,24 @@ def _still_waiting(pending: list[ReplicaRow]) -> Progress:
     return Progress("running", lines=list(lines))
 
 
+def _describe_rollbacks(replicas: list[ReplicaRow]) -> dict[str, str]:
+    """Describe each rolled-back replica, by its ID. The failed revision need not be the newest."""
+    return {
+        row.slot: f"{row.replica} runs revision {row.revision}, as revision {row.wanted} failed"
+        for row in replicas
+        if conditions.find(row, conditions.ROLLED_BACK)
+    }
+
+
 class SiteStopped(_SiteStep, kw_only=True):
     """The device of each replica that a stop covers has that stop, and runs none of them.
 
     That includes the replicas that only an earlier revision has, as in an unfinished rename.
     """
 
-    stop: SiteStop
-
     def progress(self, rows: DeploymentRows, _elapsed: float, /) -> Progress:
+        if started := sorted(each for each in self.workloads if not self.stop.includes(each)):
+            return self._superseded(f"{join_truncated(started)} was started")
         local = sites.replicas_at(rows.status.replicas, self.site)
         replicas = [each for each in local if each.node and self.stop.stops(each.slot)]
         online = filter(_is_reported, replicas)
@@ -94,21 +112,26 @@ class StartReceived(Operation[FleetRows], kw_only=True):
 class SiteStarted(_SiteStep, kw_only=True):
     """Each of these workloads' replicas at a site is healthy again."""
 
-    workloads: Collection[str]
     allow_unplaced: bool = False
     known_failures: Collection[str] = ()
     """The replicas in which the newest revision had failed before the start."""
+    known_rollbacks: Collection[str] = ()
+    """The replicas that were rolled back before the start. They only cause a warning."""
 
     def progress(self, rows: DeploymentRows, _elapsed: float, /) -> Progress:
         if rows.status.deleted:
-            cause = f"{self.deployment.name} was deleted meanwhile"
-            return Progress("superseded", f"cannot finish {self.subject}: {cause}")
+            return self._superseded(f"{self.deployment.name} was deleted")
+        if stopped := sorted(filter(self.stop.includes, self.workloads)):
+            return self._superseded(f"{join_truncated(stopped)} was stopped")
         local = sites.replicas_at(rows.status.replicas, self.site)
         replicas = [each for each in local if each.workload in self.workloads]
         see = f"see `edgectl ps {self.deployment.name} --site {self.site}`"
         if failures := self._new_failures(rows.status, replicas):
             problem = f"revision {rows.status.version} failed at site {self.site}"
             return Progress("failed", f"{problem}, which may roll back: {failures}; {see}")
+        rollbacks = _describe_rollbacks(replicas)
+        if new := [text for slot, text in rollbacks.items() if slot not in self.known_rollbacks]:
+            return Progress("failed", f"site {self.site} rolled back: {join_truncated(new)}; {see}")
         online = [each for each in replicas if each.node and each.state != "unknown"]
         started = [each for each in online if not conditions.is_stopped(each)]
         if failed := [
@@ -122,7 +145,8 @@ class SiteStarted(_SiteStep, kw_only=True):
             return _still_waiting(pending)
         if (missing := [e.replica for e in replicas if not e.node]) and not self.allow_unplaced:
             return Progress("failed", f"cannot schedule {join_truncated(missing)}; {see}")
-        return self._end(replicas, "started")
+        warnings = [f"warning: {each}" for each in rollbacks.values()]
+        return replace(self._end(replicas, "started"), notices=warnings)
 
     def _new_failures(self, status: Status, replicas: list[ReplicaRow]) -> str:
         """Describe the failures since the start. Such a replica may be healthy after a rollback."""
