@@ -123,6 +123,9 @@ class SiteStarted(_SiteStep, kw_only=True):
             return self._superseded(f"{self.deployment.name} was deleted")
         if stopped := sorted(filter(self.stop.includes, self.workloads)):
             return self._superseded(f"{join_truncated(stopped)} was stopped")
+        return self._check_replicas(rows)
+
+    def _check_replicas(self, rows: DeploymentRows) -> Progress:
         local = sites.replicas_at(rows.status.replicas, self.site)
         replicas = [each for each in local if each.workload in self.workloads]
         see = f"see `edgectl ps {self.deployment.name} --site {self.site}`"
