@@ -10,7 +10,7 @@ import io
 import pkgutil
 import re
 import typing
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import redirect_stdout, suppress
 from dataclasses import fields, is_dataclass
 from pathlib import Path
@@ -229,6 +229,16 @@ def _python(path: str, value: Any) -> Iterator[str]:
         needed = [each.name for each in parameters if each.default is each.empty]
         yield f"{path} needs {', '.join(needed) or 'nothing'}"
         yield from (f"{path} takes {each.name}" for each in parameters)
+    has_constructor = inspect.isclass(value) and _is_ours(value.__init__)
+    if inspect.isfunction(value) or is_record or has_constructor:
+        yield from positions(path, value)
+
+
+def positions(path: str, function: Callable[..., object]) -> Iterator[str]:
+    """Yield a line for each positional parameter, so that new ones can only go at the end."""
+    for number, each in enumerate(inspect.signature(function).parameters.values(), 1):
+        if each.kind in {each.POSITIONAL_ONLY, each.POSITIONAL_OR_KEYWORD}:
+            yield f"{path} has {each.name} at position {number}"
 
 
 def reachable_types(roots: Iterable[Any]) -> set[Any]:
