@@ -93,6 +93,9 @@ class AlertRow(Struct, frozen=True, kw_only=True):
         Timestamp, doc("when the hub raised an alert whose problem was already over; otherwise 0")
     ] = 0.0
     is_advisory: Annotated[bool, doc("never critical, and does not fail `edgectl status`")] = False
+    duplicate_of: Annotated[
+        str, doc("the kind of another alert that reports the same problem; otherwise empty")
+    ] = ""
 
     @property
     def is_critical(self) -> bool:
@@ -110,7 +113,9 @@ class Alerts(Struct, frozen=True, kw_only=True):
     alerts: tuple[AlertRow, ...] = ()
     ended: Annotated[tuple[AlertRow, ...], doc("recently resolved alerts, newest first")] = ()
     # Up to release 0.4.0, `edgectl status` fails on any unknown entry of `alerts`.
-    advisories: Annotated[tuple[AlertRow, ...], doc("the active alerts with `is_advisory`")] = ()
+    advisories: Annotated[
+        tuple[AlertRow, ...], doc("the active alerts with `is_advisory`, except `replication-lag`")
+    ] = ()
 
     @property
     def active(self) -> tuple[AlertRow, ...]:

@@ -105,16 +105,16 @@ def find_problems(rows: FleetRows) -> tuple[Problem, ...]:
 
 def other_alerts(alerts: Iterable[AlertRow], shown: Iterable[Problem]) -> list[AlertRow]:
     """Return the alerts that add something to the problems that a view already shows."""
-    covered: set[tuple[str | None, str]] = set()
+    covered: set[tuple[str, str]] = set()
     for problem in shown:
-        covered.add((problem.kind.alert, problem.subject.name))
+        covered.update((kind, problem.subject.name) for kind in problem.kind.alerts)
         if problem.kind in replicas.FAILURE_KINDS:  # its restarts are a symptom
             covered.add(
                 ("flapping", replicas.restart_key(problem.subject.slot, problem.subject.node))
             )
-    return [alert for alert in alerts if not _is_covered(alert, covered)]
+    return [alert for alert in alerts if not (alert.duplicate_of or _is_covered(alert, covered))]
 
 
-def _is_covered(alert: AlertRow, covered: set[tuple[str | None, str]]) -> bool:
+def _is_covered(alert: AlertRow, covered: set[tuple[str, str]]) -> bool:
     matches = [(alert.kind, name) in covered for name in alert.subjects]
     return any(matches) and (all(matches) or alert.kind in _RECOMPUTED_ALERTS)

@@ -24,6 +24,7 @@ Severity = Literal["error", "warning", "notice", "uncertain"]
 class _Names(Struct, frozen=True, eq=False):  # equal values would be aliases in an enum
     check: str
     alert: AlertKind | None = None
+    former_alert: AlertKind | None = None
 
 
 class Kind(Enum):
@@ -92,7 +93,7 @@ class Kind(Enum):
 
     ROLLOUT_BLOCKED = _Names("rollouts", "rollout-stuck")
     ROLLOUT_STALLED = _Names("rollouts", "rollout-stuck")
-    ROLLOUT_FAILED = _Names("rollouts", "rollout-failed")
+    ROLLOUT_FAILED = _Names("rollouts", "rollout-failed", former_alert="rollout-stuck")
     ROLLBACK_INCOMPLETE = _Names("rollouts", "rollout-stuck")
     AWAITING_PROMOTION = _Names("rollouts", "rollout-stuck")
     ROLLOUT_INCOMPLETE = _Names("rollouts", "rollout-failed")
@@ -152,6 +153,8 @@ class Kind(Enum):
     VOLUME_DETACHED = _Names("volumes")
     REPLICATION_LAG = _Names("replication", "replication-lag")
     NO_COPY = _Names("replication", "replication-lag")
+    NO_STANDBY = _Names("replication", "replication-lag")
+    """The data has never had a standby. Its only copy is on the same disk."""
     REPLICATION_BLOCKED = _Names("replication", "replication-lag")
     """All online neighbours have too many diverged volumes, so waiting does not help."""
     FIRST_SYNC = _Names("replication", "replication-lag")
@@ -174,6 +177,11 @@ class Kind(Enum):
     def alert(self) -> AlertKind | None:
         """Return the kind of alert that the problem raises if it lasts."""
         return self.value.alert
+
+    @property
+    def alerts(self) -> tuple[AlertKind, ...]:
+        """Return `alert`, and the kind that an earlier release raised for the same problem."""
+        return tuple(each for each in (self.value.alert, self.value.former_alert) if each)
 
     @property
     def title(self) -> str:

@@ -208,13 +208,16 @@ def check_replication(rows: FleetRows) -> Iterator[Problem]:
         site = unit.device.site
         if not unit.copies and len(rows.devices_by_site.get(site, ())) == 1:
             summary = f"{unit.slot} has no copy: {unit.device.name} is the only device at its site"
-            advice = f"add a device at site {site}, or set `copies = 0` in `replicate`"
+            advice = (
+                f"add a device at site {site}, add `backup`, or set `copies = 0` in `replicate`"
+            )
         yield Problem(
             kind,
             deployment_subject(unit.slot, site),
-            "notice" if kind is Kind.FIRST_SYNC else "error",
+            "notice" if kind in {Kind.FIRST_SYNC, Kind.NO_STANDBY} else "error",
             summary,
             advice,
+            code="first-sync" if unit.is_syncing_first_copy else "",
             can_start_alert=unit.device.is_reporting,
         )
 
@@ -237,6 +240,8 @@ def _failed_local_copies(rows: FleetRows) -> Iterator[Problem]:
 
 def _classify_lag(rows: FleetRows, unit: ReplicatedUnit) -> Kind | None:
     """Return None within ``max_lag``, unless there is no copy and no neighbour accepts one."""
+    if unit.has_local_copy:
+        return Kind.NO_STANDBY
     if not unit.is_behind and any(copy.age is not None for copy in unit.copies):
         return None
     name = deployment_of(unit.slot)

@@ -45,6 +45,8 @@ class ReplicatedUnit(Struct, frozen=True, kw_only=True):
     copies: tuple[CopyStatus, ...] = ()
     is_behind: bool = True
     problem: str = ""
+    has_local_copy: bool = False
+    """Whether it has never had a standby, and keeps its restore points on its own disk."""
 
     @property
     def is_syncing_first_copy(self) -> bool:
@@ -96,11 +98,12 @@ def find_replicated_units(
     ``places`` maps each replica to its assigned device. After a failover, it shows that the failed
     device's last report is out of date. ``previous`` has the old revision of each unfinished
     rollout, which counts for the replicas that are still assigned. A sick standby does not count.
+    A unit that has never had a standby is left out if it has a backup.
     """
     sick = {each.name for each in devices if each.is_sick}
     for device in devices:
         for status in (each for each in device.data if each.role == "primary"):
-            if status.has_local_copy:
+            if status.has_local_copy and _has_backup(deployments, status.slots[0]):
                 continue
             owners = [e for e in status.slots if _sets_replicate(deployments, e)]
             owners += [e for e in status.slots if e in places and _sets_replicate(previous, e)]
@@ -110,8 +113,9 @@ def find_replicated_units(
                     slot=_slot_before_stop(deployments, slot, device.site),
                     device=device,
                     copies=_current_copies(status, device),
-                    is_behind=status.is_behind or not status.copies,
+                    is_behind=status.is_behind or status.has_local_copy or not status.copies,
                     problem=status.problem,
+                    has_local_copy=status.has_local_copy,
                 )
                 yield _without_sick_copies(unit, sick, deployments)
 
@@ -196,6 +200,11 @@ def recovery_advice(
     mounted = volumes.named_volumes(workload) if workload else frozenset()
     recovery = replicated.find_recovery(moved, slot, mounted)
     return recovery if recovery and recovery.command and any(e.is_original for e in moved) else None
+
+
+def _has_backup(deployments: Mapping[str, Deployment], slot: str) -> bool:
+    deployment = deployments.get(deployment_of(slot))
+    return deployment is not None and replicated.has_backup(deployment, slot)
 
 
 def _sets_replicate(deployments: Mapping[str, Deployment], slot: str) -> bool:

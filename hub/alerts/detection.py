@@ -48,6 +48,7 @@ DELAYS: Mapping[Kind, float] = {
     Kind.BACKUP_FAILED: HOUR,  # a retry may succeed
     Kind.VOLUME_STALE: MINUTE,
     Kind.NO_COPY: 2 * MINUTE,
+    Kind.NO_STANDBY: 2 * MINUTE,
     Kind.FIRST_SYNC: 10 * MINUTE,  # it transfers the whole volume
 }
 """Seconds until a problem raises its alert. The kinds that are not listed raise it at once."""
@@ -56,6 +57,7 @@ ADVISORY_KINDS = NOTIFY_ONCE_KINDS | {
     Kind.REDUNDANCY_LOST,
     Kind.DEVICE_FLAPPED,
     Kind.JOIN_TOKEN_EXPIRED,
+    Kind.NO_STANDBY,
 }
 OUTAGE_KINDS = frozenset(
     {Kind.WORKLOAD_DOWN, Kind.WORKLOAD_STARTING, Kind.DEVICE_DEAD, Kind.DEVICE_OFFLINE}
@@ -67,9 +69,9 @@ def detect(problems: Iterable[Problem], rows: FleetRows) -> list[DetectedProblem
     groups: dict[tuple[AlertKind, str], list[Problem]] = defaultdict(list)
     down: set[str] = set()
     for problem in problems:
-        if alert := problem.kind.alert:
+        for alert in problem.kind.alerts:
             groups[alert, problem.subject.name].append(problem)
-        if alert == "workload-down":
+        if problem.kind.alert == "workload-down":
             down.update(row.slot for row in problem.replicas)
     silenced = rows.ledger.quiet(rows.now).keys()
     detected = []
@@ -92,6 +94,8 @@ def detect(problems: Iterable[Problem], rows: FleetRows) -> list[DetectedProblem
             is_site_offline=first.code == "site-offline",
             is_advisory=all(each.kind in ADVISORY_KINDS for each in group),
         )
+        if first.kind.alert and all(each.kind.alert != kind for each in group):
+            entry = structs.replace(entry, duplicate_of=first.kind.alert)
         if all(each.kind in NOTIFY_ONCE_KINDS for each in group):
             entry = structs.replace(
                 entry,
@@ -119,6 +123,8 @@ def _delay(problem: Problem, rows: FleetRows) -> float:
     delay = DELAYS.get(problem.kind, 0.0)
     if problem.kind is Kind.VOLUME_LEFT_BEHIND and problem.code == "replicated":
         return MINUTE  # a device that returns after a failover first has to set its data aside
+    if problem.kind is Kind.NO_STANDBY and problem.code == "first-sync":
+        delay = DELAYS[Kind.FIRST_SYNC]
     if problem.kind is Kind.WORKLOAD_STARTING:
         return delay + max(deployments.total_start_period(rows, row) for row in problem.replicas)
     if problem.kind is Kind.UPGRADE_WAITING:

@@ -10,6 +10,7 @@
 - An excursion that resumes gets an update only if the latest notification described it as over.
 - An occurrence notifies exactly once, even if it was over before the hub learned of it.
 - An advisory problem shares no alert with a critical one, so an alert's severity never changes.
+- A duplicate, which repeats a problem under its former kind, shares no alert with other problems.
 - An outage starts no alert within its grace period, in which the site should recover by itself.
 
 Each step takes the problems at ``now``, reads no clock and returns the next state. Only the alert
@@ -196,14 +197,20 @@ def _without_repeats(
 def _superseded_keys(
     alerts: AlertList, current: Mapping[ProblemKey, DetectedProblem]
 ) -> Iterator[ProblemKey]:
-    """Yield the subjects that need a new alert, for another severity or a new occurrence."""
-    for alert in (each for each in alerts.open if each.kind in CRITICAL_KINDS):
+    """Yield the subjects whose problem has changed so much that it must notify again."""
+    for alert in alerts.open:
         for subject in alert.subjects:
             problem = current.get((alert.kind, subject))
-            if problem is None or problem.only_sustains:
-                continue
-            if problem.occurrence or problem.is_advisory != alert.is_advisory:
+            if problem and not problem.only_sustains and _needs_new_alert(alert, problem):
                 yield alert.kind, subject
+
+
+def _needs_new_alert(alert: Alert, problem: DetectedProblem) -> bool:
+    if alert.kind in CRITICAL_KINDS:
+        return bool(problem.occurrence) or problem.is_advisory != alert.is_advisory
+    if alert.kind == "replication-lag":  # the advisory may have been open for months
+        return alert.is_advisory and not problem.is_advisory
+    return bool(alert.duplicate_of) and not problem.duplicate_of  # email and chat skipped it
 
 
 def _remember_occurrences(
@@ -306,8 +313,8 @@ def _is_notification_due(alert: Alert, active: set[str], now: float) -> bool:
 def _start_or_extend(alerts: list[Alert], due: list[DetectedProblem], now: float) -> list[Alert]:
     """Add newly detected problems to an open alert of the same cause, or start a new alert."""
     result = list(alerts)
-    for group in dict.fromkeys((each.kind, each.is_advisory) for each in due):
-        problems = [each for each in due if (each.kind, each.is_advisory) == group]
+    for group in dict.fromkeys(map(_group_name, due)):
+        problems = [each for each in due if _group_name(each) == group]
         matches = [i for i, each in enumerate(result) if _has_same_cause(each, problems[0], now)]
         if matches:
             result[matches[-1]] = _add_problems(result[matches[-1]], problems, now)
@@ -316,22 +323,30 @@ def _start_or_extend(alerts: list[Alert], due: list[DetectedProblem], now: float
     return result
 
 
+def _group_name(entry: Alert | DetectedProblem) -> str:
+    """Return what the problems of one alert have in common. It is the start of the alert's ID."""
+    advisory = "-advisory" if entry.is_advisory else ""
+    duplicate = "-duplicate" if entry.duplicate_of else ""
+    return f"{entry.kind}{advisory}{duplicate}"
+
+
 def _start_alert(problems: list[DetectedProblem], now: float) -> Alert:
     first = problems[0]
     empty = Alert(
-        id=f"{first.kind}{'-advisory' if first.is_advisory else ''}-{now:.0f}",
+        id=f"{_group_name(first)}-{now:.0f}",
         kind=first.kind,
         text="",
         began_at=now,
         joined_at=now,
         is_advisory=first.is_advisory,
+        duplicate_of=first.duplicate_of,
     )
     alert = _add_problems(empty, problems, now)
     return _mark_notified(alert, problems, now) if first.occurrence else alert
 
 
 def _has_same_cause(alert: Alert, problem: DetectedProblem, now: float) -> bool:
-    if (alert.kind, alert.is_advisory) != (problem.kind, problem.is_advisory):
+    if _group_name(alert) != _group_name(problem):
         return False
     if alert.is_told and (problem.kind == "metric-limit" or problem.occurrence):
         return False

@@ -192,7 +192,7 @@ class AlertEvaluator(Struct, kw_only=True):
         """Emit an event for each changed alert, and queue its notifications."""
         changed = alerts_to_notify(self.published, self.state.alerts)
         updated = tuple(alerts_to_update(self.published, self.state.alerts))
-        for alert in (*changed, *updated):
+        for alert in (each for each in (*changed, *updated) if not each.duplicate_of):
             change = "ended" if alert.ended_at else "updated" if alert in updated else "began"
             text = f"{alert.kind} {change}: {alert.text}"
             parts = _event_fields(alert, self.writer.state)
@@ -206,8 +206,8 @@ class AlertEvaluator(Struct, kw_only=True):
     def _publish(self) -> None:
         alerts = self.published = self.state.alerts
         self.writer.alerts = Alerts(
-            alerts=tuple(each.row for each in alerts.open if not each.is_advisory),
-            advisories=tuple(each.row for each in alerts.open if each.is_advisory),
+            alerts=tuple(each.row for each in alerts.open if not _is_listed_as_advisory(each)),
+            advisories=tuple(each.row for each in alerts.open if _is_listed_as_advisory(each)),
             ended=tuple(each.row for each in alerts.ended),
         )
         self.writer.queue.queue_fleet_wide_messages()
@@ -298,6 +298,11 @@ def alerts_to_update(before: AlertList, after: AlertList) -> Iterator[Alert]:
                 text=f"{alert.text} ({label}: {join_truncated(new)})",
                 subjects=tuple(dict.fromkeys((*new, *alert.subjects))),
             )
+
+
+def _is_listed_as_advisory(alert: Alert) -> bool:
+    """Clients of release 0.4.0 read only ``alerts``, and expect data without a standby there."""
+    return alert.is_advisory and alert.kind != "replication-lag"
 
 
 def _sustain(alerts: AlertList, kinds: frozenset[str]) -> Iterator[DetectedProblem]:

@@ -38,6 +38,8 @@ class DetectedProblem(msgspec.Struct, frozen=True, kw_only=True):
     """Whether an outage of the whole site explains the problem."""
     is_advisory: bool = False
     """As in `AlertRow`."""
+    duplicate_of: str = ""
+    """As in `AlertRow`."""
     occurrence: str = ""
     """If set, the problem notifies at once, and never again with the same value."""
     is_over: bool = False
@@ -77,6 +79,7 @@ class Alert(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     reported_at: float = 0.0
     """Set if the problems were over before the alert was raised."""
     is_advisory: bool = False
+    duplicate_of: str = ""
 
     @property
     def row(self) -> AlertRow:
@@ -94,6 +97,7 @@ class Alert(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
             sites=self.sites[:ALERT_SUBJECTS_MAX],
             is_resolving=self.is_resolving,
             is_advisory=self.is_advisory,
+            duplicate_of=self.duplicate_of,
         )
 
 

@@ -24,6 +24,7 @@ ALERT_JSON_FIELDS = (
     "count",
     "sites",
     "is_advisory",
+    "duplicate_of",
 )
 
 
@@ -74,5 +75,6 @@ def format_alerts(rows: Iterable[AlertRow], now: float) -> str:
             row.advice,
         )
         for row in rows
+        if not row.duplicate_of
     )
     return tables.format_table(("ALERT", "AGE", "RESOLVED", "SUMMARY", "ACTION"), lines)

@@ -48,6 +48,8 @@ class Item(Struct, frozen=True, kw_only=True):
     detail: str = ""
     may_serve: bool = False
     """For a deployment that is ``down``: whether the hub only cannot confirm that it serves."""
+    duplicate_of: str = ""
+    """For an alert: as in `AlertRow`."""
 
     @property
     def displayed_state(self) -> str:
@@ -173,11 +175,12 @@ def format_overview(overview: Overview, columns: int) -> str:
         replace(e, state="not verified") if e.ok and e.name in overview.unverified else e
         for e in overview.deployments
     ]
+    alerts = [item for item in overview.alerts if not item.duplicate_of]
     for title, items, listed, command in (
         ("Devices", overview.devices, troubled_devices, "get nodes"),
         ("Deployments", deployments, deployments, "get deployments"),
         ("Rollouts", overview.rollouts, overview.rollouts, "status -o json"),
-        ("Alerts", overview.alerts, overview.alerts, "alerts"),
+        ("Alerts", alerts, alerts, "alerts"),
     ):
         counts = Counter(item.displayed_state for item in items)
         summary = ", ".join(f"{count} {state}" for state, count in counts.items())
@@ -247,7 +250,13 @@ def _is_ok(alert: AlertRow) -> bool:
 
 def _alert(row: AlertRow) -> Item:
     """Scripts rely on the state `active`, so only the text shows that an alert is resolving."""
-    return Item(name=row.kind, state="active", ok=_is_ok(row), detail=row.text)
+    return Item(
+        name=row.kind,
+        state="active",
+        ok=_is_ok(row),
+        detail=row.text,
+        duplicate_of=row.duplicate_of,
+    )
 
 
 def _device(row: NodeRow, problems: Sequence[Problem], now: float) -> Item:

@@ -209,7 +209,8 @@ class AlertNotifier(Struct, kw_only=True):
                     break
 
     async def _notify(self, name: str, notification: Notification) -> bool:
-        if await self._send(name, notification):
+        is_skipped = _skips(self.receivers[name], notification)  # which must not clear its error
+        if is_skipped or await self._send(name, notification):
             self._set_queue(name, outbox.mark_delivered(self._queue_of(name), name, notification))
             return True
         return self.backoffs[name].can_send_ahead and await self._send_ahead(name)
@@ -252,6 +253,8 @@ class AlertNotifier(Struct, kw_only=True):
 
     async def _attempt(self, name: str, notification: Notification) -> EdgeError | None:
         """Send a notification once, and return the error."""
+        if _skips(self.receivers[name], notification):
+            return None
         try:
             fleet = self.writer.state.ledger.fleet
             now = self.writer.clock()
@@ -277,6 +280,14 @@ def _is_alertmanager(receiver: Receiver) -> bool:
     return (
         isinstance(receiver, Webhook) and webhook_formats.detect_format(receiver) == "alertmanager"
     )
+
+
+def _skips(receiver: Receiver, notification: Notification) -> bool:
+    """Return whether a notification is a duplicate, and its receiver is email or chat."""
+    is_program = isinstance(receiver, Webhook) and (
+        webhook_formats.detect_format(receiver) in {"tutti", "alertmanager"}
+    )
+    return bool(notification.row.duplicate_of) and not is_program
 
 
 def send_alert(receiver: Receiver, notification: Notification, fleet: str, now: float) -> None:

@@ -69,9 +69,9 @@ def test_why_and_ps_show_the_problem_of_a_healthy_replica():
     assert "is full" in backups.describe_backups(row, NOW)
 
 
-@pytest.mark.parametrize("copies", [0, 1])
-def test_a_unit_without_standbys_lags_only_if_its_local_copy_fails(copies):
-    hub = BackupHub(backup=None, replicate=Replicate(copies=copies))
+@pytest.mark.parametrize(("copies", "backup"), [(0, None), (1, builders.backup())])
+def test_a_unit_without_standbys_lags_only_if_its_local_copy_fails(copies, backup):
+    hub = BackupHub(backup=backup, replicate=Replicate(copies=copies))
     working = DataStatus((DB,), "primary", has_local_copy=True)
     hub.report("n1", replicas=(builders.status(DB),), data=(working,))
     assert not alerts(hub)

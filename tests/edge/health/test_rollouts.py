@@ -7,9 +7,9 @@ from tests.support.health import N1, N2, detected
 
 
 def stuck(fleet: rollout_hub.Hub) -> list[str]:
-    """Return the texts of the rollout alerts."""
+    """Return the texts of the alerts about rollouts that have not finished."""
     fleet.decide()
-    return [each.text for each in detected(fleet.state, "rollout-stuck")]
+    return [each.text for each in detected(fleet.state, "rollout-stuck") if not each.duplicate_of]
 
 
 def test_finds_a_failed_rollout_with_its_reason() -> None:

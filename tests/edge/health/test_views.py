@@ -162,7 +162,7 @@ STATES = {
     "disk low": (lambda: disk(700), "warning", "disk-filling"),
     "disk full": (lambda: disk(3), "error", "disk-filling"),
     "disk full, with its cause": (lambda: disk(3, FULL), "error", "disk-filling"),
-    "rollout failed": (rolled_back, "warning", "rollout-failed"),
+    "rollout failed": (rolled_back, "warning", "rollout-failed rollout-stuck"),
     "rollout paused": (paused, "warning", ""),
     "upgrade failed": (lambda: upgrade("failed"), "error", "upgrade-failed"),
     "upgrade blocked": (lambda: upgrade("blocked"), "notice", "upgrade-stuck"),
