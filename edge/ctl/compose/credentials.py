@@ -54,7 +54,7 @@ _PATTERNS_BY_MARKER = {
     ":$": _PASSWORD_HASH,
 }
 """A pattern is only tried on a text that has its marker, which is much faster to look for."""
-_WEAK_KEYWORD = re.compile(r"(?:^|_)(?:AUTH|COOKIE|DSN)$")
+_WEAK_KEYWORD = re.compile(r"(?:^|_)(?:AUTH|COOKIE|DSN|ACCOUNT_SAS)$")
 _COMMENT = re.compile(r"^[ \t]*(?:#|;|//).*", re.MULTILINE)
 _ENV_FILE = re.compile(r"\.env(?:\.|$)")
 _SHELL_FILE = re.compile(r"\.(?:ba|z|k)?sh$")
@@ -133,6 +133,11 @@ def may_be_credential(name: str, value: str) -> bool:
     if _LOCATION.search(words) and value.startswith(("/", "./")):
         return False
     return _KEYWORD.search(words) is not None
+
+
+def looks_generated(value: str) -> bool:
+    """Return whether a secret's value is unlikely to occur in a name or a path by chance."""
+    return not value.startswith(("/", ".")) and _GENERATED.search(value) is not None
 
 
 def is_credential_file(path: str) -> bool:

@@ -4,6 +4,7 @@ Each key of a service yields a `ManifestField`, an `IgnoredKey` or a `Notice`.
 Unsupported keys raise an error.
 """
 
+import copy
 import posixpath
 from collections.abc import Iterable, Mapping
 from typing import Protocol, Self
@@ -178,6 +179,8 @@ class ComposeProject(msgspec.Struct, frozen=True, kw_only=True):
     """Manifest settings from the Compose file's top-level ``x-edge`` extension key."""
     every: YamlCursor | None = None
     """The ``every`` of the services that have none of their own."""
+    values: YamlCursor | None = None
+    """The ``values`` under the top-level ``x-edge``."""
     node: str
     """The device chosen with ``--node``, "" for any."""
     variables: Mapping[str, str]
@@ -261,7 +264,7 @@ def build_workload_table(
             origins[(*steps, len(items))] = part.at
             items.append(part.value)
         else:
-            _subtable(table, steps)[str(last)] = part.value
+            _subtable(table, steps)[str(last)] = copy.copy(part.value)  # later fields add to it
             origins[part.path] = part.at
         origins.setdefault(part.path[:1], part.at)
     if "run" in table:  # a job's exit code decides its success

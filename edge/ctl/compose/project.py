@@ -62,6 +62,7 @@ from edge.manifest.swarm import SwarmPlacement
 MAX_SCANNED_YAML_NODES = 10_000  # per key, when searching for references to other services
 KEYS_WRITTEN_FIRST = ("image", "build", "replicas", "every", "failover", "require")
 """The workload keys that come first in the converted manifest."""
+BACKUP_TABLES = (("backup", "env"), ("backup", "files"), ("backup", "secrets"))
 TRANSLATORS: tuple[Callable[[ComposeService], Iterator[Translation]], ...] = (
     process.translate_process_settings,
     health.translate_health_check,
@@ -139,6 +140,7 @@ def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) 
         node=request.options.node,
         extension=extension.read_manifest_keys(top),
         every=top.get(extension.KEY, extension.EVERY_KEY),
+        values=top.get(extension.KEY, "values"),
         placeholder_keys=placeholders.placeholder_keys(top),
         split_secrets=extension.secret_declarations(top),
         variables=loaded.variables,
@@ -345,9 +347,18 @@ def _translate_extension(service: ComposeService) -> Iterator[Translation]:
             if key in {"replicate", "backup"}:  # even an empty mapping counts
                 yield ManifestField((key,), {}, value)
             for name, nested in value.mapping_entries().items():
-                yield ManifestField((key, name), nested.to_python(), nested)
+                yield from _extension_fields((key, name), nested)
         else:
             yield ManifestField((key,), value.to_python(), value)
+
+
+def _extension_fields(path: KeyPath, at: YamlCursor) -> Iterator[ManifestField]:
+    """Yield a setting. A backup's variables and files are separate, so that each can be sealed."""
+    if path not in BACKUP_TABLES:
+        yield ManifestField(path, at.to_python(), at)
+        return
+    for name, entry in at.mapping_entries().items():
+        yield ManifestField((*path, name), entry.to_python(), entry)
 
 
 def _parse_path(path: str) -> KeyPath:

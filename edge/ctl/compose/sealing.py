@@ -13,8 +13,8 @@ from itertools import count
 import msgspec
 from msgspec.structs import replace
 
-from edge.ctl.compose import credentials, mounted_files, placeholders
-from edge.ctl.compose.document.nodes import MAX_COLLECTION_ENTRIES, YamlCursor
+from edge.ctl.compose import credentials, exposure, mounted_files, placeholders
+from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import (
     ComposeProject,
     FolderMount,
@@ -27,18 +27,19 @@ from edge.ctl.compose.models import (
     build_workload_table,
     manifest_fields,
 )
-from edge.ctl.compose.service import environment, passwords, syntax
+from edge.ctl.compose.service import passwords, syntax
 from edge.errors import ManifestError
-from edge.manifest import workloads
+from edge.manifest import user_texts, workloads
 from edge.manifest.fields import Place, Source, TomlTable
+from edge.manifest.line_numbers import KeyPath
 from edge.model import FILE_MAX
-from edge.model.folders import FolderEntry
+from edge.model.folders import Folder, FolderEntry
 from edge.secrets.secret_files import WORLD_READABLE_PREFIX
 from edge.substitution import LABEL_PLACEHOLDER_PATTERN
 from edge.util.text_utils import join_truncated
 from edge.util.units import KIB
 
-COMMAND_FIELDS = frozenset({"command", "entrypoint", "health"})
+SECRETS_PATHS = (("secrets",), ("backup", "secrets"))
 SECRETS_MAX = 64  # `edge.model.Workload.secrets`
 MAX_SECRET_NAME_CHARS = 58
 """The maximum length of a secret's name, leaving room for a numeric suffix."""
@@ -64,12 +65,22 @@ class PlaintextEntry(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def is_file(self) -> bool:
         """Return whether this entry is a mounted file rather than an environment variable."""
-        return self.field.path[0] == "files"
+        return user_texts.text_kind(self.field.path) == "file"
+
+    @property
+    def is_for_backup(self) -> bool:
+        """Return whether restic's container gets this entry, and not the service's."""
+        return self.field.path[0] == "backup"
+
+    @property
+    def secrets_path(self) -> KeyPath:
+        """Return the path of the ``secrets`` table that can replace this entry."""
+        return (*self.field.path[:-2], "secrets")
 
     @property
     def target(self) -> str:
         """Return the variable's name, or the file's path in the container."""
-        return str(self.field.path[1])
+        return str(self.field.path[-1])
 
 
 def move_credentials_to_secrets(
@@ -79,9 +90,11 @@ def move_credentials_to_secrets(
     result = {name: list(each) for name, each in outcomes.items()}
     entries = [e for name, own in result.items() for e in _entries(name, own, project)]
     known = _secret_values(outcomes, entries, project)
-    paths = (field.path for own in outcomes.values() for field in manifest_fields(own))
-    names = {str(path[1]) for path in paths if path[:-1] == ("secrets",)}
-    _check_listed_entries(outcomes, project)
+    fields = [each for own in outcomes.values() for each in manifest_fields(own)]
+    names = {str(each.path[-1]) for each in fields if each.path[:-1] in SECRETS_PATHS}
+    names |= {str(each.value) for each in fields if each.path == ("backup", "password_secret")}
+    _check_listed_entries(fields, project)
+    exposure.check_values(known, project)
     verdicts: dict[tuple[str, str], bool] = {}  # several services may mount one large folder
     plain_files: dict[str, list[PlaintextEntry]] = {}
     for entry in entries:
@@ -105,7 +118,7 @@ def move_credentials_to_secrets(
             notice = f"{entry.target} stays {PLAINTEXT_RISK}; {advice}"
             own.append(WarningNotice(notice, entry.field.at))
     for own in result.values():
-        own += [*_command_warnings(own, known, project)]
+        own += [*exposure.setting_warnings(own, known, project)]
     for workload, files in plain_files.items():
         result[workload] += _possible_key_warnings(files)
     return result
@@ -136,15 +149,14 @@ def _is_listed_as_secret(entry: PlaintextEntry, project: ComposeProject) -> bool
     return rules.is_secret_name(str(entry.field.value) if entry.is_file else entry.target)
 
 
-def _check_listed_entries(
-    outcomes: Mapping[str, Sequence[Translation]], project: ComposeProject
-) -> None:
+def _check_listed_entries(fields: Sequence[ManifestField], project: ComposeProject) -> None:
     """Report the listed entries that match nothing: a typing error must not expose a secret."""
     rules = project.secret_rules
-    fields = [each for own in outcomes.values() for each in manifest_fields(own)]
-    names = {each.path[-1] for each in fields if each.path[0] == "env"}
-    names |= {str(e.value).removeprefix("$") for e in fields if e.path[0] in {"secrets", "files"}}
-    mounted = (each for each in fields if each.path[0] in {"files", "mounts", "seeds"})
+    names = {each.path[-1] for each in fields if user_texts.text_kind(each.path) == "variable"}
+    named = (each for each in fields if each.path[:-1] in {*SECRETS_PATHS, ("files",)})
+    names |= {str(each.value).removeprefix("$") for each in named}
+    names |= {key for key, _ in exposure.find_values(project) if key in rules.public}
+    mounted = (each for each in fields if user_texts.text_kind(each.path) == "file")
     sources = [posixpath.normpath(str(each.value)) for each in mounted]
     for name, at in {**rules.public, **rules.secret}.items():
         if name in names or _is_mounted(name, sources, project):
@@ -168,29 +180,46 @@ def _is_mounted(path: str, sources: Sequence[str], project: ComposeProject) -> b
 def _entries(
     workload: str, outcomes: Sequence[Translation], project: ComposeProject
 ) -> Iterator[PlaintextEntry]:
-    """Yield a workload's environment variables and mounted files; the last duplicate wins."""
+    """Yield the variables and files of a workload and its backup; the last duplicate wins.
+
+    `edge.ctl.compose.seeding` searches the seeds.
+    """
     inline = {each.name: each for each in outcomes if isinstance(each, InlineConfig)}
     latest = {each.path: each for each in manifest_fields(outcomes)}
     covered = [each.value for path, each in latest.items() if path[0] == "secrets"]
     for path, field in latest.items():
-        if not isinstance(field.value, str):
+        if not isinstance(field.value, str) or len(path) == 1:
             continue
+        kind = user_texts.text_kind(path)
         entry = PlaintextEntry(workload=workload, field=field, text="", origin=field.at)
-        if path[:-1] == ("env",):
+        if kind == "variable":
             yield replace(entry, text=field.value.replace("@@{", "@{"))
-        elif path[:-1] == ("files",) and field.value in inline:
+        elif kind != "file" or path[0] == "seeds":
+            continue
+        elif path[0] == "files" and field.value in inline:
             origin = project.configs[field.value].get("content") or field.at
             text = inline[field.value].text
             yield replace(entry, text=text, origin=origin)
-        elif isinstance(field, FolderMount):
-            for each in field.folder.entries:
-                target = f"{path[1]}/{each.path}"
+        elif isinstance(content := _read_mount(field, project), FolderEntry):
+            yield _with_content(entry, content, project)
+        else:
+            archive = field if isinstance(field, FolderMount) and field.is_archived else None
+            for each in content.entries:
+                target = f"{path[-1]}/{each.path}"
                 if not each.is_folder and target not in covered:
                     inner = ManifestField(("files", target), f"{field.value}/{each.path}", field.at)
-                    archive = field if field.is_archived else None
                     yield _with_content(replace(entry, field=inner, archive=archive), each, project)
-        elif file := mounted_files.read_file(field, outcomes, project):
-            yield _with_content(entry, file, project)
+
+
+def _read_mount(field: ManifestField, project: ComposeProject) -> FolderEntry | Folder:
+    """Return a field's file or folder; an empty folder if it is unreadable."""
+    if isinstance(field, FolderMount):
+        return field.folder
+    with suppress(OSError):  # loading the manifest reports it
+        path = posixpath.normpath(posixpath.join(project.folder, str(field.value)))
+        content = project.files.read_mount(path)
+        return content if isinstance(content, FolderEntry) else content.folder
+    return Folder()
 
 
 def _with_content(
@@ -221,7 +250,9 @@ def _secret_values(
     """Return value → name for all secrets, and for variables whose name suggests a secret."""
     variables = ((each.target, each.text) for each in entries if not each.is_file)
     names = {
-        text.strip(): key for key, text in variables if _is_secret_variable(key, text, project)
+        text.strip(): key
+        for key, text in variables
+        if exposure.is_secret_variable(key, text, project)
     }
     for own in outcomes.values():
         for each in own:
@@ -237,54 +268,29 @@ def _holds_credential(
 ) -> bool:
     if not entry.is_file:
         is_named = credentials.is_credential(entry.target, entry.text)
-        return is_named or _contains_secret(entry.text, entry.origin, known, project)
+        return is_named or exposure.contains_secret(entry.text, entry.origin, known, project)
     text = entry.content.content.decode(errors="replace") if entry.content else entry.text
     is_small_script = len(text) <= FILE_MAX and entry.target.endswith((".sql", ".sh"))
     values = project.secret_rules.searched_values(known)
     return (
         credentials.is_secret_file(text, (entry.target, entry.file), values)
-        or _has_interpolated_secret(text, entry.origin, known, project)
+        or bool(exposure.interpolated_secrets(text, entry.origin, known, project))
         or (is_small_script and credentials.contains_sql_password(text))
     )
-
-
-def _is_secret_variable(name: str, value: str, project: ComposeProject) -> bool:
-    listed = project.secret_rules.is_secret_name(name)
-    return credentials.is_credential(name, value) if listed is None else listed
-
-
-def _contains_secret(
-    text: str,
-    origin: YamlCursor,
-    known: Mapping[str, str],
-    project: ComposeProject,
-) -> bool:
-    """Return whether a text looks like a credential or was interpolated from a secret."""
-    if _has_interpolated_secret(text, origin, known, project):
-        return True
-    return credentials.contains_secret_value(text, known) or credentials.contains_credential(text)
-
-
-def _has_interpolated_secret(
-    text: str, origin: YamlCursor, known: Mapping[str, str], project: ComposeProject
-) -> bool:
-    nodes = origin.walk_descendants(MAX_COLLECTION_ENTRIES)  # a command line may be a list
-    for name in (name for cursor in nodes for name in environment.interpolated_names(cursor)):
-        value = project.variables.get(name, "")
-        is_secret = value in known or _is_secret_variable(name, value, project)
-        if is_secret and value in text:
-            return True
-    return False
 
 
 def _secret_name(entry: PlaintextEntry, used: set[str]) -> str:
     """Return an unused secret name for a variable or file, independent of its value.
 
     A file's secret name gets a prefix that makes the file readable by every user in the container,
-    like an ordinary config file.
+    like an ordinary config file. restic runs as root, and needs none.
     """
-    prefix = WORLD_READABLE_PREFIX if entry.is_file else ""
-    stem = syntax.to_manifest_name(f"{prefix}{entry.workload}-{posixpath.basename(entry.target)}")
+    owner = entry.workload
+    if entry.is_for_backup:
+        owner += "-backup"
+    elif entry.is_file:
+        owner = WORLD_READABLE_PREFIX + owner
+    stem = syntax.to_manifest_name(f"{owner}-{posixpath.basename(entry.target)}")
     stem = stem[:MAX_SECRET_NAME_CHARS].rstrip("-")
     numbered = (f"{stem}-{number}" if number > 1 else stem for number in count(1))
     return next(name for name in numbered if name not in used)
@@ -299,12 +305,13 @@ def _seal_or_warn(
     target = entry.target if entry.is_file else f"${entry.target}"
     others = [e for e in outcomes if not (isinstance(e, ManifestField) and e.path == path)]
     is_listed = _is_listed_as_secret(entry, project)
-    is_optional = not (is_listed or (entry.content and entry.content.data))
+    # A backup needs an approved device anyway, for its password.
+    is_optional = not (is_listed or entry.is_for_backup or (entry.content and entry.content.data))
     source = SecretSource(name=name, text=entry.text, at=at, is_optional=is_optional)
     if entry.file:
         source = replace(source, file=entry.file, text="")
-    sealed = [*others, ManifestField(("secrets", name), target, at), source]
-    if entry.content and entry.content.is_executable:
+    sealed = [*others, ManifestField((*entry.secrets_path, name), target, at), source]
+    if entry.content and entry.content.is_executable and not entry.is_for_backup:
         # It goes first, so that a config's own mode replaces it.
         sealed.insert(0, ManifestField(("permissions", target), {"mode": "0755"}, at))
     obstacle = _obstacle(entry, outcomes) or _template_obstacle(entry, outcomes, project)
@@ -339,7 +346,7 @@ def _without_folder(
 def _obstacle(entry: PlaintextEntry, outcomes: Sequence[Translation]) -> str:
     """Return why a variable or file cannot become a secret, with the remedy; "" if it can."""
     as_file = "pass it as a file under `secrets`"
-    if "x-edge" in entry.field.at.path:
+    if "x-edge" in entry.field.at.path and not entry.is_for_backup:
         return "x-edge values are not encrypted; move the value to `environment` or `volumes`"
     if entry.content and len(entry.content.content) > FILE_MAX:
         return f"a secret has at most {FILE_MAX} bytes; separate the credential and {as_file}"
@@ -349,7 +356,7 @@ def _obstacle(entry: PlaintextEntry, outcomes: Sequence[Translation]) -> str:
     if not entry.is_file and entry.text.endswith("\n"):
         return f"a secret variable cannot end in a newline; remove the newline, or {as_file}"
     paths = {each.path for each in manifest_fields(outcomes)}
-    if sum(path[0] == "secrets" for path in paths) >= SECRETS_MAX:
+    if sum(path[:-1] == entry.secrets_path for path in paths) >= SECRETS_MAX:
         return f"a service has at most {SECRETS_MAX} secrets; combine several secrets in one file"
     return ""
 
@@ -357,6 +364,9 @@ def _obstacle(entry: PlaintextEntry, outcomes: Sequence[Translation]) -> str:
 def _template_obstacle(
     entry: PlaintextEntry, outcomes: Sequence[Translation], project: ComposeProject
 ) -> str:
+    template = entry.text if entry.is_file else str(entry.field.value)
+    if entry.is_for_backup and LABEL_PLACEHOLDER_PATTERN.search(template):
+        return "placeholders are not replaced in a secret; use `backup.secrets`, and `per`"
     if not entry.is_file and placeholders.has_placeholder(entry.text, project.placeholder_keys):
         return placeholders.PLACEHOLDER_IN_SECRET
     is_single_file = entry.is_file and any(each is entry.field for each in outcomes)
@@ -388,27 +398,3 @@ def _rejection(workload: str, outcomes: Sequence[Translation], project: ComposeP
     except ManifestError as error:
         return error.problem
     return ""
-
-
-def _command_warnings(
-    outcomes: Sequence[Translation], known: Mapping[str, str], project: ComposeProject
-) -> Iterator[Notice]:
-    """Warn of each command line that contains a credential; commands cannot be encrypted."""
-    commands: dict[str, list[ManifestField]] = {}
-    for part in manifest_fields(outcomes):
-        if part.path[0] in COMMAND_FIELDS:
-            commands.setdefault(str(part.path[0]), []).append(part)
-    for field, parts in commands.items():
-        line = " ".join(_command_line(each.value) for each in parts)
-        long_enough = (value for value in known if len(value) >= credentials.MIN_SECRET_CHARS)
-        names = [known[value] for value in long_enough if value in line]
-        if names or _contains_secret(line, parts[0].at, known, project):
-            shown = join_truncated(names) or "a credential"
-            advice = "pass it in `environment` and write $$NAME in a shell command"
-            problem = f"the service's {field} shows {shown} to the whole fleet"
-            yield WarningNotice(f"{problem}; {advice}", parts[0].at)
-
-
-def _command_line(value: object) -> str:
-    """Return a command as one string: a list is joined with spaces."""
-    return " ".join(map(str, value)) if isinstance(value, list) else str(value)

@@ -6,8 +6,6 @@ import re
 from msgspec import Struct
 
 from edge import substitution
-from edge.ctl.compose import credentials
-from edge.ctl.compose.service import passwords
 from edge.ctl.kubernetes import secrets
 from edge.ctl.kubernetes.data_objects import REDACTED, DataEntry, SecretKey
 from edge.ctl.kubernetes.drafts import DeploymentDraft, PodDraft, ScannedText, WorkloadDraft
@@ -48,7 +46,7 @@ def translate_environment(
         define(entry["name"].required_text(), _read_variable(deployment, pod, workload, entry))
     for name, variable in variables.items():
         _add_variable(deployment, workload, name, variable)
-    _warn_of_plain_values(deployment, workload)
+    _warn_of_templates(deployment, workload)
     for key, source_key in (("entrypoint", "command"), ("command", "args")):
         at = workload.container[source_key]
         if arguments := expand_arguments(deployment, workload, at):
@@ -236,21 +234,10 @@ def _add_variable(
         deployment.report.warn(f"{variable.at.location}: {problem}")
 
 
-def _warn_of_plain_values(deployment: DeploymentDraft, workload: WorkloadDraft) -> None:
+def _warn_of_templates(deployment: DeploymentDraft, workload: WorkloadDraft) -> None:
     env = workload.table.get("env", {})
-    templates = [name for name, text in env.items() if _UNSUBSTITUTED.search(text)]
-    exposed = [
-        name
-        for name, text in env.items()
-        if passwords.is_secret_env_variable(name, text)
-        and (credentials.is_credential(name, text) or credentials.contains_credential(text))
-        and name not in templates
-    ]
-    for names, problem, advice in (
-        (exposed, "may have a password in", "`env` is not encrypted, so use `secrets`"),
-        (templates, "has ${…} in", "if Flux or envsubst filled it in, write the value"),
-    ):
-        if names:
-            location = workload.origins["env", names[0]].location
-            text = f"{workload.name} {problem} {join_truncated(names)}; {advice}"
-            deployment.report.warn(f"{location}: {text}")
+    if names := [name for name, text in env.items() if _UNSUBSTITUTED.search(text)]:
+        location = workload.origins["env", names[0]].location
+        problem = f"{workload.name} has ${{…}} in {join_truncated(names)}"
+        advice = "if Flux or envsubst filled it in, write the value"
+        deployment.report.warn(f"{location}: {problem}; {advice}")

@@ -150,7 +150,8 @@ class ProjectionTranslator:
         self._deployment.files[path] = MountedFile(content, _is_executable(file))
         text = content.decode(errors="replace")
         self._deployment.texts.append(ScannedText(workload=workload, text=text, at=file.entry.at))
-        if credentials.contains_credential(text, (path,)):
+        is_secret = text and credentials.is_secret_file(text, (path,), ())
+        if is_secret or credentials.contains_sql_password(text):
             problem = f"{path} may contain a password; `mounts` are not encrypted, so use `secrets`"
             self._report.warn(f"{file.entry.at.location}: {problem}")
 

@@ -13,6 +13,7 @@ from edge.ctl.kubernetes import (
     environment,
     formatting,
     objects,
+    plain_texts,
     pods,
     probes,
     routes,
@@ -91,6 +92,8 @@ def _translate_objects(deployment: DeploymentDraft) -> None:
     scheduling.finish_placement(deployment)
     addresses.check_addresses(deployment, targets)
     access.check_access(deployment)
+    for workload in deployment.workloads:
+        plain_texts.warn_of_credentials(deployment, workload)
     classification.classify_remainder(deployment)
 
 

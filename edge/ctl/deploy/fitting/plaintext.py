@@ -7,7 +7,7 @@ hub could expose a secret by misreporting what devices support.
 """
 
 import dataclasses
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -21,6 +21,7 @@ from edge.model.folders import FolderEntry, Mount
 from edge.names import Slot, workload_of
 from edge.placement import Held, NodeView
 from edge.secrets import secret_files, secret_values
+from edge.util.notices import warning_line
 from edge.util.text_utils import join_truncated
 
 
@@ -187,6 +188,20 @@ def _risks(
     if names and outdated:
         problem = f"{_listed(workload, names)} may not work if it runs on {outdated}"
         yield f"{workload.name}: {problem}; upgrade edge-node there, and edge-hub"
+    yield from _exposure_warnings(workload, names, earlier)
+
+
+def exposed_backup_warnings(workloads: Iterable[Workload], before: Deployment) -> Iterator[str]:
+    """Warn of each backup with a secret that the previous revision has in plain text."""
+    for helper in filter(None, (each.backup_helper for each in workloads)):
+        earlier = before.workloads_by_name.get(helper.name)
+        warnings = _exposure_warnings(helper, helper.secrets, earlier and earlier.backup_helper)
+        yield from map(warning_line, warnings)
+
+
+def _exposure_warnings(
+    workload: Workload, names: Iterable[str], earlier: Workload | None
+) -> Iterator[str]:
     signed = {*earlier.files, *(SECRET_VARIABLE_PREFIX + e for e in earlier.env)} if earlier else ()
     if exposed := [name for name in names if workload.secrets[name] in signed]:
         problem = f"earlier revisions have {_listed(workload, exposed)} in plain text"

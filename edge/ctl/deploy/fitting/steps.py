@@ -150,6 +150,18 @@ def fall_back_to_plaintext(request: DeployRequest, fleet: Fleet) -> StepResult:
     return request, [DeployNotice(each) for each in warnings]
 
 
+def warn_of_exposed_backup_logins(request: DeployRequest, fleet: Fleet) -> StepResult:
+    """Warn if a backup's secret replaces a variable or file that was deployed in plain text."""
+    has_backup = any(each.backup for each in request.workloads)
+    before = fleet.snapshot.deployment(request.name) if has_backup else None
+    if before is None:
+        return request, ()
+    from edge.ctl.deploy.fitting import plaintext  # most deployments have no backup
+
+    warnings = plaintext.exposed_backup_warnings(request.workloads, before)
+    return request, [DeployNotice(each) for each in warnings]
+
+
 def record_reading(request: DeployRequest, fleet: Fleet) -> StepResult:
     """Mark a Compose deployment, so that the next deploy reads its file in the same way."""
     if not request.is_compose:
@@ -193,6 +205,7 @@ STEPS: tuple[Callable[[DeployRequest, Fleet], StepResult], ...] = (
     old_machines.drop_large_folders,  # the downgrade cannot convert them
     old_machines.downgrade_workloads,
     fall_back_to_plaintext,  # for the secrets that the downgrade has left
+    warn_of_exposed_backup_logins,
     record_reading,  # the mark depends on the final workloads
     keep_job_timeouts,  # compares the marked workloads with the deployed ones
 )

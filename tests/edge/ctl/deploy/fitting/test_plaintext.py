@@ -108,3 +108,14 @@ def test_sealing_a_value_that_was_signed_before_warns_to_change_it(read):
     )
     assert "ADMIN_PW" in warning
     assert "/app/.env" not in warning
+
+
+def test_sealing_a_backups_login_that_was_signed_before_warns_to_change_it(read):
+    backup = "{repository: 's3:a/b', password_secret: key, env: {B2_ACCOUNT_KEY: abc}}"
+    text = COMPOSE.replace('"./.env:/app/.env:ro"', "data:/data")
+    text += f"    x-edge: {{backup: {backup}}}\n"
+    plain = read(f"{text}x-edge: {{public: B2_ACCOUNT_KEY}}").workloads
+    sealed = read(text).workloads
+    (warning,) = plaintext.exposed_backup_warnings(sealed, version(1, *plain))
+    assert "B2_ACCOUNT_KEY" in warning
+    assert not [*plaintext.exposed_backup_warnings(sealed, version(1, *sealed))]
