@@ -123,7 +123,7 @@ def variant(device: Device) -> str:
 
 def reports_healthy_replicas(device: Device) -> bool:
     """Return whether the daemon that runs now has found all of its replicas healthy."""
-    status = json.loads(device.run("edge-node status -o json || echo {}"))
+    status = json.loads(device.run("edge-node status -o json 2>/dev/null || echo {}"))
     is_current = str(status.get("pid")) == main_pid(device)
     # The status omits "healthy" while it is false.
     return is_current and {each.get("healthy") for each in status["replicas"]} == {True}

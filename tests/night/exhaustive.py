@@ -552,6 +552,12 @@ EXHAUSTIVE_PARTS = {
         integration("package_upgrades"),
         (*PACKAGES, "node/upgrade", "edge/ctl/upgrade"),
     ),
+    "package-last": Part(
+        10,
+        "new systemd units after an upgrade from the last release, and its rollback",
+        integration("package_last_release"),
+        (*PACKAGES, "node/upgrade", "node/systemd"),
+    ),
     "package-address": Part(
         15,
         "the floating address after an upgrade from 0.3.0, and its rollback",

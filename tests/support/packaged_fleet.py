@@ -32,6 +32,7 @@ build.{}(debian.{}, "amd64", wheels.{}(Path.cwd(), Path(sys.argv[1])))
 RELEASES = {
     "0.2.0": ("ce474095", BUILD_RELEASED.format("make", "NODE", "build")),
     "0.3.0": ("d4bdac93", BUILD_RELEASED.format("build_deb", "NODE_PACKAGE", "build_wheel")),
+    "0.5.0": ("7e23ebf62", BUILD_RELEASED.format("build_deb", "NODE_PACKAGE", "build_wheel")),
 }
 """Each release's commit, and the script that builds its package."""
 DAEMON = "node/daemon.py"
