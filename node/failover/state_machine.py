@@ -30,6 +30,7 @@ STARTUP_WAIT = 3.0
 
 The device first checks whether a neighbour has taken them over in the meantime.
 """
+HANDED_OVER_REASON = "a neighbour is taking over"
 STARTUP_WAIT_REASON = "checking whether another device runs this replica"
 GOSSIP_PROPAGATION_DELAY = 0.4
 """Seconds after a neighbour becomes reachable, by which its gossip has normally arrived.
@@ -458,6 +459,9 @@ class FailoverStateMachine:
             for group in groups.values()
             for slot, awaited in group.awaited_leases(self.leasing.held_leases(now).keys()).items()
         }
+        # A sick device keeps such a lease until it expires, but must not use it for a restart.
+        handed_over = (slot for slot in groups if self._is_handed_over(inputs, slot))
+        waits = dict.fromkeys(handed_over, HANDED_OVER_REASON) | waits
         return messages, waits
 
     def _is_handed_over(self, inputs: FailoverInput, slot: Slot) -> bool:
