@@ -26,6 +26,8 @@ class PeerData(Struct, frozen=True, kw_only=True):
     """Whether the neighbour can be reached, and has not resigned (`Verdict.gives_up`)."""
     is_hung: bool = False
     """Whether the neighbour is sick, and can neither finish a sync nor close its connection."""
+    can_still_sync: bool = False
+    """Whether the neighbour has resigned only for its tunnels, which syncs do not use."""
     details: NoticeDetails = NoticeDetails()
     tolerated_for: float = 0.0
     """The seconds for which the neighbour was already lost, but not yet declared dead or sick."""

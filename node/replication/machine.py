@@ -200,7 +200,7 @@ class UnitMachine(Struct, kw_only=True):
         A sick primary may still serve, so its syncs are welcome until they delay the takeover.
         """
         is_awaited = inputs.local.is_assigned or inputs.waiting_device
-        is_due = is_awaited and inputs.now >= self.original.takeover_at(inputs)
+        is_due = is_awaited and self.original.is_takeover_due(inputs)
         stuck = (e.device for e in inputs.peers if e.is_hung or (is_due and not e.is_present))
         return inputs.reachable.difference(stuck)
 

@@ -217,6 +217,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             notice=notice,
             is_present=device in reachable and not has_resigned,
             is_hung=verdict.cause in HUNG_CAUSES,
+            can_still_sync=verdict.cause == Cause.TUNNELS and device in reachable,
             details=announcement.details,
             tolerated_for=max(peer.tolerated_for, sick_for),
             side=(claim.side if claim else Side.UNKNOWN) or notice.side,

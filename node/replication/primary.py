@@ -6,6 +6,7 @@
 - A device that is or was sick stops for a successor, and sends nothing from a disk with errors.
 - After a boot, a sync may replace a copy only if the standby keeps a restore point.
 - The original follows its replicas: it moves to a neighbour that they are assigned to.
+- A device without tunnels hands its data to the standby that takes over, as in a shutdown.
 - The target of a move sends the data back if replicas that were healthy do not become so there.
 """
 
@@ -351,8 +352,13 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         local = inputs.local
         request = inputs.request
         slots = inputs.unit.slots
+        owner = inputs.waiting_device if inputs.now >= self._resend_at else ""
+        if inputs.verdict.cause == Cause.TUNNELS:
+            if self.move and self.move.goal.cause == "shutdown":
+                return self.move.goal  # the target does not ask while it checks its copy
+            if owner in record.standbys:
+                return MoveGoal(cause="shutdown", target=owner, slots=slots)
         if not local.is_assigned:
-            owner = inputs.waiting_device if inputs.now >= self._resend_at else ""
             return MoveGoal(cause="owner", target=owner, slots=slots) if owner else None
         self.has_failed = False
         if self.move and self.move.goal.cause == "return":

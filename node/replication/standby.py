@@ -156,9 +156,8 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
         self._offered_at = None
         lag = self.lag(original, inputs)
         is_fresh = lag <= (inputs.settings or Replicate()).max_lag
-        is_due = inputs.now >= original.takeover_at(inputs)
         view = self._takeover_view(inputs, record, original)
-        if is_fresh and is_due and _may_take_over(*view, copy):
+        if is_fresh and original.is_takeover_due(inputs) and _may_take_over(*view, copy):
             text = f"taking over from a copy that lacks at most the last {lag:.1f} s of writes"
             text += " before contact was lost, and any later ones"
             new = promotion(inputs, record, copy)

@@ -7,7 +7,7 @@ from edge.conditions import Promotion
 from edge.model.replication import Replicate
 from edge.util import units
 from node.replication import lost_target
-from node.replication.inputs import UnitDecision, UnitInput
+from node.replication.inputs import PeerData, UnitDecision, UnitInput
 from node.replication.lineage import Position
 from node.replication.models import Snapshot
 
@@ -15,6 +15,8 @@ MIN_UPTIME = 10.0
 """Seconds without takeovers after the daemon starts; a whole site boots within this time."""
 SHUTDOWN_GRACE = 600.0
 """Seconds for which a device that was shut down cleanly is expected back."""
+HANDOVER_TIMEOUT = 15.0
+"""Seconds for which a takeover waits for the last writes of a primary without tunnels."""
 CHECKING = "checking whether another device has newer data"
 DAMAGED = "is damaged, because its files were changed after the last sync"
 BRIEF_ISOLATION = 5.0
@@ -37,6 +39,7 @@ class OriginalTracker(Struct, kw_only=True):
     released: Position | None = None
     """The snapshot that this device released at `held_at`."""
     _isolated_since: float = float("inf")
+    _handover_due_at: float | None = None
 
     def observe(self, inputs: UnitInput, copy: Snapshot | None) -> None:
         """Track when the original was lost. An isolated device cannot know that."""
@@ -65,6 +68,21 @@ class OriginalTracker(Struct, kw_only=True):
             self.lost_at = self.writes_ended_at = inputs.now - tolerated_for
         elif self.lost_at is None:
             self.lost_at = inputs.now
+        self._observe_handover(inputs, holder)
+
+    def _observe_handover(self, inputs: UnitInput, holder: PeerData | None) -> None:
+        """Track a primary that has resigned, but still takes writes and can send them."""
+        can_hand_over = holder and holder.can_still_sync and self.lost_at is not None
+        if can_hand_over and holder and holder.notice.is_running:
+            self.writes_ended_at = inputs.now
+        if not (can_hand_over and inputs.local.is_assigned):
+            self._handover_due_at = None
+        elif self._handover_due_at is None:
+            self._handover_due_at = inputs.now + HANDOVER_TIMEOUT
+
+    def awaits_handover(self, now: float) -> bool:
+        """Return whether the resigned primary still has time to send its last writes here."""
+        return self._handover_due_at is not None and now < self._handover_due_at
 
     def _observe_role(self, inputs: UnitInput) -> bool:
         """Note a release of the original, and return whether it still counts as being here."""
@@ -91,6 +109,10 @@ class OriginalTracker(Struct, kw_only=True):
         if self.released is None or self.held_at is None or self.writes_ended_at is None:
             return False
         return self.writes_ended_at - self.held_at <= (inputs.settings or Replicate()).max_lag
+
+    def is_takeover_due(self, inputs: UnitInput) -> bool:
+        """Return whether a copy may replace the original now, without its last writes."""
+        return inputs.now >= self.takeover_at(inputs) and not self.awaits_handover(inputs.now)
 
     def takeover_at(self, inputs: UnitInput) -> float:
         """Return when a copy may take the place of the original."""
@@ -163,7 +185,7 @@ def _wait_for_original(
     inputs: UnitInput, original: OriginalTracker, copy: Snapshot | None, lag: float
 ) -> UnitDecision:
     holder = inputs.name(original.holder) or "the device with its data"
-    if original.lost_at is None:
+    if original.lost_at is None or original.awaits_handover(inputs.now):
         return UnitDecision(wait=f"waiting for its data from {holder}")
     lost = f"{holder} is lost"
     if copy and inputs.lacks_lease:

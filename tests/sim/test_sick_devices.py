@@ -3,6 +3,7 @@
 The timelines of the scripts can be printed with ``python -m tests.sim.unattended``.
 """
 
+import re
 from dataclasses import dataclass, field
 
 import pytest
@@ -27,6 +28,7 @@ from hub.api import health_rows
 from node.containers.podman_api import REPLY_TIMEOUT
 from node.device.sickness import SicknessMonitor
 from node.lease.protocol import KILL_BEFORE_EXPIRY_SECONDS
+from node.replication.moves import Move
 from tests.sim.unattended import scenario
 from tests.sim.unattended.checks import SICKNESS_DELAY, SICKNESS_DELAY_MAX
 from tests.sim.unattended.shops import SHOPS, Shop
@@ -195,6 +197,8 @@ def test_a_replica_moves_at_most_45_seconds_later_than_after_a_power_cut(kind, m
     assert successor.ready_at <= SETTLED_AT + allowed + SICKNESS_DELAY_MAX
     site.wait(20)
     assert [each for each in site.running() if each.node != node.name] == [successor]
+    if kind == "tunnels":  # nothing else restarts the old container
+        assert len(site.simulation.container_runs) == 2
     assert node.name not in site.hosts() or kind == "hung-disk"  # a blocked daemon stops nothing
     assert not site.violations()
 
@@ -468,6 +472,73 @@ def test_nothing_moves_in_a_pair_without_tunnels(mode):
     site.wait(TAKEOVER_SECONDS)
     assert site.running() == before
     assert Kind.DEVICE_DEGRADED in site.problem_kinds()
+
+
+@pytest.mark.parametrize("failover", ["available", "strict"])
+@pytest.mark.parametrize("shape", ["one", "site", "together"])
+@pytest.mark.parametrize("has_hub", [False, True])
+def test_a_primary_without_tunnels_hands_over_all_its_writes(failover, shape, has_hub):
+    first = database(failover, name="db", **({"every": "site"} if shape == "site" else {}))
+    is_group = shape == "together"
+    site = Site((first, service(failover)) if is_group else (first,), together=is_group)
+    if not has_hub:
+        site.cut_hub()
+    node = site.owner()
+    site.make_sick(node, "tunnels")
+    site.await_takeover(node, TAKEOVER_SECONDS)
+    site.wait(30)
+    assert site.owner() is not node
+    assert len(site.simulation.container_runs) == 2 * len(site.workloads)
+    assert site.live_rows() == set(range(len(site.simulation.oracle.writes)))
+    assert not site.divergences()
+    assert site.standbys()
+    assert not site.violations()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("failover", ["available", "strict"])
+@pytest.mark.parametrize("delay", [0.2, 0.6, 1.0, 1.5, 2.0, 3.0])
+@pytest.mark.parametrize("event", ["tunnels return", "primary dies", "successor dies"])
+def test_a_handover_without_tunnels_survives_the_next_event(failover, delay, event):
+    site = Site((database(failover),))
+    site.cut_hub()
+    node = site.owner()
+    (successor,) = site.standbys()
+    site.make_sick(node, "tunnels")
+    while not any(each.kind == "takeover" for each in site.simulation.trace.lines):
+        assert site.now < SETTLED_AT + TAKEOVER_SECONDS
+        site.wait(0.1)
+    site.wait(delay)
+    victim = {"primary dies": node.name, "successor dies": successor.name}.get(event)
+    if victim:
+        site.nodes[victim].cut_power()
+        site.simulation.kernel.after(60, site.nodes[victim].boot)
+    else:
+        node.sickness.end("tunnels")
+    site.wait(2 * TAKEOVER_SECONDS)
+    assert len(site.running()) == 1
+    rows = site.live_rows()
+    lost = [each for row, each in enumerate(site.simulation.oracle.writes) if row not in rows]
+    assert all(each.run.node == victim for each in lost)
+    assert len(lost) <= FAST.every + 2
+    assert not site.violations()
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_a_takeover_states_its_loss_if_a_primary_without_tunnels_cannot_hand_over(
+    seed, monkeypatch
+):
+    monkeypatch.setattr(Move, "_stop_if_ready", lambda *_: None)
+    site = Site((database(),), seed=seed)
+    node = site.owner()
+    site.make_sick(node, "tunnels")
+    site.await_takeover(node, TAKEOVER_SECONDS)
+    site.wait(30)
+    (takeover,) = (e for e in site.simulation.trace.lines if "lacks at most" in e.text)
+    lag = float(re.search(r"([0-9.]+) s", takeover.text)[1])
+    rows = site.live_rows()
+    lost = [each for row, each in enumerate(site.simulation.oracle.writes) if row not in rows]
+    assert min(each.at for each in lost) >= takeover.at - lag - 0.1
 
 
 @pytest.mark.long
