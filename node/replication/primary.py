@@ -353,11 +353,11 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         request = inputs.request
         slots = inputs.unit.slots
         owner = inputs.waiting_device if inputs.now >= self._resend_at else ""
-        if inputs.verdict.cause == Cause.TUNNELS:
-            if self.move and self.move.goal.cause == "shutdown":
-                return self.move.goal  # the target does not ask while it checks its copy
-            if owner in record.standbys:
-                return MoveGoal(cause="shutdown", target=owner, slots=slots)
+        # The target does not ask while it checks its copy, so a handover keeps its target.
+        goal = self.move.goal if self.move else None
+        successor = goal.target if goal and goal.cause == "shutdown" else owner
+        if inputs.verdict.cause == Cause.TUNNELS and successor in record.standbys:
+            return MoveGoal(cause="shutdown", target=successor, slots=slots)
         if not local.is_assigned:
             return MoveGoal(cause="owner", target=owner, slots=slots) if owner else None
         self.has_failed = False
