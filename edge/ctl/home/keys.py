@@ -13,7 +13,7 @@ import secrets
 import stat
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from pathlib import Path
 from typing import Annotated, Literal
@@ -29,11 +29,13 @@ from edge.errors import ConfigError, KeyMissing, StoreError, TrustError
 from edge.model import Value
 from edge.names import KeyText, Short
 from edge.util import decoding, files
+from edge.util.text_utils import UTF_16_BOMS, decode_text
 from edge.util.units import GIB, MIB
 
 MAX_KEY_FILE_BYTES = 20 * MIB  # a recovery file includes the lists of trusted keys
 RECOVERY_HEADING = b"Tutti recovery file, format "
 RECOVERY_FORMAT = 1
+BYTE_ORDER_MARK = "\ufeff"
 # libsodium's "moderate": 256 MiB and 0.6 s a guess here.
 KDF_OPERATIONS = 3
 KDF_MEMORY = 256 * MIB
@@ -110,7 +112,7 @@ def read(path: Path, kind: KeyKind = "operator") -> KeyFile:
 
     ``kind`` only selects the wording of the error for a missing file.
     """
-    content = files.read(path, at_most=MAX_KEY_FILE_BYTES)
+    content = read_as_utf8(path)
     if content is None:
         advice = f"run this on the machine that holds the {kind} key, or {MISSING_KEY_HINTS[kind]}"
         raise KeyMissing(f"cannot sign: there is no key at {path}; {advice}")
@@ -125,20 +127,33 @@ def read(path: Path, kind: KeyKind = "operator") -> KeyFile:
         ) from error
 
 
+def read_as_utf8(path: Path) -> bytes | None:
+    """Return a key file's content without the encoding and padding that an editor gave it."""
+    content = files.read(path, at_most=MAX_KEY_FILE_BYTES)
+    if content is None:
+        return None
+    with suppress(ValueError):  # the caller reports a damaged file
+        content = decode_text(content).encode()
+    return content.strip()
+
+
 def split_recovery_file(path: Path, content: bytes) -> tuple[KeyFile, bytes]:
-    """Return the key and the fleet's record in a file of `edge.ctl.home.recovery_file`."""
-    heading, *lines = content.strip().splitlines()
+    """Return the key and the fleet's record in a file of `edge.ctl.home.recovery_file`.
+
+    Line breaks after the heading are ignored, because editors and email wrap long lines.
+    """
+    heading, *lines = content.splitlines()
+    encoded_key, brace, record = b"".join(e for e in lines if e.strip()).partition(b"}")
     try:
         version = int(heading.removeprefix(RECOVERY_HEADING))
         if version > RECOVERY_FORMAT:
             raise StoreError(f"cannot read {path}: format {version} is too new; upgrade edgectl")
-        encoded_key, record = lines
-        key = msgspec.json.decode(encoded_key, type=KeyFile)
+        key = msgspec.json.decode(encoded_key + brace, type=KeyFile)
     except (ValueError, *decoding.DECODE_ERRORS) as error:
         raise damaged_recovery_file(path) from error
-    if key.kind != "recovery" or not key.is_locked:
+    if key.kind != "recovery" or not key.is_locked or not record:
         raise damaged_recovery_file(path)
-    return key, record
+    return key, record.lstrip()
 
 
 def damaged_recovery_file(path: Path) -> StoreError:
@@ -195,7 +210,7 @@ def new_passphrase(subject: str, instead: str = NO_PASSPHRASE_HINT) -> str:
     """Prompt twice for a new key's passphrase, or read it from ``EDGE_PASSPHRASE_FILE``."""
     from_file = _passphrase_from_file()
     passphrase = _prompt(f"New passphrase for {subject}: ", from_file, instead)
-    if len(passphrase) < MIN_PASSPHRASE_LENGTH:
+    if len(passphrase.removeprefix(BYTE_ORDER_MARK)) < MIN_PASSPHRASE_LENGTH:
         raise ConfigError(f"the passphrase must have at least {MIN_PASSPHRASE_LENGTH} characters")
     if _prompt("Repeat the passphrase: ", from_file) != passphrase:
         raise ConfigError("cannot use the passphrase: the two entries differ; try again")
@@ -216,7 +231,7 @@ def encrypt(plain: KeyFile, body: bytes, passphrase: str, memory: int = KDF_MEMO
     """Return the key with ``body`` as its encrypted private part."""
     salt = secrets.token_bytes(sodium.crypto_pwhash_SALTBYTES)
     nonce = secrets.token_bytes(sodium.crypto_secretbox_NONCEBYTES)
-    derived = _derive_key(passphrase, salt, KDF_OPERATIONS, memory)
+    derived = _derive_key(passphrase.removeprefix(BYTE_ORDER_MARK), salt, KDF_OPERATIONS, memory)
     box = sealing.to_text(nonce + sodium.crypto_secretbox(body, nonce, derived))
     return msgspec.structs.replace(
         plain, body=box, salt=sealing.to_text(salt), operations=KDF_OPERATIONS, memory=memory
@@ -224,6 +239,10 @@ def encrypt(plain: KeyFile, body: bytes, passphrase: str, memory: int = KDF_MEMO
 
 
 def _decrypt(key: KeyFile, box: bytes, passphrase: str) -> bytes:
+    """Up to release 0.5.0, the byte order mark of a file became part of a new passphrase."""
+    if passphrase.startswith(BYTE_ORDER_MARK):
+        with suppress(CryptoError):
+            return _decrypt(key, box, passphrase.removeprefix(BYTE_ORDER_MARK))
     derived = _derive_key(passphrase, sealing.from_text(key.salt), key.operations, key.memory)
     nonce_size = sodium.crypto_secretbox_NONCEBYTES
     return sodium.crypto_secretbox_open(box[nonce_size:], box[:nonce_size], derived)
@@ -264,7 +283,10 @@ def ask_passphrase(key: KeyFile, instead: str = "") -> str | None:
 
 
 def _passphrase_from_file() -> str | None:
-    """Return the passphrase from ``EDGE_PASSPHRASE_FILE``, or None if it is not set."""
+    """Return the passphrase from ``EDGE_PASSPHRASE_FILE``, or None if it is not set.
+
+    The byte order mark of UTF-8 stays, because `_decrypt` may need it.
+    """
     path = os.environ.get(PASSPHRASE_VARIABLE)
     if not path:
         return None
@@ -272,7 +294,9 @@ def _passphrase_from_file() -> str | None:
     if content is None:
         raise ConfigError(f"cannot read the passphrase: there is no file {path}")
     try:
-        return content.decode().strip("\r\n")
+        return content.decode("utf-16" if content.startswith(UTF_16_BOMS) else "utf-8").strip(
+            "\r\n"
+        )
     except UnicodeDecodeError as error:
         raise ConfigError(f"cannot read {path}: the passphrase is not text") from error
 

@@ -86,7 +86,7 @@ def update(file: RecoveryFile, context: Context, chain: list[bytes]) -> None:
 
 def unlock(path: Path) -> RecoveryFile:
     """Read a recovery file, ask for its passphrase, and check that it is intact."""
-    content = files.read(path, at_most=keys.MAX_KEY_FILE_BYTES)
+    content = keys.read_as_utf8(path)
     if content is None:
         raise not_found(f"cannot read {path}: there is no such file")
     if not content.startswith(keys.RECOVERY_HEADING):

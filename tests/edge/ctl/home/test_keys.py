@@ -96,6 +96,35 @@ def test_reads_the_passphrase_from_a_file_without_its_newline(monkeypatch, tmp_p
     assert keys.unlock_operator(write_key(tmp_path, locked))[0].public == locked.public
 
 
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_reads_a_key_and_a_passphrase_that_an_editor_saved(monkeypatch, tmp_path, locked, encoding):
+    (tmp_path / "phrase").write_bytes(f"{PASSPHRASE}\r\n".encode(encoding))
+    monkeypatch.setenv(FILE, str(tmp_path / "phrase"))
+    path = write_key(tmp_path, locked)
+    path.write_bytes(path.read_text().encode(encoding))
+    assert keys.unlock_operator(path)[0].public == locked.public
+    new = keys.generate("operator", "bob", keys.new_passphrase("bob"), LOW_KDF_MEMORY)
+    assert keys.decrypt_private_key_seeds(new, PASSPHRASE)
+
+
+def test_a_key_whose_passphrase_got_a_byte_order_mark_still_opens(monkeypatch, tmp_path):
+    """Release 0.5.0 created this key."""
+    (tmp_path / "phrase").write_bytes(PASSPHRASE.encode("utf-8-sig"))
+    monkeypatch.setenv(FILE, str(tmp_path / "phrase"))
+    key = keys.KeyFile(
+        kind="operator",
+        name="anna",
+        public="znHXyDNsBq8uirkGZGTLFoku4-wVIGpkOnwnQK42Z0M",
+        body="oG-omu9yu2OeJSoPddqcAekx1g1CRWYZf47Gxxln-RgfrfYwRplHk7vzZ-utLtcrxrbzuB"
+        "4ejEn3WR09kGkrBvFghnH2R8X0KNzVxcKL_L5K4rpwMJZXL6bZ7rUSEZCm542VuSADHfs",
+        seal="_EFQ9-hnFlKEIkAkldOJ3d7PUddgw0_pWi_MjLTYhzc",
+        salt="QpytVElwghBM-DAiNJI5Ag",
+        operations=3,
+        memory=1048576,
+    )
+    assert keys.unlock_operator(write_key(tmp_path, key))[0].public == key.public
+
+
 def test_rejects_a_short_passphrase(monkeypatch, tmp_path):
     (tmp_path / "phrase").write_text("seven77")
     monkeypatch.setenv("EDGE_PASSPHRASE_FILE", str(tmp_path / "phrase"))
