@@ -314,6 +314,10 @@ def _restore(options: argparse.Namespace, config: Settings) -> int:
         why = "revoked the credentials below, in case they were revoked after the backup was made"
         advice = "recreate any that you still need, or restore with --keep-access"
         print(f"warning: {why}; {advice}", *revoked, sep="\n  ", file=sys.stderr)
+    if options.keep_access and (names := backup.list_unfiltered_links(options.file)):
+        why = "these dashboard links are older than release 0.5.0, and may now show no charts"
+        commands = (f"edgectl dashboard set-series {name} '*'" for name in names)
+        print(f"warning: {why}; to show all charts:", *commands, sep="\n  ", file=sys.stderr)
     message = f"restored the hub in {config.state}, for {config.url}"
     if config.database:
         message += "; any fleet data already in PostgreSQL was left unchanged"

@@ -29,6 +29,12 @@ class LinkWish(Struct, frozen=True, kw_only=True):
     series: SeriesFilter = ALL_SERIES
 
 
+class LinkSeries(Struct, frozen=True, kw_only=True):
+    """A request to change which application metrics a share link shows."""
+
+    series: SeriesFilter
+
+
 class LinkMade(Struct, frozen=True, kw_only=True):
     """A newly created share link; its URL is returned only once."""
 

@@ -8,12 +8,12 @@ import secrets
 from functools import partial
 from http import HTTPStatus
 
-from msgspec import Struct
+from msgspec import Struct, structs
 from starlette.requests import Request
 from starlette.responses import Response
 
 from edge.api.access import Certificates
-from edge.api.links import LinkMade, Links, LinkWish
+from edge.api.links import LinkMade, Links, LinkSeries, LinkWish
 from edge.errors import RequestError
 from edge.trust import Ledger
 from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
@@ -32,7 +32,7 @@ SHARE_LINK_PATH_PREFIX = "/enter/"
 
 
 class DashboardLinkRoutes(Struct):
-    """Routes that create, list and revoke read-only dashboard links."""
+    """Routes that create, list, change and revoke read-only dashboard links."""
 
     _writer: StateWriter
     _url: str
@@ -77,7 +77,7 @@ class DashboardLinkRoutes(Struct):
         if not self._url:
             problem = "the hub's shared dashboard is disabled: set `dashboard` in hub.toml"
             raise RequestError(HTTPStatus.BAD_REQUEST, "no-dashboard", problem)
-        spec = await _read_link_request(request)
+        spec = requests.decode_body(await _read_link_request(request), LinkWish)
         secret = base64.b32encode(secrets.token_bytes(LINK_SECRET_BYTES)).decode().lower()
         now = self._writer.clock()
         link = ShareLink(
@@ -102,15 +102,44 @@ class DashboardLinkRoutes(Struct):
         """Revoke a dashboard share link; browsers that use it lose access."""
         operator = require_fleet_wide_operator(request, self._writer.state.ledger, "revoke a link")
         name = request.path_params["name"]
-        # Both lists can have the name if an older release has created a link meanwhile.
-        keys = {each.db_key for each in self._retained_links() if each.name == name}
-        if not keys:
-            raise requests.not_found(f"there is no dashboard link {name[:63]!r}")
-        for key in sorted(keys):
+        for key in self._db_keys(name):
             await self._writer.update_db_metadata(key, partial(self._drop, key, name))
         self._writer.changes.notify()
         self._writer.emit_event("link", name, "the dashboard link was revoked", operator=operator)
         return await self.list(request)
+
+    @Route(
+        "PUT /v1/links/{name}/series",
+        Access.OPERATOR,
+        "Change the application metrics that a dashboard link shows",
+        Links,
+        body=LinkSeries,
+        errors=(400, 413),
+    )
+    async def set_series(self, request: Request) -> Response:
+        """The link keeps its URL and its expiry."""
+        operator = require_fleet_wide_operator(request, self._writer.state.ledger, "change a link")
+        name = request.path_params["name"]
+        series = requests.decode_body(await _read_link_request(request), LinkSeries).series
+        for key in self._db_keys(name):
+            await self._writer.update_db_metadata(key, partial(self._refilter, key, name, series))
+        self._writer.changes.notify()
+        text = f"the dashboard link now shows the series {', '.join(series) or 'none'}"
+        self._writer.emit_event("link", name, text, operator=operator)
+        return await self.list(request)
+
+    def _db_keys(self, name: str) -> tuple[str, ...]:
+        """Both lists can have the name if an older release has created a link meanwhile."""
+        keys = {each.db_key for each in self._retained_links() if each.name == name}
+        if not keys:
+            raise requests.not_found(f"there is no dashboard link {name[:63]!r}")
+        return tuple(sorted(keys))
+
+    def _refilter(self, db_key: str, name: str, series: tuple[str, ...], _stored: str) -> str:
+        """Return one encoded list of dashboard links, with another filter for the named link."""
+        listed = (each for each in self._retained_links() if each.db_key == db_key)
+        changed = [structs.replace(e, series=series) if e.name == name else e for e in listed]
+        return links.encode_share_links(changed)
 
     def _retained_links(self) -> tuple[ShareLink, ...]:
         writer = self._writer
@@ -149,11 +178,10 @@ def require_fleet_wide_operator(request: Request, ledger: Ledger, action: str) -
     return readers.operator_name(ledger, key)
 
 
-async def _read_link_request(request: Request) -> LinkWish:
+async def _read_link_request(request: Request) -> bytes:
     # The body is too small to need a memory quota.
     no_quota = QuotaReservation(ResourceQuota(total_max=0, sender_max=0), "")
-    body = await requests.read_body(request, LINK_REQUEST_MAX_BYTES, no_quota)
-    return requests.decode_body(body, LinkWish)
+    return await requests.read_body(request, LINK_REQUEST_MAX_BYTES, no_quota)
 
 
 class CertificateRoutes(Struct):

@@ -20,7 +20,7 @@ from pathlib import Path
 from edge import sealing
 from edge.errors import ConfigError, StoreError
 from edge.util import files
-from hub.keys import identity
+from hub.keys import identity, links
 from hub.settings import Settings
 from hub.store import connect, credentials, database_thread, state
 from hub.store.connect import DB_IN_USE, DB_STATUS_META_KEY, OWNER_META_KEY
@@ -73,6 +73,14 @@ def read_files_from_backup(source: Path) -> dict[str, bytes]:
         if identity.HUB_KEY_FILE not in contents:
             raise sqlite3.DatabaseError("the backup contains no signing key")
         return contents
+
+
+def list_unfiltered_links(source: Path) -> list[str]:
+    """Return the names of a backup's dashboard links that release 0.4.0 or earlier stored."""
+    with _translate_errors("read", source), closing(_open_read_only(source)) as backup:
+        meta = dict(backup.execute("SELECT key, value FROM meta"))
+    stored = links.decode_share_links(meta.get(links.SHARE_LINKS_DB_KEY, ""))
+    return [each.name for each in stored if each.series is None]
 
 
 def restore_backup(

@@ -3,7 +3,10 @@
 import asyncio
 import http.client
 import json
+import re
+import shlex
 import shutil
+import sqlite3
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, closing
 from pathlib import Path
@@ -168,6 +171,24 @@ async def test_a_moved_hub_keeps_access_only_on_request(site):
         assert ("warning" in again.stderr) is is_lost
     restore(site)
     assert [row["is_on"] for row in site.rows("integrations", "list")] == [False]
+
+
+@pytest.mark.long
+def test_a_link_of_0_4_0_gets_its_charts_back_after_a_move(site: Site) -> None:
+    site.edgectl("dashboard", "--wall", "--name", "lobby")
+    edge_hub(site, "backup", str(site.folder / "backup"))
+    with closing(sqlite3.connect(site.folder / "backup")) as backup, backup:  # as 0.4.0 stores it
+        backup.execute(
+            "UPDATE meta SET value = json_remove(value, '$[0].series') WHERE key = 'links'"
+        )
+    output = restore(site, "--keep-access")
+    (before,) = site.rows("dashboard", "links")
+    for command in re.findall(r"edgectl (dashboard .*)", output):
+        site.edgectl(*shlex.split(command))
+    assert site.rows("dashboard", "links") == [before | {"series": ["*"]}]
+    site.edgectl("dashboard", "set-series", "lobby", "none")
+    assert site.rows("dashboard", "links") == [before | {"series": []}]
+    site.edgectl("dashboard", "set-series", "unknown", "none", code=3)
 
 
 @pytest.mark.long

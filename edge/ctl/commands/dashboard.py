@@ -17,6 +17,7 @@ from edge.api.links import ALL_SERIES, SERIES_PATTERN, LinkScope, LinkWish
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
+from edge.ctl.output.exits import not_found
 from edge.errors import ConfigError, RequestError
 from edge.util import files
 from edge.util.units import DAY
@@ -155,13 +156,30 @@ def revoke(opts: GlobalOptions, name: str) -> None:
     terminal.print_message(f"revoked the link {name}")
 
 
+@dashboard.command("set-series")
+@click.argument("name")
+@click.argument("patterns", nargs=-1, required=True)
+@global_options
+def set_series(opts: GlobalOptions, name: str, patterns: tuple[str, ...]) -> None:
+    """Change which application metrics share link NAME shows. Its URL stays the same.
+
+    PATTERNS are as for --series: '*' shows all, and none shows none.
+    """
+    series = _parse_series(patterns)
+    with open_fleet(opts.context) as fleet:
+        if all(link.name != name for link in fleet.hub.list_dashboard_links()):
+            raise not_found(f"there is no dashboard link {name!r}; see `edgectl dashboard links`")
+        fleet.hub.set_dashboard_link_series(name, series)
+    terminal.print_message(f"the link {name} now shows: {', '.join(series) or 'none'}")
+
+
 def _parse_series(patterns: tuple[str, ...]) -> tuple[str, ...]:
     if patterns == ("none",):
         return ()
     for pattern in patterns:
         if pattern == "none" or not re.fullmatch(SERIES_PATTERN, pattern):
             advice = "write [DEPLOYMENT/]METRIC, where * matches any text, or only none"
-            raise click.UsageError(f"cannot use --series {pattern!r}; {advice}")
+            raise click.UsageError(f"cannot use the series {pattern!r}; {advice}")
     return patterns or ALL_SERIES
 
 

@@ -28,7 +28,7 @@ from edge.api.calls import Inbound, Outbound
 from edge.api.cost import Costs
 from edge.api.deployments import DeploymentRow, Deployments, Revision, Status
 from edge.api.hub import Error, Event, Events, HubWord, Result, Results
-from edge.api.links import LinkMade, LinkRow, Links, LinkWish
+from edge.api.links import LinkMade, LinkRow, Links, LinkSeries, LinkWish
 from edge.api.nodes import (
     NeighbourRow,
     Neighbours,
@@ -498,6 +498,12 @@ class HubClient:
     def list_dashboard_links(self) -> tuple[LinkRow, ...]:
         """Return the dashboard share links that are still valid."""
         return _decode(self._get("/v1/links"), Links).links
+
+    def set_dashboard_link_series(self, name: str, series: tuple[str, ...]) -> None:
+        """Change the application metrics that a dashboard share link shows."""
+        body = msgspec.json.encode(LinkSeries(series=series))
+        with _explain_missing_route("the link's filter"):
+            self._send("PUT", f"/v1/links/{quote(name, safe='')}/series", body)
 
     def revoke_dashboard_link(self, name: str) -> None:
         """Revoke a dashboard share link."""

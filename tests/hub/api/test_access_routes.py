@@ -2,6 +2,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from edge.documents import Scope
 from edge.trust import Ledger
@@ -50,6 +51,16 @@ async def test_creates_lists_and_revokes_a_link(client: Operator) -> None:
     assert secret not in str(row)
     assert (await client.ask("DELETE", "/v1/links/kitchen")).json == {"links": []}
     assert problem(await client.ask("DELETE", "/v1/links/kitchen")) == (404, "not-found")
+
+
+async def test_changes_the_series_of_one_link_and_nothing_else(client: Operator) -> None:
+    await client.ask("POST", "/v1/links", LINK_REQUEST)
+    await client.ask("POST", "/v1/links", b'{"name": "lobby", "lasts": 60}')
+    kitchen, lobby = client.desk.share_links
+    assert (await client.ask("PUT", "/v1/links/kitchen/series", b'{"series": ["a"]}')).status == 200
+    assert client.desk.share_links == (replace(kitchen, series=("a",)), lobby)
+    for name, body, status in (("x", b'{"series": []}', 404), ("lobby", b"{}", 400)):
+        assert (await client.ask("PUT", f"/v1/links/{name}/series", body)).status == status
 
 
 async def test_links_survive_a_restart(client: Operator, tmp_path: Path) -> None:
@@ -106,7 +117,8 @@ async def test_a_scoped_operator_cannot_make_or_revoke_links(client: Operator) -
     bob = await set_scope(client.desk, 2, Scope(name="bob", sites=("lab",)))
     created = await bob.ask("POST", "/v1/links", b'{"name": "mine", "lasts": 60}')
     revoked = await bob.ask("DELETE", "/v1/links/kitchen")
-    assert problem(created) == problem(revoked) == (403, "out-of-scope")
+    changed = await bob.ask("PUT", "/v1/links/kitchen/series", b'{"series": []}')
+    assert problem(created) == problem(revoked) == problem(changed) == (403, "out-of-scope")
     assert [row["name"] for row in (await bob.get("/v1/links")).json["links"]] == ["kitchen"]
 
 

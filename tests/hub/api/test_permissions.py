@@ -40,6 +40,7 @@ EXPECTED = {
         "POST /v1/reports",
         "POST /v1/sites/{name}/links",
         "POST /v1/sites/{name}/bundle",
+        "PUT /v1/links/{name}/series",
         "PUT /v1/sites/{name}/time-zone",
     ],
     "operator ci-upload": [
