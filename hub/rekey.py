@@ -27,6 +27,7 @@ UNDO_FILE = "before-rekey.backup"
 WARNING = """\
 Devices and operators cannot use the hub until you adopt it again, which needs a root key.
 Workloads keep running. All dashboard links, metrics tokens and MQTT certificates are revoked.
+Import the reports of offline bundles first, because only the old key decrypts them.
 If a root key was stolen, first replace it (`edgectl root --help`), or it can decrypt the new keys.\
 """
 

@@ -75,6 +75,9 @@ class BundleRoutes(Struct):
         box = requests.decode_body(body, ReportFile).box
         report = reports.open_report(box, self.writer.identity.key)
         if report is None:
-            problem = "it is damaged, or was written for another fleet's hub"
+            problem = (
+                "it is damaged, or was written for another fleet's hub or before `edge-hub rekey`; "
+                "export a new bundle, and import it at the site for new reports"
+            )
             return requests.as_json(ImportedReport(result="refused", problem=problem))
         return requests.as_json(bundle_rows.import_result(await self.writer.import_report(report)))

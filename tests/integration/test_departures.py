@@ -212,6 +212,17 @@ def test_a_renewed_key_gets_what_it_missed_and_a_narrowed_one_loses_nothing(shop
     assert readable(shop.site, "eva/") == values
 
 
+def test_the_advice_for_a_narrowed_scope_keeps_the_operators_devices(shop):
+    wide = ("--site", "pier", "--site", "quay")
+    boot_card(shop.site, create_token(shop.operator("nina", *wide), "quay"), "crane")
+    assert "warning" not in add_again(shop, "nina", *wide).stderr
+    assert "operator remove nina" in add_again(shop, "nina", "--site", "pier").stderr
+    assert "warning" not in add_again(shop, "nina", *wide).stderr
+    shop.ec("operator", "remove", "nina", "--yes")
+    with acting_as(shop.operator("after-nina")), open_fleet() as fleet:
+        assert "crane" in {each.name for each in fleet.snapshot.devices().values()}
+
+
 def test_an_operator_who_cannot_decrypt_a_secret_keeps_it_for_those_who_can(shop):
     shop.operator("lena").edgectl("secret", "generate", "lena/pw")
     with shop.only_the_root_key():

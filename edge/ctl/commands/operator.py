@@ -162,8 +162,10 @@ def _publish_operator(fleet: Fleet, entry: Operator, signer: SigningKey, now: fl
     if may_lose_access and _local_key(fleet) == old.key:
         _share_secrets(fleet, document.operators)
     root_keys.publish_key_list(fleet, document, signer)
-    if old.key != entry.key or entry.scope.name not in {"", old.scope.name}:
+    if old.key != entry.key:
         terminal.print_message(_takeover_advice(entry.name))
+    elif _is_narrowed(old.scope, entry.scope):
+        terminal.print_message(_narrowing_warning(entry.name))
     if old.key == entry.key or _local_key(fleet) != old.key:
         _share_secrets(fleet, [entry])
     if signed is not None:
@@ -192,6 +194,22 @@ def _share_secrets(fleet: Fleet, operators: Sequence[Operator]) -> None:
     names = ", ".join(each.name for each in operators)
     advice = "run `edgectl secret sync` as an operator who has the secrets"
     terminal.print_message(f"warning: {advice}; cannot encrypt them all for {names}: {why}")
+
+
+def _is_narrowed(old: Scope, new: Scope) -> bool:
+    """Return whether ``new`` may exclude a device that ``old`` includes."""
+    keeps_sites = not new.sites or (bool(old.sites) and set(old.sites) <= set(new.sites))
+    keeps_labels = new.labels.items() <= old.labels.items()
+    return bool(new.name) and not (new.name == old.name and keeps_sites and keeps_labels)
+
+
+def _narrowing_warning(name: str) -> str:
+    return (
+        f"warning: new devices and operators reject what {name} signed outside the new scope\n"
+        f"  to keep secrets: run `edgectl operator countersign {name}` as a fleet-wide operator\n"
+        "  to keep join tokens and approvals: add the key with its former scope again, "
+        f"run `edgectl operator remove {name}`, and add a new key"
+    )
 
 
 def _takeover_advice(name: str) -> str:
