@@ -22,6 +22,7 @@ from edge.names import Slot, deployment_of, workload_of
 from edge.placement.replica_revisions import is_superseded, superseded_in_plan
 from edge.trust import Ledger
 from edge.upgrades import waves
+from edge.util.files import NO_SPACE_ERRORS
 from node.containers.replica import Replica
 from node.desired import assigned, decide, desired_replicas, update_order
 from node.desired.decide import DesiredState, DesiredStateInput, FailoverDecision, HeldUpdate
@@ -117,11 +118,12 @@ class Agent:
     def emit_event(
         self, kind: str, subject: str, text: str, **parts: Unpack[DeviceEventFields]
     ) -> None:
-        """Add an event to the event log; if the disk is full, count that instead of raising."""
+        """Add an event to the event log; if it cannot be written, count that instead of raising."""
         try:
             self.journal.add(kind, subject, text, self.device.clock(), **parts)
-        except StoreError:
-            self.intake.refusals["journal: disk full"] += 1
+        except StoreError as error:
+            is_full = getattr(error.__cause__, "errno", None) in NO_SPACE_ERRORS
+            self.intake.refusals["journal: disk full" if is_full else "journal: not-stored"] += 1
 
     def apply_verdict(self) -> None:
         """Update the problems and facts that report this device's sickness to the hub."""

@@ -96,6 +96,16 @@ def test_deployment_and_assignment_produce_a_stored_replica(folder):
     assert [each.slot for each in agent(folder).replicas()] == ["web/web.1"]
 
 
+@pytest.mark.parametrize(("target", "is_full"), [("/dev/full", True), ("/", False)])
+def test_an_unwritten_event_counts_as_a_full_disk_only_without_space(folder, target, is_full):
+    node = agent(folder)
+    node.journal.path.unlink(missing_ok=True)
+    node.journal.path.symlink_to(target)
+    node.emit_event("dead", "n2", "silent")
+    assert node.intake.refusals.total() == 1
+    assert node.intake.refusals["journal: disk full"] == is_full
+
+
 def test_repeated_message_changes_nothing(folder):
     node = agent(folder)
     bundle = envelope.bundle([a.signed(a.deployment())])
