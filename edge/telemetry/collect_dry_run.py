@@ -10,7 +10,7 @@ from edge.model.metrics import Collect
 from edge.telemetry import collect_payloads, collect_rules
 from edge.telemetry.collect_rules import CollectedValue, CollectFault, ReceiptTime
 from edge.telemetry.excursions import matching_limits
-from edge.telemetry.series import SeriesKey
+from edge.telemetry.series import SeriesKey, normalise_sensor_name
 from edge.util.units import KIB
 
 PACKET_HEADER_BYTES = 5
@@ -104,7 +104,7 @@ def _to_reading(workload: Workload, value: CollectedValue) -> SampleReading:
     limits = matching_limits(workload, SeriesKey("", value.sensor, value.metric))
     return SampleReading(
         workload=workload.name,
-        sensor=value.sensor,
+        sensor=normalise_sensor_name(value.sensor),
         metric=value.metric,
         value=value.value,
         at=value.at,

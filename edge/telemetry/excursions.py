@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from edge.model import Workload
 from edge.model.metrics import AlertRule
 from edge.telemetry.crossings import Crossing, Crossings
-from edge.telemetry.series import SeriesKey, SeriesPoint, hold_time
+from edge.telemetry.series import SeriesKey, SeriesPoint, hold_time, normalise_sensor_name
 from edge.util.units import MINUTE
 
 REPEAT_INTERVAL = 15 * MINUTE
@@ -217,6 +217,13 @@ class ExcursionTracker(Struct):
 
 
 def matches_sensor(pattern: str, sensor: str) -> bool:
+    """Like `matches_pattern`, but padding and the encoding of accents need not agree."""
+    if matches_pattern(pattern, sensor):
+        return True
+    return matches_pattern(normalise_sensor_name(pattern), normalise_sensor_name(sensor))
+
+
+def matches_pattern(pattern: str, sensor: str) -> bool:
     """Match a name against a pattern in which only ``*`` is special."""
     return fnmatchcase(sensor, pattern.replace("[", "[[]").replace("?", "[?]"))
 

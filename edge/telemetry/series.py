@@ -4,23 +4,28 @@ A device keeps each `SeriesBatch` until a `StoredBatches` message names it. The 
 after its commit. A batch may therefore arrive twice, and storing it again changes nothing.
 """
 
+import re
+import zlib
 from typing import Annotated, NamedTuple
 
 from msgspec import Meta, Struct
 
-from edge.util.text_utils import is_printable
+from edge.util.text_utils import REPLACEMENT_CHARACTER, is_printable
 from edge.util.units import DAY, MINUTE
 
 DEFAULT_SERIES_MAX = 128
 HIGHEST_SERIES_MAX = 1024
 """The range of the device setting ``series_max``."""
 SENSOR_NAME_MAX = 64
+PADDED_NAME_MAX = 256
+"""The longest fixed-width field whose padding is recognised in a shortened name."""
 BATCH_MAX_BYTES = 16 * 1024
 READING_AGE_MAX = 14 * DAY
 READING_LEAD_MAX = 10 * MINUTE
 """How far a reading's time may be in the future."""
 STALE_WINDOWS_MIN = 3
 """A value stays current for at least this many windows, whatever ``stale_after`` says."""
+_SHORTENED_NAME = re.compile(r"(.+)~([0-9a-f]{8})~(.*)")
 
 BatchId = Annotated[str, Meta(max_length=32)]
 
@@ -37,6 +42,9 @@ class SeriesKey(NamedTuple):
     """Empty if the reading named no sensor."""
     name: str
     """The metric's name, without the ``app_`` prefix."""
+
+    def normalised(self) -> "SeriesKey":
+        return self._replace(sensor=normalise_sensor_name(self.sensor))
 
 
 class SeriesPoint(NamedTuple):
@@ -120,6 +128,31 @@ class SkippedTopic(Struct, frozen=True):
 def is_sensor_name(name: str) -> bool:
     """Return whether a text may name a sensor."""
     return len(name) <= SENSOR_NAME_MAX and (name.isprintable() or all(map(is_printable, name)))
+
+
+def normalise_sensor_name(name: str) -> str:
+    """Return a name with composed accents, and without spaces and NULs around its parts.
+
+    Devices send names as they are, so that the hub can continue a series of an earlier release.
+    """
+    parts = (part.strip("\0").strip().strip("\0") for part in _restore_padding(name).split("/"))
+    trimmed = "/".join(parts)
+    if not trimmed.isascii():
+        import unicodedata  # noqa: PLC0415 - few names need it
+
+        trimmed = unicodedata.normalize("NFC", trimmed)
+    return trimmed if trimmed and is_sensor_name(trimmed) else name
+
+
+def _restore_padding(name: str) -> str:
+    """Undo `collect_payloads.to_sensor_name` if it has only replaced NULs or cut out padding."""
+    match = _SHORTENED_NAME.fullmatch(name)
+    if match is None:
+        return name
+    text = (match[1] + match[3]).replace(REPLACEMENT_CHARACTER, "\0")
+    longest = PADDED_NAME_MAX if text.endswith(("\0", " ")) else len(text)
+    candidates = (text.ljust(length, text[-1]) for length in range(len(text), longest + 1))
+    return next((e for e in candidates if f"{zlib.crc32(e.encode()):08x}" == match[2]), name)
 
 
 def hold_time(stale_after: float, window: float) -> float:

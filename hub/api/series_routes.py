@@ -1,5 +1,6 @@
 """The API routes of application metrics."""
 
+import math
 from collections.abc import Iterable
 from dataclasses import dataclass
 from http import HTTPStatus
@@ -8,7 +9,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from edge.api.series import PointRow, PointsPage, SeriesPage, SeriesRow, TotalsPage
-from edge.errors import RequestError
+from edge.errors import ConfigError, RequestError
 from edge.names import COUNTER_MAX, Counter
 from edge.telemetry.metric_units import is_counter
 from hub.api import permissions, requests
@@ -17,11 +18,13 @@ from hub.api.permissions import Access
 from hub.intake.writer import StateWriter
 from hub.readings import total_tables
 from hub.readings.records import StoredSeries
+from hub.readings.totals import DeletedRange
 
 SERIES_PAGE_MAX = 1000
 POINTS_PAGE_MAX = 5000
 TOTALS_PAGE_MAX = 500
 FILTERS = ("deployment", "source", "sensor", "metric")
+RANGE_KEYS = ("since", "until", "new_meter")
 FILTER_PARAMS = [query_param(name, str, f"only the series of this {name}") for name in FILTERS]
 
 
@@ -59,13 +62,19 @@ class SeriesRoutes:
         Access.OPERATOR,
         "Delete series of one deployment or source with their history, and return them",
         SeriesPage,
-        parameters=FILTER_PARAMS,
+        parameters=[
+            *FILTER_PARAMS,
+            query_param("since", Counter, "delete only the windows from this Unix time on"),
+            query_param("until", Counter, "delete only the windows before this Unix time"),
+            query_param("new_meter", Counter, "1 counts no increase across the deleted windows"),
+        ],
     )
     async def forget_series(self, request: Request) -> Response:
-        if unknown := sorted(request.query_params.keys() - FILTERS):
+        if unknown := sorted(request.query_params.keys() - {*FILTERS, *RANGE_KEYS}):
             raise requests.malformed_request_error(f"unknown filter {unknown[0][:32]!r}")
         if not any(requests.get_query_param(request, each) for each in ("deployment", "source")):
             raise requests.malformed_request_error("name a deployment or a source")
+        deleted = self._read_range(request)
         rows = await self._select(request, with_expired=True)
         ledger = self.writer.state.ledger
         if rows and not permissions.owns_deployment(
@@ -73,7 +82,13 @@ class SeriesRoutes:
         ):
             problem = f"{rows[0].deployment} is outside your scope; ask a fleet-wide operator"
             raise RequestError(HTTPStatus.FORBIDDEN, "out-of-scope", problem)
-        await self.writer.series.forget(rows)
+        if deleted is None:
+            await self.writer.series.forget(rows)
+        else:
+            try:
+                await self.writer.series.forget_range(rows, deleted)
+            except ConfigError as error:
+                raise RequestError(HTTPStatus.CONFLICT, "expired", str(error)) from error
         return requests.as_json(SeriesPage(series=tuple(rows)))
 
     @Route(
@@ -123,6 +138,22 @@ class SeriesRoutes:
         )
         cursor = rows.pop().start if len(rows) > TOTALS_PAGE_MAX else 0
         return requests.as_json(TotalsPage(totals=tuple(rows), next=cursor))
+
+    def _read_range(self, request: Request) -> DeletedRange | None:
+        """Return the range to delete, or None for the whole series."""
+        given = [key for key in RANGE_KEYS if key in request.query_params]
+        if not given:
+            return None
+        if given == ["new_meter"] or not all(request.query_params[key] for key in given):
+            raise requests.malformed_request_error("a range needs a time in since or until")
+        since = requests.get_int_query_param(request, "since", 0)
+        # Readings that arrive later must count.
+        now = math.ceil(self.writer.clock())
+        until = min(requests.get_int_query_param(request, "until", now), now)
+        if since >= until:
+            raise requests.malformed_request_error("since must be in the past, and before until")
+        is_new_meter = bool(requests.get_int_query_param(request, "new_meter", 0))
+        return DeletedRange(since, until, is_new_meter)
 
     async def _find_series(self, request: Request, *, with_expired: bool = False) -> StoredSeries:
         text = request.path_params["id"][:32]

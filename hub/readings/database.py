@@ -87,6 +87,7 @@ class MetricsDatabase:
             if shutil.disk_usage(self.path).free < DISK_RESERVE:
                 raise StoreError(f"cannot write {self.path}: the disk is almost full; free space")
             series = dict(self.series)
+            received = [_normalise_new_name(connection, series, each) for each in received]
             dropped = _create_series(connection, series, received)
             by_series: dict[SeriesKey, list[ReceivedPoints]] = {}
             for new in received:
@@ -123,6 +124,27 @@ class MetricsDatabase:
             tables.queue_purge(connection, (e.id for e in self.series.values() if e.key in keys))
             total_tables.delete_counters(connection, keys)
         self.series = kept
+
+    def forget_points(
+        self, ids: Collection[int], delete: Callable[[sqlite3.Connection, int], None]
+    ) -> None:
+        """Call ``delete`` for each series, and then give it the newest point that it has left."""
+        with self.transaction() as connection:
+            for number in ids:
+                delete(connection, number)
+            remaining = dict(self.series)
+            for series in (each for each in self.series.values() if each.id in ids):
+                newest = tables.read_last_point(connection, series.id, series.newest.at + 1)
+                if newest is None:
+                    tables.delete_series(connection, [series.id])
+                    del remaining[series.key]
+                elif newest != series.newest:
+                    # The sensor has not been silent since that point.
+                    changed = replace(series, newest=newest, live_until=series.last_seen_at)
+                    tables.update_series(connection, [changed])
+                    tables.update_live_until(connection, changed)
+                    remaining[series.key] = changed
+        self.series = remaining
 
     def trim(self, expired_before: float, max_size: int) -> tuple[int, bool]:
         """Delete the oldest points; return how many had not expired, and whether more must go."""
@@ -183,6 +205,18 @@ class MetricsDatabase:
     def _reset(self) -> None:
         self.close()
         self.series = {}
+
+
+def _normalise_new_name(
+    connection: sqlite3.Connection, series: Mapping[SeriesKey, StoredSeries], new: ReceivedPoints
+) -> ReceivedPoints:
+    """Normalise a sensor's name, unless an earlier release has stored its series as it is.
+
+    A new name would split that history, also in Prometheus and Home Assistant.
+    """
+    if new.key in series or total_tables.has_counter(connection, new.key):
+        return new
+    return replace(new, key=new.key.normalised())
 
 
 def _create_series(

@@ -53,7 +53,7 @@ class ExcursionRecorder(Struct):
     rules: Mapping[str, RulePeriods] = {}
     """The sources that have alert rules."""
     backlogs: dict[SeriesKey, set[str]] = {}
-    """Series → the devices that sent its points as part of a backlog."""
+    """Normalised key → the devices that sent its points as part of a backlog."""
     now: float = 0.0
 
     def prepare(
@@ -69,7 +69,7 @@ class ExcursionRecorder(Struct):
         for node, batch in batches:
             for series in batch.series:
                 if batch.backlog:
-                    self.backlogs.setdefault(series.key, set()).add(node)
+                    self.backlogs.setdefault(series.key.normalised(), set()).add(node)
 
     def record(self, connection: Connection, changes: Sequence[SeriesChange]) -> None:
         watched = {e.series.id: e for e in changes if e.series.key.source in self.rules}
@@ -80,7 +80,7 @@ class ExcursionRecorder(Struct):
             if limits := limit_periods(self.rules[key.source], key):
                 state = states.get(number, b"{}")
                 watch = _decode_watch(state)
-                watch.open_gaps(change, self.backlogs.get(key, ()), self.now)
+                watch.open_gaps(change, self.backlogs.get(key.normalised(), ()), self.now)
                 watch.add_points(change, limits, self.now)
                 _save_watch(connection, number, watch, state)
 

@@ -38,6 +38,7 @@ from hub.readings.database import MetricsDatabase
 from hub.readings.excursion_watch import DeviceUpload
 from hub.readings.problems import IntakeIncidents
 from hub.readings.records import RowCache
+from hub.readings.totals import DeletedRange
 from hub.settings import DEFAULT_METRICS_MAX_SIZE, DEFAULT_METRICS_RETENTION
 from hub.store.state import FleetView, HubState
 
@@ -159,6 +160,12 @@ class SeriesService:
     async def forget(self, rows: Iterable[SeriesRow]) -> None:
         keys = {SeriesKey(row.source, row.sensor, row.metric) for row in rows}
         await self._run_in_thread(partial(self.database.forget, keys))
+
+    async def forget_range(self, rows: Iterable[SeriesRow], deleted: DeletedRange) -> None:
+        """Delete the points in a range, and correct the totals; see `total_tables.delete_range`."""
+        delete = partial(self._rollup.delete_range, deleted=deleted)
+        ids = {row.id for row in rows}
+        await self._run_in_thread(partial(self.database.forget_points, ids, delete))
 
     @property
     def failure(self) -> str:

@@ -84,6 +84,11 @@ _ALL_SERIES = """
 SELECT * FROM series LEFT JOIN retained USING (id, at) LEFT JOIN arrivals USING (id, site)
 """
 _EACH_POINT = "SELECT * FROM selected LIMIT :limit"
+_LAST_POINT = "SELECT * FROM selected ORDER BY at DESC LIMIT 1"
+_DELETE_POINTS = """
+selected AS (SELECT number FROM buckets)
+DELETE FROM points WHERE bucket IN selected AND series = :series AND at >= :since AND at < :until
+"""
 _EACH_STEP = """
 SELECT start, max(:step, widest), lowest, last, highest, is_approximate FROM (
     SELECT at / :step * :step AS start, max(at) AS newest, max(seconds) AS widest,
@@ -202,6 +207,22 @@ def delete_points(connection: Connection, before: int) -> int:
     connection.execute("DELETE FROM crossings WHERE at < ?", [before])
     statement = "DELETE FROM points WHERE bucket < ?"
     return connection.execute(statement, [before // BUCKET_SECONDS]).rowcount
+
+
+def delete_range(connection: Connection, series: int, since: int, until: int) -> None:
+    """Delete the points of a series that start in [since, until)."""
+    values = {"series": series, "bucket": BUCKET_SECONDS, "since": since, "until": until}
+    statement = "DELETE FROM crossings WHERE series = :series AND at >= :since AND at < :until"
+    connection.execute(statement, values)
+    connection.execute(_BUCKETS + _DELETE_POINTS, values)
+
+
+def read_last_point(connection: Connection, series: int, until: int) -> SeriesPoint | None:
+    """Return the newest point of a series that starts before a time."""
+    values = {"series": series, "bucket": BUCKET_SECONDS, "since": 0, "until": until}
+    query = _BUCKETS + _SELECTED_POINTS + _LAST_POINT
+    row = connection.execute(query, values).fetchone()
+    return _to_point(row) if row else None
 
 
 def used_bytes(connection: Connection) -> int:

@@ -10,7 +10,7 @@ from edge.api.series import Period, TotalRow
 from edge.util.units import DAY, HOUR
 from hub.readings import tables, time_zones, total_tables, totals
 from hub.readings.total_tables import Counter
-from hub.readings.totals import Calendar
+from hub.readings.totals import Calendar, DeletedRange
 
 DAYS_KEPT = 400
 STORE_INTERVAL = HOUR
@@ -66,6 +66,17 @@ class TotalsRollup:
             if counter := total_tables.read_counter(connection, due.popleft().series):
                 calendar = self._calendar(counter, "day")
                 cost += COUNTER_COST + total_tables.store_days(connection, counter, calendar)
+
+    def delete_range(self, connection: Connection, series: int, deleted: DeletedRange) -> None:
+        """Delete points of any series; see `total_tables.delete_range` for those of a counter."""
+        counter = total_tables.read_counter(connection, series)
+        if counter is None:
+            tables.delete_range(connection, series, deleted.since, deleted.until)
+            return
+        calendar = self._calendar(counter, "day")
+        total_tables.store_days(connection, counter, calendar)
+        stored = counter._replace(zone=calendar.name, outdated_since=None)
+        total_tables.delete_range(connection, stored, calendar, deleted)
 
     def expire(self, connection: Connection, before: int) -> None:
         if before != self._expired_before:

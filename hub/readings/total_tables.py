@@ -5,21 +5,25 @@ before their points expire. Triggers keep the marks, so that an older release ke
 """
 
 from collections.abc import Iterable, Iterator
+from datetime import datetime
 from itertools import chain
 from sqlite3 import Connection
 from typing import NamedTuple
 
+from edge.errors import ConfigError
 from edge.names import COUNTER_MAX
 from edge.telemetry.metric_units import COUNTER_SUFFIX
 from edge.telemetry.series import SeriesKey, SeriesPoint
 from edge.util.units import DAY
 from hub.readings import tables, totals
 from hub.readings.records import StoredSeries
-from hub.readings.totals import Calendar, Checkpoint, PeriodTotal, Reading
+from hub.readings.totals import Calendar, Checkpoint, DeletedRange, Increase, PeriodTotal, Reading
 
 POINTS_PER_QUERY = 2000
 # A counter outlives its row in `series`. If that is deleted before its newest point has expired,
 # an operator has forgotten the series.
+# Release 0.5.0 takes lasting zeros for a reset. A counter is in `checked_counters` only while its
+# days were last stored by a later release; otherwise they are calculated again.
 SCHEMA = f"""
 CREATE TABLE IF NOT EXISTS counters (
     id INTEGER PRIMARY KEY, series INTEGER UNIQUE, source TEXT, sensor TEXT, name TEXT,
@@ -33,6 +37,17 @@ CREATE TABLE IF NOT EXISTS days (
     reading_at INTEGER, reading REAL, value_at_reading REAL, estimated_at_reading INTEGER,
     PRIMARY KEY (counter, start)
 ) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS deleted_ranges (
+    counter INTEGER REFERENCES counters ON DELETE CASCADE,
+    since INTEGER, until INTEGER, new_meter INTEGER,
+    PRIMARY KEY (counter, since, until)
+) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS checked_counters (
+    counter INTEGER PRIMARY KEY REFERENCES counters ON DELETE CASCADE
+);
+CREATE TRIGGER IF NOT EXISTS counter_stored AFTER UPDATE OF zone ON counters BEGIN
+    DELETE FROM checked_counters WHERE counter = new.id;
+END;
 CREATE TRIGGER IF NOT EXISTS counter_created AFTER INSERT ON series
 WHEN new.name GLOB '*{COUNTER_SUFFIX}' BEGIN
     INSERT INTO counters (series, source, sensor, name)
@@ -59,7 +74,8 @@ CREATE TRIGGER IF NOT EXISTS counter_point_deleted AFTER DELETE ON points BEGIN
     WHERE series = old.series AND expired_until < old.at + old.seconds;
 END;
 INSERT OR IGNORE INTO counters (series, source, sensor, name)
-SELECT id, source, sensor, name FROM series WHERE name GLOB '*{COUNTER_SUFFIX}'
+SELECT id, source, sensor, name FROM series WHERE name GLOB '*{COUNTER_SUFFIX}';
+UPDATE counters SET outdated_since = 0 WHERE id NOT IN checked_counters
 """  # noqa: S608 - only constants
 _COUNTERS = """
 SELECT counters.id, series, coalesce(site, last_site), zone, outdated_since, expired_until
@@ -94,6 +110,11 @@ def read_counter(connection: Connection, series: int) -> Counter | None:
 
 def read_counters(connection: Connection) -> list[Counter]:
     return [Counter(*row) for row in connection.execute(_COUNTERS)]
+
+
+def has_counter(connection: Connection, key: SeriesKey) -> bool:
+    query = "SELECT 1 FROM counters WHERE (source, sensor, name) = (?, ?, ?)"
+    return connection.execute(query, key).fetchone() is not None
 
 
 def oldest_outdated_time(connection: Connection) -> int:
@@ -135,7 +156,9 @@ def read_hours(
     if level and not counter.expired_until <= level.at <= max(since, counter.expired_until):
         level = None
     points = _read_points(connection, counter, level.at if level else counter.expired_until)
-    return totals.sum_periods(totals.find_increases(points, level), calendar)
+    if level is None:
+        points = totals.skip_leading_zeros(points, _read_expired_value(connection, counter))
+    return totals.sum_periods(_find_increases(connection, counter, points, level), calendar)
 
 
 def store_days(connection: Connection, counter: Counter, calendar: Calendar) -> int:
@@ -143,12 +166,57 @@ def store_days(connection: Connection, counter: Counter, calendar: Calendar) -> 
     resumed = _find_resumable_day(connection, counter, counter.valid_until(calendar))
     start = resumed.start if resumed else -COUNTER_MAX
     days = list(_calculate_days(connection, counter, calendar, resumed))
-    rows = [_to_row(counter, day) for day in days]
-    connection.execute("DELETE FROM days WHERE counter = ? AND start >= ?", (counter.id, start))
-    connection.executemany("INSERT INTO days VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", rows)
+    _replace_days(connection, counter, start, days)
     statement = "UPDATE counters SET outdated_since = NULL, zone = ? WHERE id = ?"
     connection.execute(statement, (calendar.name, counter.id))
+    connection.execute("INSERT INTO checked_counters VALUES (?)", [counter.id])
     return sum(day.readings for day in days)
+
+
+def delete_range(
+    connection: Connection, counter: Counter, calendar: Calendar, deleted: DeletedRange
+) -> None:
+    """Delete a counter's points in a range, and correct its days. These must be up to date.
+
+    A day cannot be calculated again once its points have begun to expire, so it is deleted.
+    Raises `ConfigError` if the range covers only a part of such a day.
+    """
+    since, until, _ = deleted
+    tables.delete_range(connection, counter.series, since, until)
+    statement = "UPDATE counters SET expired_until = ? WHERE id = ?"  # the trigger has moved it
+    connection.execute(statement, (counter.expired_until, counter.id))
+    connection.execute("REPLACE INTO deleted_ranges VALUES (?, ?, ?, ?)", (counter.id, *deleted))
+    oldest = _find_checkpoint(connection, counter, 0) if counter.expired_until else None
+    if oldest and oldest.checkpoint and since < oldest.checkpoint.reading.at:
+        _delete_whole_days(connection, counter, calendar, deleted, oldest.end)
+        if until <= oldest.end:
+            return
+        # No checkpoint is left before the range, so the days after it start at their first point.
+        increases = _find_increases(connection, counter, _read_points(connection, counter, until))
+        _replace_days(connection, counter, oldest.end, totals.sum_periods(increases, calendar))
+    else:
+        store_days(connection, counter._replace(outdated_since=since), calendar)
+
+
+def _delete_whole_days(
+    connection: Connection, counter: Counter, calendar: Calendar, deleted: DeletedRange, end: int
+) -> None:
+    """Delete the days in a range that begin before ``end``."""
+    statement = "DELETE FROM days WHERE counter = ? AND end > ? AND start < ? RETURNING start, end"
+    values = (counter.id, deleted.since, min(deleted.until, end))
+    for day in connection.execute(statement, values).fetchall():
+        if day[0] < deleted.since or day[1] > deleted.until:
+            first, last = (datetime.fromtimestamp(at, calendar.zone).isoformat() for at in day)
+            problem = f"cannot delete a part of the day {first[:10]}: its readings have expired"
+            raise ConfigError(f"{problem}; include all of it, from {first} until {last}")
+
+
+def _replace_days(
+    connection: Connection, counter: Counter, start: int, days: Iterable[PeriodTotal]
+) -> None:
+    rows = [_to_row(counter, day) for day in days]
+    connection.execute("DELETE FROM days WHERE counter = ? AND start >= ?", (counter.id, start))
+    connection.executemany("REPLACE INTO days VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", rows)
 
 
 def delete_days(connection: Connection, before: int) -> None:
@@ -205,7 +273,29 @@ def _calculate_days(
     if resumed and resumed.checkpoint:
         level, resumed.value, resumed.is_estimated = resumed.checkpoint
     points = _read_points(connection, counter, level.at if level else 0)
-    return totals.sum_periods(totals.find_increases(points, level), calendar, resumed)
+    increases = _find_increases(connection, counter, points, level)
+    return totals.sum_periods(increases, calendar, resumed)
+
+
+def _find_increases(
+    connection: Connection,
+    counter: Counter,
+    points: Iterable[SeriesPoint],
+    level: Reading | None = None,
+) -> Iterator[Increase]:
+    query = "SELECT since, until, new_meter FROM deleted_ranges WHERE counter = ? AND until > ?"
+    rows = connection.execute(query, (counter.id, level.at if level else 0))
+    ranges = [DeletedRange(*row) for row in rows]
+    return totals.mark_deleted(totals.find_increases(points, level), ranges)
+
+
+def _read_expired_value(connection: Connection, counter: Counter) -> float:
+    """Return the newest reading that only a checkpoint still has, or 0."""
+    query = """
+    SELECT reading FROM days WHERE counter = ? AND reading_at <= ? ORDER BY start DESC LIMIT 1
+    """
+    row = connection.execute(query, (counter.id, counter.expired_until)).fetchone()
+    return float(row[0]) if row else 0.0
 
 
 def _read_points(connection: Connection, counter: Counter, since: int) -> Iterator[SeriesPoint]:

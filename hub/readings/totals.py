@@ -5,7 +5,7 @@ is spread evenly over the time between them, so the totals always add up to the 
 """
 
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime, time, timedelta, tzinfo
 from typing import NamedTuple
 
@@ -19,7 +19,9 @@ from edge.util.units import HOUR
 GAP_MIN = DEFAULT_STALE_AFTER
 """Splitting a longer time between two readings makes an estimate."""
 GLITCH_MAX = HOUR
-"""How long a counter may repeat a wrong value, such as 0, before that counts."""
+"""How long a counter may repeat a wrong value before that counts. Zeros have no such limit."""
+RETURN_TOLERANCE = 0.25
+"""The share by which a counter may differ from its level after zeros, as with a saved value."""
 SPIKE_TOLERANCE = 0.25
 """The share of a jump by which a counter may move during a spike."""
 JUMP_MIN = 100
@@ -43,6 +45,15 @@ class Increase(NamedTuple):
     amount: float
     is_estimated: bool
     is_fall: bool = False
+
+
+class DeletedRange(NamedTuple):
+    """A time in which an operator has deleted the readings."""
+
+    since: int
+    until: int
+    is_new_meter: bool = False
+    """Whether the readings before and after it are unrelated."""
 
 
 class Checkpoint(NamedTuple):
@@ -112,40 +123,132 @@ class _PointQueue:
                 is_estimated = point.is_approximate or _is_reset(first.last, point.last)
                 self._ahead.appendleft(point._replace(is_approximate=is_estimated))
                 return True
-            if abs(point.last - first.last) > tolerance or point.at - first.at >= GLITCH_MAX:
+            is_placeholder = point.last <= 0 and _is_jump(level.value, first.last)
+            has_moved = abs(point.last - first.last) > tolerance and not is_placeholder
+            if has_moved or point.at - first.at >= GLITCH_MAX:
                 break
         self._ahead.extendleft(reversed(seen))
         return False
 
 
-def find_increases(points: Iterable[SeriesPoint], level: Reading | None) -> Iterator[Increase]:
-    """Yield the increases after the reading ``level``; the points are ordered by their end.
+class _Level:
+    """A counter's last accepted reading, and the lower points that wait for what follows them."""
+
+    def __init__(self, reading: Reading) -> None:
+        self.reading = reading
+        self._fallen: list[SeriesPoint] = []
+        self._zeros: list[SeriesPoint] = []
+
+    @property
+    def seen_until(self) -> int:
+        waiting = self._zeros or self._fallen
+        return (_to_reading(waiting[-1]) if waiting else self.reading).at
+
+    def add(self, point: SeriesPoint) -> Iterator[Increase]:
+        """Yield the increases that a point decides."""
+        zeros = self._zeros
+        fallen = self._fallen
+        if point.last <= 0 < self.reading.value and (not zeros or point.last == zeros[0].last):
+            zeros.append(point)
+            return
+        is_doubtful = bool(fallen) and fallen[0].is_approximate
+        if fallen and point.last < self.reading.value:
+            if not zeros and point.last == fallen[0].last and not _has_lasted([fallen[0], point]):
+                fallen.append(point)
+                return
+            yield from self._accept_falls(fallen)
+            is_doubtful = False
+        if zeros and _has_restarted(self.reading, zeros, point):
+            yield from self._accept_falls(zeros)
+        elif zeros:
+            is_doubtful = _has_lasted(zeros) or not _is_near(self.reading.value, point.last)
+        if is_doubtful:
+            point = point._replace(is_approximate=True)
+        self._zeros = []
+        self._fallen = [point] if point.last < self.reading.value else []
+        if not self._fallen:
+            yield _increase(self.reading, point)
+            self.reading = _to_reading(point)
+
+    def finish(self) -> Iterator[Increase]:
+        """Estimate lasting zeros at the end as an idle counter after a reset."""
+        if self._zeros and _has_lasted(self._zeros):
+            for increase in self._accept_falls(self._fallen + self._zeros):
+                yield increase._replace(is_estimated=True)
+
+    def _accept_falls(self, points: Iterable[SeriesPoint]) -> Iterator[Increase]:
+        for point in points:
+            yield _increase(self.reading, point)._replace(is_fall=True)
+            self.reading = _to_reading(point)
+
+
+def find_increases(points: Iterable[SeriesPoint], start: Reading | None) -> Iterator[Increase]:
+    """Yield the increases after the reading ``start``; the points are ordered by their end.
 
     A fall waits for the following points. It is ignored if the counter returns to its level.
     So is a spike, but that counts until the counter has returned.
+    Zeros may be the placeholders of a meter that is off, so they wait for the next other value.
+    A repeated negative value is treated like zeros.
     """
-    fallen: list[SeriesPoint] = []
     queue = _PointQueue(points)
+    if start is None:
+        if (first := queue.pop()) is None:
+            return
+        start = _to_reading(first)
+    level = _Level(start)
     while point := queue.pop():
-        reading = _to_reading(point)
-        if level is None:
-            level = reading
+        if _to_reading(point).at <= level.seen_until:
             continue
-        if reading.at <= (_to_reading(fallen[-1]) if fallen else level).at:
-            continue
-        if point.last > level.value > 0 and queue.skip_spike(level, point):
-            continue
-        if fallen and point.last < level.value:
-            if point.last == fallen[0].last and point.at - fallen[0].at < GLITCH_MAX:
-                fallen.append(point)
-                continue
-            for lower in fallen:
-                yield _increase(level, lower)._replace(is_fall=True)
-                level = _to_reading(lower)
-        fallen = [point] if point.last < level.value else []
-        if not fallen:
-            yield _increase(level, point)
-            level = reading
+        if not (point.last > level.reading.value > 0 and queue.skip_spike(level.reading, point)):
+            yield from level.add(point)
+    yield from level.finish()
+
+
+def _has_restarted(level: Reading, zeros: Sequence[SeriesPoint], point: SeriesPoint) -> bool:
+    """Return whether the first point after zeros shows that they were a reset."""
+    if _is_near(level.value, point.last):
+        return False
+    # The counter may have risen further in the window in which it fell.
+    return point.last < level.value or _is_reset(zeros[0].high, point.last)
+
+
+def _is_near(level: float, value: float) -> bool:
+    return abs(value - level) < level * RETURN_TOLERANCE
+
+
+def _has_lasted(points: Sequence[SeriesPoint]) -> bool:
+    return points[-1].at - points[0].at >= GLITCH_MAX
+
+
+def skip_leading_zeros(points: Iterable[SeriesPoint], earlier: float) -> Iterator[SeriesPoint]:
+    """Leave out the first zeros if the counter then continues from the value ``earlier``.
+
+    This is for a calculation that cannot start at the reading before the zeros.
+    """
+    unread = iter(points)
+    zeros = []
+    for point in unread:
+        if point.last > 0:
+            if not (point.last >= earlier > 0 or _is_near(earlier, point.last)):
+                yield from zeros
+            yield point
+            yield from unread
+            return
+        zeros.append(point)
+    yield from zeros
+
+
+def mark_deleted(
+    increases: Iterable[Increase], ranges: Sequence[DeletedRange]
+) -> Iterator[Increase]:
+    """Make each increase across a deleted range an estimate, which is 0 for a new meter."""
+    for increase in increases:
+        crossed = [e for e in ranges if e.since < increase.reading.at and increase.start < e.until]
+        if crossed:
+            amount = 0.0 if any(each.is_new_meter for each in crossed) else increase.amount
+            yield increase._replace(amount=amount, is_estimated=True)
+        else:
+            yield increase
 
 
 def sum_periods(
@@ -221,12 +324,15 @@ def _add_share(total: PeriodTotal, increase: Increase) -> None:
 def _increase(level: Reading, point: SeriesPoint) -> Increase:
     reading = _to_reading(point)
     if point.last >= level.value:
-        amount = point.last - level.value
-        is_jump = level.value > 0 and amount > max(level.value, JUMP_MIN)
-        return Increase(level.at, reading, amount, point.is_approximate or is_jump)
+        is_estimated = point.is_approximate or _is_jump(level.value, point.last)
+        return Increase(level.at, reading, point.last - level.value, is_estimated)
     is_reset = _is_reset(level.value, point.last)
     amount = max(point.high - level.value, 0) + point.last if is_reset else 0.0
     return Increase(level.at, reading, amount, is_estimated=True)
+
+
+def _is_jump(before: float, after: float) -> bool:
+    return after - before > max(before, JUMP_MIN)
 
 
 def _is_reset(before: float, after: float) -> bool:

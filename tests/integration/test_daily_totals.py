@@ -8,8 +8,9 @@ import json
 import os
 import shutil
 import socket
+import sqlite3
 import time
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from dataclasses import dataclass
 from datetime import date, datetime, timedelta
 from zoneinfo import ZoneInfo
@@ -23,6 +24,7 @@ from tests.support.series_batches import encode_batch
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 RELEASE_0_4 = "1c9293b6"
+RELEASE_0_5 = "7e23ebf62"
 BERLIN = ZoneInfo("Europe/Berlin")
 HOUR = 3600
 WINDOW = 600
@@ -210,6 +212,42 @@ def test_forget_deletes_the_days_of_an_expired_series(fleet):
     assert len(fleet.hub.rows("metrics", "forget", "energy", "--sensor", "main", "--yes")) == 1
     fleet.hub.edgectl("metrics", "export", "--per", "day", "--sensor", "main", code=3)
     assert fleet.totals("dst-25", last_day_with(25), 1) == ["150"]
+
+
+def test_an_upgrade_and_forget_correct_the_days_of_0_5_0_and_a_rollback_keeps_them(fleet, tmp_path):
+    export_commit(RELEASE_0_5, tmp_path)
+    old_hub = ("390d", "env", "-C", str(tmp_path))
+    windows = curve(midnight(FIRST) - WINDOW, midnight(FIRST, 4), 5000)
+    night = midnight(FIRST, 1)
+    windows |= dict.fromkeys(between(windows, night - HOUR, night + HOUR), 0)
+    noon = midnight(FIRST, 2) + 12 * HOUR
+    windows |= curve(noon, noon + 3 * HOUR, 90000)
+    forget = ("metrics", "forget", "energy", "--sensor", "solar", "--yes")
+    day = FIRST + timedelta(days=2)
+    span = ("--since", f"{day}T12:00", "--until", f"{day}T15:00")
+
+    fleet.restart(*old_hub)
+    fleet.join("n5", "north")
+    fleet.hub.until("n5 is ready", lambda: "n5" in fleet.hub.edgectl("get", "nodes").stdout)
+    fleet.send("n5", "solar", windows)
+    fleet.restart(*old_hub)
+    with closing(sqlite3.connect(fleet.hub.state / "metrics.db")) as database:
+        query = "SELECT 1 FROM counters WHERE sensor = 'solar' AND outdated_since IS NULL"
+        fleet.hub.until("the days are stored", lambda: database.execute(query).fetchall())
+    fleet.hub.edgectl(*forget, *span, code=1)
+    assert float(fleet.totals("solar", FIRST, 4)[1].lstrip("~")) > 5000
+
+    fleet.restart("390d")
+    assert fleet.totals("solar", FIRST, 2) == ["~144", "~144"]
+    fleet.hub.edgectl(*forget, "--new-meter", code=2)
+    fleet.hub.edgectl(*forget, *span)
+    corrected = ["~144", "~144", "~144", "144"]
+    assert fleet.totals("solar", FIRST, 4) == corrected
+
+    fleet.restart(*old_hub)
+    assert fleet.totals("solar", FIRST, 4) == corrected
+    points = fleet.hub.edgectl("metrics", "export", "--sensor", "solar").stdout.splitlines()
+    assert len(points[1:]) == len(windows) - 3 * HOUR // WINDOW
 
 
 def post_readings(lab, readings):

@@ -17,7 +17,8 @@ from edge.ctl.hub.api import HubClient
 from edge.ctl.options import LOCAL_TIME_PARAM, DefaultCommandGroup, GlobalOptions, global_options
 from edge.ctl.output import series, tables, terminal
 from edge.ctl.output.exits import ExitCode, not_found
-from edge.telemetry.excursions import matches_sensor
+from edge.errors import RequestError
+from edge.telemetry.excursions import matches_pattern
 from edge.telemetry.export import TOTAL_COLUMNS, require_zone, total_record
 from edge.telemetry.metric_units import is_counter
 from edge.util.text_utils import join_truncated
@@ -65,7 +66,7 @@ class SeriesSelection(NamedTuple):
             row
             for row in hub.list_series(self.filters | ({"expired": "1"} if with_expired else {}))
             if self.target in {None, row.deployment, row.source, re.split("[.~@]", row.source)[0]}
-            and matches_sensor(self.sensor or "*", row.sensor)
+            and matches_pattern(self.sensor or "*", row.sensor)
             and row.site == (self.site or row.site)
         ]
         if any(self) and not rows:
@@ -86,6 +87,12 @@ class TimeRange(NamedTuple):
         until = time.time() + DAY if self.until is None else self.until
         start = math.ceil(options.to_timestamp(self.since or 0, zone))
         return max(0, start), max(0, math.ceil(options.to_timestamp(until, zone)))
+
+    def resolve_by_site(
+        self, rows: Sequence[SeriesRow], zones: Mapping[str, str]
+    ) -> dict[str, tuple[int, int]]:
+        """Return the start and end for the site of each series, in that site's time zone."""
+        return {e.site: self.resolve(require_zone(zones.get(e.site, DEFAULT_ZONE))) for e in rows}
 
 
 @click.group(cls=DefaultCommandGroup)
@@ -192,7 +199,7 @@ def _export_totals(
     rows = [row for row in selection.fetch(hub, with_expired=True) if is_counter(row.metric)]
     if not rows:
         raise not_found("no counter matches; --per needs a metric whose name ends in _total")
-    spans = {e.site: span.resolve(require_zone(zones.get(e.site, DEFAULT_ZONE))) for e in rows}
+    spans = span.resolve_by_site(rows, zones)
     if all(start >= end for start, end in spans.values()):
         raise click.UsageError(EMPTY_RANGE)
     if not opts.is_json:
@@ -216,25 +223,73 @@ def _write_records(
 @sensor_option
 @metric_option
 @options.site_option
+@click.option("--since", type=LOCAL_TIME_PARAM, help="Only the readings from this age or time on.")
+@click.option("--until", type=LOCAL_TIME_PARAM, help="Only the readings before this age or time.")
+@click.option("--new-meter", is_flag=True, help="Count no increase across the deleted readings.")
 @options.yes_option
 @global_options
-def forget(opts: GlobalOptions, /, yes: bool, **selection: str | None) -> None:
-    """Delete series with their history and totals, such as those of a removed sensor.
+def forget(
+    opts: GlobalOptions,
+    /,
+    since: float | datetime | None,
+    until: float | datetime | None,
+    new_meter: bool,
+    yes: bool,
+    **selection: str | None,
+) -> None:
+    """Delete series with their history and totals, or only the readings in a time range.
 
-    A series appears again with its next reading.
+    A deleted series appears again with its next reading.
+
+    With --since or --until, times are in each site's time zone (`edgectl site timezone`). A
+    counter's increase across the range is spread over it, and marked as estimated. A day whose
+    readings have expired can only be deleted as a whole, and then has no total.
     """
     wanted = SeriesSelection(**selection)
+    span = TimeRange(since, until)
+    has_range = since is not None or until is not None
+    if new_meter and (since is None or until is None):
+        raise click.UsageError("--new-meter needs --since and --until, around the replacement")
     with open_fleet(opts.context) as fleet:
         rows = wanted.fetch(fleet.hub, with_expired=True)
+        spans = span.resolve_by_site(rows, fleet.hub.list_time_zones()) if has_range else {}
+        if any(start >= min(end, time.time()) for start, end in spans.values()):
+            raise click.UsageError(EMPTY_RANGE)
+        part = f"the readings {_describe_spans(spans)}" if has_range else "the history"
         sources = sorted({row.source for row in rows})
-        subject = f"the history of {len(rows)} series of {join_truncated(sources)}"
+        subject = f"{part} of {len(rows)} series of {join_truncated(sources)}"
         refusal = f"cannot delete {subject} without confirmation; add --yes"
         terminal.require_confirmation(f"Delete {subject}?", refusal, is_yes=yes)
         removed: list[SeriesRow] = []
-        for source, sensor in dict.fromkeys((row.source, row.sensor) for row in rows):
+        for (source, sensor), site in {(e.source, e.sensor): e.site for e in rows}.items():
             filters = wanted.filters | {"source": source, "sensor": sensor}
-            removed += fleet.hub.delete_series(filters)
-    opts.print_result(removed, f"deleted {len(removed)} series")
+            if has_range:
+                removed += _delete_range(fleet.hub, filters, spans[site], is_new_meter=new_meter)
+            else:
+                removed += fleet.hub.delete_series(filters)
+    summary = f"{part} of {len(removed)} series" if has_range else f"{len(removed)} series"
+    opts.print_result(removed, f"deleted {summary}")
+
+
+def _describe_spans(spans: Mapping[str, tuple[int, int]]) -> str:
+    texts = []
+    for start, end in sorted(set(spans.values())):
+        first = f"from {tables.format_time(start)} " if start else ""
+        texts.append(f"{first}until {tables.format_time(min(end, time.time()))} UTC")
+    return join_truncated(texts)
+
+
+def _delete_range(
+    hub: HubClient, filters: Mapping[str, str], span: tuple[int, int], *, is_new_meter: bool
+) -> Sequence[SeriesRow]:
+    query = {"since": str(span[0]), "until": str(span[1]), "new_meter": str(int(is_new_meter))}
+    try:
+        return hub.delete_series({**filters, **query})
+    except RequestError as error:
+        if "unknown filter" in str(error):  # up to 0.5.0, this has no reason code of its own
+            problem = "cannot delete a time range: the hub is too old; upgrade it first"
+            raise RequestError(error.status, error.reason, problem) from error
+        raise
 
 
 metrics.add_command(dry_run)

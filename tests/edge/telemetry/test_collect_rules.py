@@ -29,6 +29,43 @@ def apply(document, clock=SYNCHRONISED, path="v", **keys):
     ]
 
 
+NAMED_SENSOR = """
+name = "cold"
+
+[workload.mqtt]
+image = "registry.example/mqtt:1"
+ports = [1883]
+serves = [1883]
+alerts.warm = { metric = "m", sensors = ["k\u00fchl-1"], above = 5 }
+
+[[workload.mqtt.collect]]
+topic = "mqtt://mqtt/t"
+values = { m = "v" }
+sensor = "name"
+only = ["k\u00fchl-1"]
+"""
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        "k\u00fchl-1   ",
+        " k\u00fchl-1",
+        "k\u00fchl-1\0\0",
+        "ku\u0308hl-1",
+        "k\u00fchl-1".ljust(80),
+        "ku\u0308hl-1 ".ljust(40, "\0"),
+        "k\u00fchl-1".ljust(128, "\0"),
+    ],
+    ids=["padded", "indented", "nul", "decomposed", "wide", "mixed", "wide-nul"],
+)
+def test_padding_and_decomposed_accents_do_not_hide_a_sensor_from_its_rules(name):
+    workloads = [each.template for each in manifest.parse(NAMED_SENSOR).workloads]
+    payload = json.dumps({"name": name, "v": 20}).encode()
+    readings = collect_dry_run.run_rules(workloads, "t", payload, NOW).readings
+    assert [(each.sensor, len(each.limits)) for each in readings] == [("k\u00fchl-1", 1)]
+
+
 @pytest.mark.parametrize(("message", "expected"), sensor_messages.current_messages(NOW - HOUR))
 def test_manuals_rules_read_each_product(message, expected):
     topic, payload = message

@@ -126,3 +126,13 @@ def add_scope_for_another_site(hub):
     assert not hub.submit(
         offline_hub.trust_for(hub.writer.identity, 2, operators=(a.operator(), blue))
     )
+
+
+def test_a_range_deletes_only_its_points_and_a_bad_one_deletes_nothing(hub):
+    store(hub, encode_batch(*((60 * n, n, n, n) for n in range(5)), sensors="a", at=NOW - 300))
+    for query in ("since=", "until=", "new_meter=1", "since=9&until=9", f"since={2 * NOW}"):
+        assert ask(hub, "DELETE", f"?deployment=cold&{query}").status == 400, query
+    assert sensors(ask(hub, "DELETE", f"?deployment=cold&since={NOW - 240}&until={NOW - 60}"))
+    points = ask(hub, "GET", "/2/points").json["points"]
+    assert [each["at"] - NOW for each in points] == [-300, -60, 0]
+    assert sensors(ask(hub, "GET")) == "cab"

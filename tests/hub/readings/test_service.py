@@ -8,6 +8,7 @@ import pytest
 from edge.errors import StoreError
 from edge.model import Held
 from edge.mqtt.events import MqttMessage
+from edge.telemetry.collect_payloads import to_sensor_name
 from edge.telemetry.series import SeriesPoint
 from edge.util.units import DAY, HOUR, MIB
 from hub.placement.inputs import ReplicaOwner
@@ -355,3 +356,26 @@ async def test_days_outlive_their_points_and_expire_after_400_days(hub):
     await hub.wait(4 * DAY)
     assert await total() == 0
     assert not await hub.series.expired_rows(hub.writer.state.view(NOW), NOW)
+
+
+async def test_a_new_series_gets_a_trimmed_name_and_distinct_names_stay_distinct(hub):
+    names = ["a  ", "a\0\0", "a", "b\x01", "b\x02", "c /1"]
+    assert await hub.send(sensors=[to_sensor_name(each) for each in names])
+    expected = ["a", to_sensor_name("b\x01"), to_sensor_name("b\x02"), "c/1"]
+    assert sorted(row.sensor for row in hub.rows()) == sorted(expected)
+
+
+@pytest.mark.parametrize("has_expired", [False, True])
+async def test_a_series_that_was_stored_with_padding_continues(hub, has_expired):
+    start = NOW - int(40 * DAY if has_expired else HOUR)
+    await hub.send((0, 1, 1, 1), (60, 2, 2, 2), sensors=["a"], name="e_total", at=start)
+    for table in ("series", "counters"):
+        rename = f"UPDATE {table} SET sensor = 'a  '"  # noqa: S608 - constants
+        await hub.series.run_in_database(lambda db, rename=rename: db.execute(rename).rowcount)
+    hub.restart()
+    await hub.series.maintain()
+    assert bool(hub.rows()) != has_expired
+    assert await hub.send((0, 5, 5, 5), sensors=["a  "], name="e_total", at=NOW - 60)
+    (row,) = hub.rows()
+    days = await hub.series.totals(row.id, "day", 0, NOW)
+    assert (row.sensor, round(sum(each.value for each in days), 3)) == ("a  ", 4)

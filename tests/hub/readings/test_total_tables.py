@@ -2,16 +2,18 @@
 
 import random
 from contextlib import closing
+from functools import partial
 
 import pytest
 
+from edge.errors import ConfigError
 from edge.telemetry.series import SeriesKey, SeriesPoint
 from edge.util.units import GIB
 from hub.readings import time_zones, total_tables, totals
 from hub.readings.database import MetricsDatabase
 from hub.readings.records import ReceivedPoints
 from hub.readings.total_rollup import TotalsRollup
-from tests.hub.readings.test_totals import DAY, HOUR, describe, list_rows, readings
+from tests.hub.readings.test_totals import DAY, HOUR, describe, inverter, list_rows, readings
 
 KEY = SeriesKey("app/meter~north", "", "energy_kwh_total")
 END = 100 * DAY
@@ -31,6 +33,10 @@ class Meter:
         with self.database.transaction() as connection:
             self.rollup.store_next(connection, self.rollup.list_due(connection, END))
         self.database.trim(expired_before, GIB)
+
+    def forget(self, since, until, *, is_new_meter=False):
+        deleted = totals.DeletedRange(since, until, is_new_meter)
+        self.database.forget_points([1], partial(self.rollup.delete_range, deleted=deleted))
 
     def rows(self, until, per="day", since=0):
         with self.database.transaction() as connection:
@@ -157,3 +163,84 @@ def test_a_changed_window_is_counted_again(meter):
 def test_a_zone_that_this_hub_lacks_is_replaced_by_utc_under_its_name():
     calendar = time_zones.load_calendar("day", "Mars/Olympus")
     assert calendar.open_period(DAY) == totals.PeriodTotal(DAY, 2 * DAY, "UTC")
+
+
+def test_zeros_that_outlast_the_retention_are_no_reset(meter):
+    points = readings(*range(8000, 8025), *[0] * 95, *range(8024, 8049))
+    for start in range(0, len(points), 12):
+        meter.store(points[start : start + 12])
+        meter.maintain(expired_before=points[start].at)
+    assert describe(meter.rows(7 * DAY)) == "24 ~0 ~0 ~0 ~0 24"
+
+
+def test_the_oldest_hours_do_not_count_from_a_placeholder(meter):
+    meter.store(readings(*inverter(3)[12:], start=DAY + 6 * HOUR, every=1800))
+    meter.maintain(expired_before=2 * DAY + HOUR)
+    hours = meter.rows(3 * DAY, "hour", since=2 * DAY)
+    assert sum(each.value or 0 for each in hours) == pytest.approx(10)
+
+
+@pytest.mark.parametrize("expired_before", [0, DAY + HOUR])
+def test_deleting_a_lasting_spike_corrects_the_days_for_good(meter, expired_before):
+    meter.store(readings(*(1000 + n + 90000 * (46 <= n < 52) for n in range(97))))
+    meter.maintain(expired_before)
+    meter.forget(2 * DAY + 21 * HOUR, 3 * DAY + 3 * HOUR)
+    assert describe(meter.rows(5 * DAY)) == "24 ~24 ~24 24"
+    assert describe(meter.rows(2 * DAY + 22 * HOUR, "hour", 2 * DAY + 20 * HOUR)) == "1 ~1"
+    meter.store(readings(1030, start=2 * DAY + 6 * HOUR, seconds=30))
+    meter.maintain(END)
+    assert describe(meter.rows(5 * DAY)) == "24 ~24 ~24 24"
+
+
+@pytest.mark.parametrize("first", [0, 400, 900, 1900, 90000])
+def test_nothing_is_counted_between_an_old_and_a_new_meter(meter, first):
+    meter.store(readings(*range(1300, 1311), *range(first, first + 38)))
+    meter.forget(DAY + 10 * HOUR + 600, DAY + 10 * HOUR + 1200, is_new_meter=True)
+    assert describe(meter.rows(3 * DAY)) == "~23 24"
+
+
+@pytest.mark.parametrize(
+    ("since", "until", "expected"),
+    [
+        (2 * DAY, 3 * DAY, "24 - 24 24 24"),
+        (2 * DAY, 4 * DAY, "24 - - 24 24"),
+        (3 * DAY, 4 * DAY + 11 * HOUR, "24 24 - ~12 24"),
+        (0, 5 * DAY, "- - - - ~23"),
+    ],
+)
+def test_a_day_whose_readings_have_expired_is_deleted_as_a_whole(meter, since, until, expected):
+    meter.store(readings(*range(121)))
+    meter.maintain(expired_before=3 * DAY + 2 * HOUR)
+    meter.forget(since, until)
+    assert describe(meter.rows(6 * DAY, since=DAY)) == expected
+    meter.store(readings(121, start=6 * DAY + HOUR))
+    meter.maintain(END)
+    assert describe(meter.rows(6 * DAY, since=DAY)) == expected
+
+
+def test_a_part_of_an_expired_day_is_refused_and_nothing_is_deleted(meter):
+    meter.store(readings(*range(73)))
+    meter.maintain(expired_before=2 * DAY + 2 * HOUR)
+    with pytest.raises(ConfigError, match="1970-01-03"):
+        meter.forget(2 * DAY + 5 * HOUR, 4 * DAY)
+    assert describe(meter.rows(4 * DAY)) == "24 24 24"
+    assert {each.value for each in meter.rows(4 * DAY, "hour", since=3 * DAY)} == {1}
+
+
+def test_deleting_the_newest_readings_restores_the_earlier_value(meter):
+    meter.store(readings(*range(20), 9000, 9000))
+    seen_at = meter.database.series[KEY].last_seen_at
+    meter.forget(DAY + 19 * HOUR, 2 * DAY - HOUR)
+    meter.database.close()
+    assert describe(meter.rows(2 * DAY)) == "~19"
+    series = meter.database.series[KEY]
+    assert (series.newest.last, series.last_seen_at) == (19, seen_at)
+    meter.store(readings(24, start=2 * DAY))
+    assert describe(meter.rows(2 * DAY)) == "~24"
+
+
+def test_a_series_without_any_reading_left_is_gone(meter):
+    meter.store(readings(*range(30)))
+    meter.forget(0, END)
+    assert not meter.database.series
+    assert not meter.rows(3 * DAY)

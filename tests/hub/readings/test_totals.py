@@ -1,8 +1,11 @@
 """From the points of a counter to its hours and days."""
 
 from datetime import datetime
+from itertools import accumulate
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from edge.telemetry.series import SeriesPoint
 from hub.readings import totals
@@ -82,6 +85,88 @@ def test_a_meter_that_reports_zero_while_it_boots_counts_nothing_twice():
 )
 def test_a_jump_counts_unless_the_counter_soon_returns(values, expected):
     assert describe(list_rows(readings(*values, every=600))) == expected
+
+
+@given(
+    steps=st.lists(
+        st.tuples(st.sampled_from([0, 1, 2, 50, 9000]), st.sampled_from([0, 0, 1, 2, 7, 60])),
+        min_size=2,
+        max_size=8,
+    ),
+    every=st.sampled_from([60, 600, 1800, 6 * HOUR]),
+    has_mixed_windows=st.booleans(),
+)
+def test_zeros_between_the_readings_of_a_rising_counter_never_change_its_sum(
+    steps, every, has_mixed_windows
+):
+    levels = list(accumulate(increase for increase, _ in steps))
+    values = levels[:1]
+    for level, (_, zeros) in zip(levels[1:], steps[1:], strict=True):
+        values += [0] * zeros + [level]
+    points = readings(*values, every=every)
+    if has_mixed_windows:
+        highs = values[:1] + values
+        points = [e._replace(low=0, high=max(e.high, highs[n])) for n, e in enumerate(points)]
+    for per in ("hour", "day"):
+        total = sum(each.value or 0 for each in list_rows(points, per))
+        assert total == pytest.approx(levels[-1] - levels[0], abs=0.01)
+
+
+def inverter(days):
+    """Return half-hourly values that rise by 10 from 06:00 to 18:00, and are 0 at night."""
+    return [
+        8000 + 10 * day + 10 * (n - 12) / 24 if 12 <= n <= 36 else 0
+        for day in range(days)
+        for n in range(48)
+    ]
+
+
+def test_an_inverter_that_sleeps_at_night_has_its_daily_yield():
+    points = readings(*inverter(4)[12:], start=DAY + 6 * HOUR, every=1800)
+    assert describe(list_rows(points, "day")) == "~10 ~10 ~10 ~10"
+
+
+@pytest.mark.parametrize(
+    ("changes", "saved", "expected"),
+    [
+        (dict.fromkeys(range(46, 51), 0), 0, "~24 ~24"),
+        (dict.fromkeys(range(10, 20), 0), 0, "~24 24"),
+        (dict.fromkeys(range(10, 20), -1), 0, "~24 24"),
+        ({20: 0}, 3, "~23 24"),
+        ({20: 3, 21: 0, 22: 0, 23: 0}, 0, "~24 24"),
+        ({20: 99999, 21: 0}, 0, "~24 24"),
+    ],
+    ids=["midnight", "hours", "negative", "saved-value", "after-a-fall", "after-a-spike"],
+)
+def test_zeros_do_not_add_the_reading_of_a_meter_to_a_day(changes, saved, expected):
+    values = [changes.get(n, 5025 + n / 2 - saved * (n > 20)) for n in range(97)]
+    assert describe(list_rows(readings(*values, every=1800), "day")) == expected
+
+
+@pytest.mark.parametrize(
+    ("values", "expected"),
+    [
+        ((8019, 8020, 0, 8019.9, 8021, 8022, 8023), "4"),
+        ((0, 0, 0, 8000, 8001, 8002, 8003), "~8003"),
+        ((1, 2, 0, 0, 5, 6, 7), "~6"),
+        ((5, -1, -3, -2, 1, 2, 3), "~6"),
+        ((100, *[0] * 12), "~0 ~0"),
+    ],
+    ids=["rounded", "from-zero", "small", "net-meter", "still-zero"],
+)
+def test_a_period_is_estimated_if_its_zeros_are_ambiguous(values, expected):
+    assert describe(list_rows(readings(*values, every=600))) == expected
+
+
+def test_a_counter_that_restarts_each_night_counts_each_day_from_zero():
+    day = [0] * 6 + list(range(1, 19))
+    assert describe(list_rows(readings(*day * 3), "day")) == "~18 ~18 ~18"
+
+
+def test_a_long_window_shows_a_reset_by_its_maximum():
+    points = readings(2, 0, 0, 3, seconds=HOUR)
+    points[1] = points[1]._replace(high=10)
+    assert describe(list_rows(points)) == "~8 0 3"
 
 
 def test_a_reset_within_a_window_keeps_what_was_counted_before_it():
