@@ -157,7 +157,7 @@ def _title(
     elif remaining := join_truncated(row.nodes_not_rolled_back):
         return f"Revision {row.version} of {row.name} is not rolled back on {remaining}."
     updated, left = waves.count_updated_replicas(row)
-    opens = f" It opens at {clock.short_time(row.deadline)}." if row.deadline else ""
+    opens = f" It opens at {clock.minute_time(row.deadline)}." if row.deadline else ""
     return ROLLOUT_HEADLINES[phase].format(
         new=f"Revision {row.version} of {row.name}",
         old=row.fallback,

@@ -109,7 +109,7 @@ def _token(token: VoucherRow, clock: TimeFormatter) -> JoinTokenRow:
     is_full = token.used >= token.uses
     is_over = token.closes_at <= clock.now
     status = "Used up." if is_full else f"Expires {clock.minute_time(token.closes_at)}."
-    status = f"Expired at {clock.short_time(token.closes_at)}." if is_over else status
+    status = f"Expired at {clock.minute_time(token.closes_at)}." if is_over else status
     status += " Requires approval." if token.approve else ""
     return JoinTokenRow(
         site=token.site,

@@ -80,12 +80,14 @@ def build_page(snapshot: DashboardSnapshot, name: str, clock: TimeFormatter) -> 
     is_listed = any(each.name == name for each in snapshot.unapproved_devices)
     is_unapproved = is_listed or bool(view.ledger.secrets and not row.approved_scopes)
     is_trusted = not is_unapproved and device.state != "revoked"
+    title = f"{name} {DEVICE_STATE_HEADLINES.get(device.state, f'is {device.state}')}."
+    notices = attention.site_notices(snapshot, device.site, {name})
     return NodePage(
         device=device,
-        title=f"{name} {DEVICE_STATE_HEADLINES.get(device.state, f'is {device.state}')}.",
+        title=attention.qualify_headline(title, notices) if device.state == "ready" else title,
         text=tuple(_replica_counts(device)),
         reason=as_sentence(device.reason),
-        attention=attention.site_notices(snapshot, device.site, {name}),
+        attention=notices,
         replicas=tuple(_replicas(snapshot, device, clock)),
         events=event_log.device_log(snapshot.extras.events, name, EVENTS_SHOWN_MAX),
         steps=tuple(_steps(device, row, is_unapproved=is_unapproved)),

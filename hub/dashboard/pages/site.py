@@ -69,13 +69,15 @@ def build_page(snapshot: DashboardSnapshot, name: str, filters: PageFilters) -> 
     online = sum(each.state not in {"dead", "offline", "pending"} for each in devices)
     statuses = snapshot.rollouts.fleet.statuses
     state = "alert" if name in snapshot.alerting_sites else "healthy"
+    names = {each.name for each in devices}
+    notices = attention.site_notices(snapshot, name, names, is_site_page=True)
     return SitePage(
         name=name,
-        title=_title(name, devices),
+        title=_title(name, devices, notices),
         text=_text(devices),
         address=snapshot.addresses.get(name),
         tab=state if worst == "ok" else f"{count} {worst}",
-        attention=attention.site_notices(snapshot, name, {each.name for each in devices}),
+        attention=notices,
         mesh=mesh.build_mesh_diagram(devices, statuses, _current_failure(snapshot, name)),
         timeline=_timeline(snapshot, name),
         outlook=_outlook(snapshot, name, devices),
@@ -106,7 +108,7 @@ def _timeline(snapshot: DashboardSnapshot, site: str) -> FailoverTimeline | None
     return None
 
 
-def _title(name: str, devices: Sequence[DeviceSummary]) -> str:
+def _title(name: str, devices: Sequence[DeviceSummary], notices: Sequence[AttentionItem]) -> str:
     if all(each.state == "offline" for each in devices):
         return f"{name} is offline."
     if all(each.state == "pending" for each in devices):
@@ -114,8 +116,9 @@ def _title(name: str, devices: Sequence[DeviceSummary]) -> str:
     dead = [each.short_name for each in devices if each.state == "dead"]
     if dead:
         return f"{name} is running without {join_truncated(dead)}."
-    down = sum(len(each.down_replicas) for each in devices)
-    return f"{name}: {pluralise(down, 'replica')} down." if down else f"{name} is up."
+    if down := sum(len(each.down_replicas) for each in devices):
+        return f"{name}: {pluralise(down, 'replica')} down."
+    return attention.qualify_headline(f"{name} is up.", notices)
 
 
 def _text(devices: Sequence[DeviceSummary]) -> str:

@@ -272,18 +272,42 @@ def _awaiting_approval(devices: Sequence[DeviceSummary]) -> Iterator[AttentionIt
 
 
 def site_notices(
-    snapshot: DashboardSnapshot, site: str, devices: Collection[str]
+    snapshot: DashboardSnapshot, site: str, devices: Collection[str], *, is_site_page: bool = False
 ) -> Sequence[AttentionItem]:
-    """Return a site's maintenance and address notices, and these devices' faults and alerts."""
-    own = [e for e in snapshot.problems if e.subject.node in devices and not e.subject.slot]
-    own += (e for e in snapshot.problems if e.kind.check == "address" and e.subject.site == site)
-    items = list(_group((each for each in own if each.kind not in STATE_KINDS), snapshot))
+    """Return a site's maintenance and address notices, and these devices' faults and alerts.
+
+    A site's page also gets the other problems of that site. Both pages show the states of devices
+    and replicas elsewhere.
+    """
+    shown_elsewhere = STATE_KINDS | SYMPTOM_KINDS
+    own = []
+    for problem in snapshot.problems:
+        subject = problem.subject
+        if problem.kind in shown_elsewhere or (subject.slot and problem.kind.check == "replicas"):
+            continue
+        is_for_site = subject.site == site and (is_site_page or problem.kind.check == "address")
+        if is_for_site or _device_of(subject, snapshot) in devices:
+            own.append(problem)
+    items = list(_group(own, snapshot))
     for alert in _other_alerts(snapshot):
         item = _alert_item(alert, snapshot)
         is_own_sensor = alert.kind in SENSOR_KINDS and site in alert.sites
         if is_own_sensor or not item.devices.isdisjoint(devices):
             items.append(item)
     return (*_maintenance(snapshot, site), *_sort_by_severity(items))
+
+
+def _device_of(subject: Subject, snapshot: DashboardSnapshot) -> str:
+    """Return the device that a problem is on, also for a replica's data and ``shop/data@n2``."""
+    replica = snapshot.replicas.get(subject.name)
+    return subject.node or (replica.row.node if replica else subject.name.partition("@")[2])
+
+
+def qualify_headline(title: str, items: Iterable[AttentionItem]) -> str:
+    """Add to a headline such as "lab is up." that a problem is listed below it."""
+    if any(each.badge in {"down", "warning"} for each in items):
+        return f"{title.removesuffix('.')}, but needs attention."
+    return title
 
 
 def _maintenance(snapshot: DashboardSnapshot, site: str) -> Iterator[AttentionItem]:

@@ -1,7 +1,10 @@
+from datetime import UTC, datetime, timedelta
+
 import pytest
 from msgspec.structs import replace
 
 from edge.model import Hours
+from edge.rollout.shapes import Window
 from hub.dashboard.model import snapshot
 from hub.dashboard.model.snapshot import DashboardExtras
 from hub.dashboard.pages import deployment, router
@@ -132,3 +135,12 @@ def test_the_countdown_runs_only_during_the_operating_hours() -> None:
         limits = str(page(hub).limits)
         assert ("Time left" in limits) == (state == "running")
         assert ("operating hours" in limits) == (state == "ready")
+
+
+def test_a_window_on_another_day_is_given_with_its_time() -> None:
+    hub = Hub()
+    day = datetime.fromtimestamp(hub.now, UTC) + timedelta(days=3)
+    window = Window(opens=f"45 17 {day.day} * *", lasts=3600.0)
+    hub.take(rollout_hub.version(2, fallback=1, rollout=replace(rollout_hub.LIMITS, window=window)))
+    hub.decide()
+    assert "17:45" in page(hub).title
