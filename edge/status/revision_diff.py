@@ -82,18 +82,25 @@ def diff_fields(old: object, new: object, *, is_verbatim: bool = False) -> tuple
 
 
 def format_image(image: Image) -> str:
-    """Format an image briefly: ``web:2 (1f2e3d4c5b6a)``.
+    """Format an image briefly: ``web:2 (1f2e3d4c5b6a)``."""
+    name = image.reference.rpartition("/")[2]
+    tag = f":{image.tag}" if image.tag else ""
+    route = ", via_hub" if image.on_hub and not _is_local(image) else ""
+    return f"{name}{tag} ({format_image_id(image)}{route})"
+
+
+def format_image_id(image: Image) -> str:
+    """Return the start of an image's digest.
 
     An image without a registry is shown by its image IDs, as in `edgectl get images` and Podman.
     """
-    name = image.reference.rpartition("/")[2]
-    tag = f":{image.tag}" if image.tag else ""
-    details = [_short_digest(image.digest)]
-    if image.on_hub and image.reference.startswith("localhost/"):
-        details = [f"{e.architecture} {_short_digest(e.image_id)}" for e in image.platforms]
-    elif image.on_hub:
-        details.append("via_hub")
-    return f"{name}{tag} ({', '.join(details)})"
+    if _is_local(image):
+        return ", ".join(f"{e.architecture} {_short_digest(e.image_id)}" for e in image.platforms)
+    return _short_digest(image.digest)
+
+
+def _is_local(image: Image) -> bool:
+    return image.on_hub and image.reference.startswith("localhost/")
 
 
 def _short_digest(digest: str) -> str:

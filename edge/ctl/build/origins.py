@@ -7,6 +7,7 @@ from edge import documents
 from edge.documents import Deployment, ImageOrigin
 from edge.manifest import Manifest
 from edge.model import Image, Workload
+from edge.status import revision_diff
 from edge.util.text_utils import join_truncated
 
 
@@ -53,8 +54,8 @@ def images_to_keep(
 
 
 def describe_image(image: Image) -> str:
-    """Return an image's tag and the start of its digest: ``1.5 (91be03aa)``."""
-    digest = image.digest.removeprefix("sha256:")[:8]
+    """Return an image's tag and its ID as in a plan: ``1.5 (91be03aa5c07)``."""
+    digest = revision_diff.format_image_id(image)
     return f"{image.tag} ({digest})" if image.tag else digest
 
 
