@@ -14,6 +14,8 @@ from edge.model import CONDITION_VALUE_MAX, CONDITIONS_MAX, Condition, ReplicaSt
 
 FAILING_STATES = frozenset({"failed", "backing-off"})
 """States of a replica that was started but is not running."""
+STABLE_UPTIME = 120.0
+"""Seconds after which earlier restarts no longer count. A device forgets them after half that."""
 FEATURE = "conditions"
 """Listed in a report that has conditions; `edge.status.legacy_status` translates the others."""
 BOOT_WAIT_REASON = "it may still be booting, so data and run-once jobs wait for it up to 5 minutes"
@@ -175,6 +177,11 @@ def has_passed(status: ReplicaStatus) -> bool:
 def is_restoring(replica: HasConditions) -> bool:
     """Return whether a replica's backup is being downloaded, for which no deadline runs."""
     return find(replica, RESTORE, "running") is not None
+
+
+def has_restarted_recently(restarts: int, since: float, at: float) -> bool:
+    """Return whether a healthy replica may be in a crash loop at the time ``at``."""
+    return restarts > 0 and (not since or at - since < STABLE_UPTIME)
 
 
 def is_broken_service(status: ReplicaStatus) -> bool:

@@ -15,6 +15,7 @@ from edge.conditions import (
     FAILING_STATES,
     UNVERIFIED_STOPPED,
     has_passed,
+    has_restarted_recently,
     is_broken_service,
     is_restoring,
     unverified_code,
@@ -256,7 +257,8 @@ def _unit(
         is_report_current=not (holder and last) or fencing.device_has_document(holder, last),
         state=status.state if status else "",
         healthy=status is not None and status.healthy,
-        has_restarted=status is not None and status.restarts > 0,
+        has_restarted=status is not None
+        and has_restarted_recently(status.restarts, status.since, newest.issued_at),
         is_failing=status is not None and is_replica_failing(status),
         is_broken=status is not None and is_broken_service(status),
         is_switching=status is not None and _is_switching(status),

@@ -5,15 +5,17 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from msgspec import Struct
 
+from edge.api.deployments import RolloutRow
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.output import tables
 from edge.ctl.volumes import versions
 from edge.ctl.volumes.rows import FleetVolumes, PointRow
 from edge.documents import Deployment
 from edge.model.replication import DataStatus
-from edge.names import deployment_of
+from edge.names import deployment_of, workload_of
 from edge.placement import slot_kinds
 from edge.placement.volumes import all_named_volumes, named_volumes, writable_mount_sources
+from edge.runs import dependencies
 from edge.util.text_utils import join_truncated, pluralise
 from edge.util.units import format_duration
 
@@ -28,34 +30,62 @@ class UpdatePoints(Struct, frozen=True, kw_only=True):
     """The start of the series, if a healthy revision came between that and `first`."""
 
 
-def has_data(deployment: Deployment, nodes: Iterable[NodeRow]) -> bool:
-    """Return whether a deployment writes to named or anonymous volumes."""
-    if any(named_volumes(e).intersection(writable_mount_sources(e)) for e in deployment.workloads):
-        return True
-    return has_anonymous_volumes(deployment, nodes)
-
-
-def has_anonymous_volumes(deployment: Deployment, nodes: Iterable[NodeRow]) -> bool:
+def data_writers(deployment: Deployment, nodes: Iterable[NodeRow]) -> set[str]:
+    """Return the workloads that write to named or anonymous volumes."""
     stored = (volume for node in nodes for volume in node.volumes or ())
-    return any(each.deployment == deployment.name and each.from_image for each in stored)
+    anonymous = (each for each in stored if each.deployment == deployment.name and each.from_image)
+    writers = {workload_of(each.slot) for each in anonymous}
+    for workload in deployment.workloads:
+        if named_volumes(workload).intersection(writable_mount_sources(workload)):
+            writers.add(workload.name)
+    return writers
 
 
-def is_damage_unlikely(
-    before: Deployment, failed: Deployment, replicas: Sequence[ReplicaRow]
-) -> bool:
-    """Return whether only stateless services changed, and the previous revision works again.
+def affected_writers(
+    failed: Deployment,
+    earlier: Sequence[Deployment],
+    writers: set[str],
+    rolled_back: Sequence[ReplicaRow],
+) -> set[str]:
+    """Return the ``writers`` whose data a failed revision may have changed.
 
-    Such a service can still write through another workload, so this is no proof.
+    ``earlier`` has the revisions since the last one that ran. A client can migrate the data of a
+    workload that it needs, so that data counts until the client's old revision works on it.
     """
-    if failed.together or any(each.run and each.run.is_once for each in failed.workloads):
-        return False
-    changed = {e.name: e for e in failed.workloads if e != before.workloads_by_name.get(e.name)}
-    if any(each.run or each.needs or writable_mount_sources(each) for each in changed.values()):
-        return False
-    rows = rolled_back_services(replicas, failed.version)
-    if any(row.restarts for row in rows if row.workload in changed):
-        return False
-    return bool(changed and rows) and all(e.healthy and e.revision == before.version for e in rows)
+    changed = [
+        workload
+        for workload in failed.workloads
+        if any(workload != each.workloads_by_name.get(workload.name) for each in earlier)
+    ]
+    if not changed or any(each.run for each in changed):  # a job may connect to anything
+        return writers
+    names = {each.name for each in changed}
+    own = [row for row in rolled_back if row.workload in names and row.state != "unknown"]
+    if own and all(0 < row.revision < failed.version for row in own):
+        is_working = all(row.healthy and not row.restarts for row in own)
+        return writers & names if is_working else writers
+    if any(each.run and each.run.is_once for each in failed.workloads):  # it has run again
+        return writers
+    needed = (dependencies.all_dependencies(failed.workloads_by_name, name) for name in names)
+    return writers & names.union(*needed)
+
+
+def untouched_volumes(deployment: Deployment, affected: set[str]) -> frozenset[str]:
+    """Return the named volumes that none of the ``affected`` workloads mounts."""
+    mounted = all_named_volumes(each for each in deployment.workloads if each.name in affected)
+    return all_named_volumes(deployment.workloads) - mounted
+
+
+def at_reached_sites(rows: Iterable[ReplicaRow], rollout: RolloutRow) -> list[ReplicaRow]:
+    """Leave out the replicas at the sites whose wave has not begun."""
+    reached = {
+        unit.node
+        for unit in rollout.units
+        if unit.wave <= rollout.wave or unit.bad or unit.version == rollout.version
+    }
+    replicas = list(rows)
+    sites = {row.site for row in replicas if row.node in reached}
+    return [row for row in replicas if row.site in sites] or replicas
 
 
 def reported_data(name: str, nodes: Iterable[NodeRow]) -> list[tuple[NodeRow, DataStatus]]:
@@ -129,9 +159,10 @@ def since_healthy_revision(
     """
     first = points.first
     last = points.last
-    is_working = bool(rolled_back) and all(
+    online = [row for row in rolled_back if row.state != "unknown"]
+    is_working = bool(online) and all(
         row.healthy and not row.restarts and first.revision <= row.revision == last.revision - 1
-        for row in rolled_back
+        for row in online
     )
     was_working = first.revision < last.revision == healthy_until
     if last.dropped or not (is_working or was_working):
@@ -183,6 +214,15 @@ def describe_health(rows: Sequence[ReplicaRow], earlier: Iterable[ReplicaRow]) -
     """
     if not rows:
         return "the previous revision is not running"
+    online = [row for row in rows if row.state != "unknown"]
+    offline = join_truncated(sorted({row.node for row in rows if row.state == "unknown"}))
+    if not online:
+        return f"the state of the previous revision on {offline} is unknown"
+    health = _describe_online_health(online, earlier)
+    return f"{health}; its state on {offline} is unknown" if offline else health
+
+
+def _describe_online_health(rows: Sequence[ReplicaRow], earlier: Iterable[ReplicaRow]) -> str:
     revision = max(min(row.wanted, row.revision or row.wanted) for row in rows)
     steady = {(row.slot, row.node, row.since) for row in earlier if row.healthy}
     if down := [row for row in rows if not row.healthy or row.revision > revision]:

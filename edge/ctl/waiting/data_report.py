@@ -4,10 +4,11 @@ import time
 from collections.abc import Iterator, Sequence
 from functools import partial
 
+from msgspec import Struct
 from msgspec.structs import replace
 
 from edge import control_labels
-from edge.api.nodes import NodeRow
+from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.remote import fanout, volumes
 from edge.ctl.rollout import current_revision, old_revisions
@@ -33,6 +34,16 @@ MANUAL_ADVICE = (
 )
 
 
+class _Failure(Struct, frozen=True, kw_only=True):
+    """A failed update that may have changed data."""
+
+    deployment: Deployment
+    untouched: frozenset[str]
+    """The volumes that the revision cannot have changed."""
+    rolled_back: Sequence[ReplicaRow]
+    was_healthy: bool
+
+
 def describe_failure(
     fleet: Fleet, deployment: Deployment, *, may_wait: bool, was_healthy: bool = False
 ) -> Iterator[str]:
@@ -41,13 +52,17 @@ def describe_failure(
         nodes = [each for each in fleet.hub.nodes() if each.state != "revoked"]
     except EdgeError:
         nodes = []
-    if not failed_update.has_data(deployment, nodes):
+    if not (writers := failed_update.data_writers(deployment, nodes)):
         return
     try:
-        health = _check_health(fleet, deployment, may_wait=may_wait)
+        rolled_back, health = _check_health(fleet, deployment, may_wait=may_wait)
     except EdgeError as error:
+        rolled_back = []
         health = f"cannot check the previous revision: {error}"
-    if _is_damage_unlikely(fleet, deployment, nodes):
+    affected = writers
+    if earlier := _fetch_replaced_revisions(fleet, deployment):
+        affected = failed_update.affected_writers(deployment, earlier, writers, rolled_back)
+    if not affected:
         yield (
             f"note: revision {deployment.version} changed no job and no workload that writes to a"
             " volume; data was not rolled back, and `edgectl volumes` lists any restore points"
@@ -59,47 +74,52 @@ def describe_failure(
         f" revision {deployment.version} may have changed it"
     )
     yield f"  {health}"
+    failure = _Failure(
+        deployment=deployment,
+        untouched=failed_update.untouched_volumes(deployment, affected),
+        rolled_back=rolled_back,
+        was_healthy=was_healthy,
+    )
     try:
-        for line in _describe_recovery(
-            fleet, deployment, nodes, may_wait=may_wait, was_healthy=was_healthy
-        ):
+        for line in _describe_recovery(fleet, failure, nodes, may_wait=may_wait):
             yield f"  {line}"
     except EdgeError as error:
         yield f"  cannot look for restore points: {error}; {MANUAL_ADVICE}"
 
 
-def _is_damage_unlikely(fleet: Fleet, deployment: Deployment, nodes: Sequence[NodeRow]) -> bool:
-    if not deployment.fallback or deployment.fallback != deployment.version - 1:
-        return False  # a revision in between may have changed more
-    if failed_update.has_anonymous_volumes(deployment, nodes):
-        return False
+def _fetch_replaced_revisions(fleet: Fleet, deployment: Deployment) -> list[Deployment]:
+    """Return the revisions from the rollback target on, or else the previous one; [] on errors."""
+    numbers = range(deployment.fallback or deployment.version - 1, deployment.version)
     try:
         history = fleet.hub.revisions(deployment.name)
-        before = old_revisions.fetch_revision(fleet, deployment, deployment.fallback, history)
-        replicas = fleet.hub.replicas(deployment.name)
+        return [old_revisions.fetch_revision(fleet, deployment, each, history) for each in numbers]
     except EdgeError:
-        return False
-    return failed_update.is_damage_unlikely(before, deployment, replicas)
+        return []
 
 
-def _check_health(fleet: Fleet, deployment: Deployment, *, may_wait: bool) -> str:
-    name = deployment.name
-    version = deployment.version
-    rows = earlier = failed_update.rolled_back_services(fleet.hub.replicas(name), version)
+def _check_health(
+    fleet: Fleet, deployment: Deployment, *, may_wait: bool
+) -> tuple[list[ReplicaRow], str]:
+    """Return the old revision's services at the sites that the update reached, and their health."""
+    rollout = fleet.hub.get_rollout_with_encrypted_logs(deployment.name)
+
+    def fetch() -> list[ReplicaRow]:
+        replicas: Sequence[ReplicaRow] = fleet.hub.replicas(deployment.name)
+        if rollout and rollout.version == deployment.version:
+            replicas = failed_update.at_reached_sites(replicas, rollout)
+        return failed_update.rolled_back_services(replicas, deployment.version)
+
+    rows = earlier = fetch()
     if rows and may_wait:
         time.sleep(SETTLE_AFTER_RESTART_SECONDS)
-        rows = failed_update.rolled_back_services(fleet.hub.replicas(name), version)
-    return failed_update.describe_health(rows, earlier)
+        rows = fetch()
+    return rows, failed_update.describe_health(rows, earlier)
 
 
 def _describe_recovery(
-    fleet: Fleet,
-    deployment: Deployment,
-    nodes: Sequence[NodeRow],
-    *,
-    may_wait: bool,
-    was_healthy: bool,
+    fleet: Fleet, failure: _Failure, nodes: Sequence[NodeRow], *, may_wait: bool
 ) -> Iterator[str]:
+    deployment = failure.deployment
     is_replicated = any(each.replication for each in deployment.workloads)
     if not is_replicated and not failed_update.reported_data(deployment.name, nodes):
         advice = "`edgectl volumes restore --replace` goes back to a backup"
@@ -109,7 +129,7 @@ def _describe_recovery(
     if fleet.restricted_key or not fleet.is_key_unlocked:
         yield MANUAL_ADVICE
         return
-    listing, units = _find_points(fleet, deployment, nodes, POINT_TIMEOUT if may_wait else 0.0)
+    listing, units = _find_points(fleet, failure, nodes, POINT_TIMEOUT if may_wait else 0.0)
     for node, why in listing.unheard.items():
         yield f"the restore points of {node} are unknown: {why}"
     if replaced := failed_update.replaced_since(listing, deployment):
@@ -117,9 +137,9 @@ def _describe_recovery(
         yield f"{cause}, so you may have gone back already; see `edgectl volumes`"
     if not units:
         yield "found no restore point on the online devices; `edgectl volumes` lists all versions"
-    replicas = fleet.hub.replicas(deployment.name)
-    rolled_back = failed_update.rolled_back_services(replicas, deployment.version)
-    healthy_until = deployment.version if was_healthy or _began_healthy(fleet, deployment) else 0
+    was_healthy = failure.was_healthy or _began_healthy(fleet, deployment)
+    healthy_until = deployment.version if was_healthy else 0
+    rolled_back = failure.rolled_back
     units = [failed_update.since_healthy_revision(e, rolled_back, healthy_until) for e in units]
     usable = [
         e.first for e in units if e.last.revision >= deployment.version and not e.first.dropped
@@ -138,9 +158,10 @@ def _began_healthy(fleet: Fleet, deployment: Deployment) -> bool:
 
 
 def _find_points(
-    fleet: Fleet, deployment: Deployment, nodes: Sequence[NodeRow], timeout: float
+    fleet: Fleet, failure: _Failure, nodes: Sequence[NodeRow], timeout: float
 ) -> tuple[FleetVolumes, list[UpdatePoints]]:
     """Query the sites that the update has reached, first the devices that report its data."""
+    deployment = failure.deployment
     reported = failed_update.reported_data(deployment.name, nodes)
     marked = [(node, data) for node, data in reported if data.marked_revision == deployment.version]
     sites = {node.site for node, _ in marked or reported}
@@ -171,6 +192,8 @@ def _find_points(
         name="a restore point", is_reached=has_all_points, limit=timeout, min_interval=POLL_INTERVAL
     )
     listing = loop.wait(points, loop.periodic(fetch, can_retry=False))
+    wanted = (each for each in listing.restore_points if each.volume not in failure.untouched)
+    listing = replace(listing, restore_points=tuple(wanted))
     units = failed_update.find_update_points(listing, deployment, site_by_node)
     return replace(listing, unheard={**listing.unheard, **skipped}), units
 

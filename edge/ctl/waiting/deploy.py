@@ -111,20 +111,30 @@ class Update(RevisionStep, kw_only=True):
             for each in view.units
             if each.bad or (each.version == view.version and each.state not in UNSTARTED_STATES)
         }
-        services = [row for row in status.replicas if row.job is None]
+        services = [row for row in status.replicas if row.job is None and row.state != "unknown"]
         if services and not self._started:
-            self.was_healthy |= all(row.healthy and not row.restarts for row in services)
+            signed_at = self.deployment.issued_at
+            self.was_healthy |= all(
+                e.healthy and not conditions.has_restarted_recently(e.restarts, e.since, signed_at)
+                for e in services
+            )
 
     def may_have_done_harm(self, *, has_timed_out: bool) -> bool:
-        """Return whether the revision has run. After a mere timeout, a replica must be down too."""
+        """Return whether the revision has run.
+
+        After a mere timeout, one of its replicas must be down too. A job that still runs is not.
+        """
         view = self.view
         if view is None:
             return False
         if view.phase in rollout_status.ROLLBACK_PHASES:
             return True
-        is_down = any(
-            each.bad or (each.state in rollout_text.STARTED_STATES and not each.healthy)
-            for each in view.units
+        jobs = {each.name for each in self.deployment.workloads if each.run}
+        updated = (each for each in view.units if each.online and each.version == view.version)
+        is_down = any(each.bad for each in view.units) or any(
+            each.state in conditions.FAILING_STATES or workload_of(each.slot) not in jobs
+            for each in updated
+            if each.state in rollout_text.STARTED_STATES and not each.healthy
         )
         return bool(self._started) and (is_down or not has_timed_out)
 

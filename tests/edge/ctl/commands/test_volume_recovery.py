@@ -122,15 +122,16 @@ def test_a_failed_update_finds_its_restore_point_despite_a_revoked_device(site, 
 
 
 @pytest.mark.parametrize("is_staged", [True, False])
-@pytest.mark.parametrize(("was_healthy", "revision"), [(True, 3), (False, 2)])
+@pytest.mark.parametrize(("replica", "revision"), [((0, 1), 3), ((4, 1), 2), ((4, 3600), 3)])
 def test_the_first_command_goes_back_only_to_the_last_data_that_worked(
-    site, monkeypatch, is_staged, was_healthy, revision
+    site, monkeypatch, is_staged, replica, revision
 ):
     site.points["n2"] = [POINT, {**POINT, "id": "q", "revision": 3}]
     assert site.run("volumes -o json") == 0
     ids = {each["revision"]: each["id"] for each in json.loads(site.out)["restore_points"]}
     update(site, env={"RELEASE": "2"})
-    report_primary(site, restarts=0 if was_healthy else 4)  # a crash loop is healthy at times
+    restarts, uptime = replica  # a crash loop is healthy at times
+    report_primary(site, restarts=restarts, since=site.revision.issued_at - uptime)
     settings = {"rollout": builders.rollout(), "fallback": 2} if is_staged else {}
     workloads = (db(replicate=Replicate(), env={"RELEASE": "3"}),)
     assert not site.hub.submit(builders.deployment("shop", 3, workloads=workloads, **settings))
@@ -154,6 +155,18 @@ def test_the_first_command_goes_back_only_to_the_last_data_that_worked(
     output = site.err + site.out.decode()
     assert output.split("--from ")[1].startswith(ids[revision])
     assert all(each in output for each in ids.values())
+
+
+def test_a_failed_update_offers_only_the_volumes_of_the_changed_workload(site):
+    queue = db("queue", volumes=(Volume(source="spool", target="/spool"),), replicate=Replicate())
+    for revision in (2, 3):
+        workloads = (db(replicate=Replicate(), env={"RELEASE": str(revision)}), queue)
+        assert not site.hub.submit(builders.deployment("shop", revision, workloads=workloads))
+    point = {**POINT, "revision": 3}
+    site.points["n2"] = [point, {**point, "id": "q", "volume": "spool"}]
+    report_primary(site, state="failed", healthy=False)
+    assert site.run("rollout watch shop") == 6
+    assert ("promote shop/data" in site.err, "shop/spool" in site.err) == (True, False)
 
 
 def test_a_failed_update_keeps_its_exit_code_without_a_usable_key(site, monkeypatch):
