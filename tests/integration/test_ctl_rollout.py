@@ -261,7 +261,7 @@ def test_failure_shows_its_reason_and_log_and_rolls_back(scenario):
 
 
 def test_an_undo_goes_through_the_waves(scenario):
-    done = scenario.ec("rollout", "undo", "web")
+    done = scenario.ec("rollout", "undo", "web", "-o", "wide")
     assert "web: rolling back from revision 7 to 6" in done.stderr
     assert "warning: revision 6" not in done.stderr
     assert "= unchanged w.1" in done.stderr

@@ -46,14 +46,14 @@ def test_an_unchanged_compose_file_shows_its_warnings_but_not_its_notes(world) -
     assert "privileged" in last_output(world)
 
 
-def test_only_plan_repeats_the_note_on_a_blocked_call(world) -> None:
+def test_only_a_wide_plan_repeats_the_note_on_a_blocked_call(world) -> None:
     assert deploy(world, {"web": SERVICE | {"calls": ["office/old"]}}) == ExitCode.OK
     assert "office/old" in last_output(world)
     assert deploy(world, {"web": SERVICE | {"calls": ["office/old", "office/new"]}}) == ExitCode.OK
     output = last_output(world)
     assert "office/new" in output
     assert "office/old" not in output
-    assert run(world, "plan shop.toml") == ExitCode.OK
+    assert run(world, "plan shop.toml -o wide") == ExitCode.OK
     assert "office/old" in last_output(world)
 
 

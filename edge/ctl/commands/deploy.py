@@ -73,6 +73,7 @@ def deploy(  # noqa: PLR0913 - one parameter for each option
     the meantime.
     """
     given = compose
+    verbose = verbose or opts.is_wide
     file, compose = input_files.choose(file, given)
     flags = {"is_yes": yes, "allow_unplaced": allow_unplaced, "is_verbose": verbose}
     if watch:
@@ -128,7 +129,7 @@ def _deploy_once(  # noqa: PLR0913 - the options of `deploy`
         confirmation.confirm_data_location(
             draft, is_yes=is_yes, advice="choose a device with --on NODE"
         )
-        confirmation.confirm_deploy(draft, is_yes=is_yes, is_shown=is_verbose)
+        confirmation.confirm_deploy(draft, is_yes=is_yes, is_wide=is_verbose)
         submission.sign_and_submit_deploy(fleet, draft)
         signed = draft.deployment
         status = submission.wait_for_deploy(

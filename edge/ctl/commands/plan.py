@@ -56,11 +56,12 @@ def plan(  # noqa: PLR0913 - one parameter for each option
 
     FILE defaults to tutti.toml or the Compose file in the current folder.
     If FILE is a folder, show this for each manifest that `edgectl apply` would deploy.
+    -o wide adds the unchanged replicas, and the notes that are true of the running revision.
     """
     with errors_exit_as_failure(exit_code=exit_code):
         file, compose = input_files.choose(file, compose)
     with errors_exit_as_failure(exit_code=exit_code), open_fleet(opts.context) as fleet:
-        from edge.ctl.deploy.previews import by_site, data_warnings, download_sizes, plan_text
+        from edge.ctl.deploy.previews import by_site, data_warnings, download_sizes
 
         fleet.requested_scope = scope
         drafts, settings = _plan_drafts(opts, fleet, file, compose)
@@ -71,12 +72,21 @@ def plan(  # noqa: PLR0913 - one parameter for each option
                 raise not_found(f"there is no site {site!r}; see `edgectl get nodes`")
             pairs = zip(plans, drafts, strict=True)
             shown = [by_site.only_site(each, draft.impact_input, site) for each, draft in pairs]
-    render = plan_text.plan_to_json if opts.is_json else plan_text.format_plan
-    _show(opts, file, [render(each) for each in shown])
+    _show(opts, file, [_render_plan(opts, each, has_site=site is not None) for each in shown])
     for draft in drafts:
         if warning := data_warnings.replaced_project_warning(draft.running, draft.deployment):
             terminal.print_message(warning)
     _finish(opts, plans, [*settings, *_pending_deliveries(drafts)], exit_code=exit_code)
+
+
+def _render_plan(opts: GlobalOptions, preview: "DeployPlan", *, has_site: bool) -> object:
+    from edge.ctl.deploy.previews import brief_text, plan_text
+
+    if opts.is_json:
+        return plan_text.plan_to_json(preview)
+    if opts.is_wide:
+        return plan_text.format_plan(preview)
+    return brief_text.format_changes(preview, lists_replicas=has_site)
 
 
 @click.command()
@@ -133,11 +143,17 @@ def _plan_drafts(
         rows = changeset.fleet_setting_changes(change)
         settings = [f"{name}: {what} {how}" for name, what, how in rows]
         return change.drafts, [*settings, *_secret_changes(change.drafts)]
+    from edge.ctl.commands.shared import confirmation
     from edge.ctl.deploy import pipeline
+    from edge.ctl.deploy.loading import manifests
 
-    parsed = input_files.load(file, compose)
-    drafts = (pipeline.prepare_from_manifest(fleet, parsed, compose, is_dry=True),)
-    return drafts, _secret_changes(drafts)
+    if opts.is_wide or opts.is_json:
+        parsed = input_files.load(file, compose)
+        draft = pipeline.prepare_from_manifest(fleet, parsed, compose, is_dry=True)
+    else:
+        parsed = manifests.load_manifest(file, compose)
+        draft = confirmation.prepare_with_notices(fleet, parsed, compose, is_dry=True)
+    return [draft], _secret_changes([draft])
 
 
 def _secret_changes(drafts: "Sequence[PreparedDeploy]") -> list[str]:

@@ -16,22 +16,36 @@ from edge.ctl.deploy.revisions import undo
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.hub.rollout_views import RolloutView
 from edge.ctl.options import (
+    COMPLETE_DEPLOYMENTS,
     DURATION_PARAM,
     GlobalOptions,
-    deployment_argument,
     global_options,
     site_option,
     yes_option,
 )
 from edge.ctl.output import tables, terminal
+from edge.ctl.output.exits import not_found
 from edge.ctl.rollout import current_revision, old_revisions, outcome, rollout_text
 from edge.ctl.rollout.control import RolloutAction
 from edge.ctl.waiting import watch
 from edge.ctl.waiting.deploy import RevisionStep, Rotation, Update
 from edge.documents import Deployment
 from edge.errors import EdgeError
+from edge.names import deployment_of
 from edge.status import rollout_status, rotation_status
 from edge.util.text_utils import replace_unprintable
+
+
+def _refuse_workload(_context: click.Context, _parameter: click.Parameter, name: str) -> str:
+    if "/" in name:
+        advice = f"a rollout belongs to a whole deployment, so write {deployment_of(name)}"
+        raise not_found(f"there is no deployment {name!r}; {advice}")
+    return name
+
+
+deployment_argument = click.argument(
+    "name", shell_complete=COMPLETE_DEPLOYMENTS, callback=_refuse_workload
+)
 
 
 @click.group()
@@ -146,7 +160,7 @@ def roll_back(
     """
     with open_fleet(opts.context) as fleet:
         draft = rollouts.prepare_undo(fleet, name, to, is_yes=yes)
-        confirmation.confirm_deploy(draft, is_yes=yes, is_shown=True)
+        confirmation.confirm_deploy(draft, is_yes=yes, is_shown=True, is_wide=opts.is_wide)
         rollouts.submit_undo(fleet, draft, timeout)
     opts.print_json({"name": name, "version": draft.deployment.version})
 
@@ -183,7 +197,7 @@ def hold(  # noqa: PLR0913 - one parameter for each option
         else:
             draft = holds.prepare_hold(fleet, name, site, to)
         if draft:
-            confirmation.confirm_deploy(draft, is_yes=yes)
+            confirmation.confirm_deploy(draft, is_yes=yes, is_wide=opts.is_wide)
             submission.sign_and_submit_deploy(fleet, draft)
             submission.wait_for_deploy(
                 fleet, draft, timeout, allow_unplaced=False, changed_site=site

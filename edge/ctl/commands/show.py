@@ -120,15 +120,16 @@ def deployments(opts: GlobalOptions, *, is_watched: bool) -> None:
 
 
 @click.command()
-@click.argument("deployment", default="", shell_complete=COMPLETE_DEPLOYMENTS)
+@click.argument("target", metavar="[DEPLOYMENT]", default="", shell_complete=COMPLETE_DEPLOYMENTS)
 @site_option
 @LABEL_OPTION
 @listing.WATCH_OPTION
 @global_options
 def ps(
-    opts: GlobalOptions, deployment: str, site: str, *, labels: LabelSelectors, is_watched: bool
+    opts: GlobalOptions, target: str, site: str, *, labels: LabelSelectors, is_watched: bool
 ) -> None:
-    """List replicas, of one deployment or of all."""
+    """List replicas, of one deployment or of all. DEPLOYMENT/WORKLOAD selects one workload."""
+    deployment, _, workload = target.partition("/")
     with open_fleet(opts.context) as fleet:
         _warn_if_stale(fleet)
         if site:
@@ -140,6 +141,8 @@ def ps(
                 _warn_unknown(fleet, deployment)
             if (deployment or not rows) and not since and not opts.is_json:
                 _print_stopped(fleet, deployment)
+            if rows and workload:
+                rows = _select_workload(rows, target, is_first=not since)
             if rows and site:
                 rows = sites.replicas_at(rows, site)
             if rows and labels:
@@ -205,6 +208,17 @@ def _warn_unknown(fleet: Fleet, deployment: str) -> None:
         fleet.hub.status(deployment)
     except RequestError as error:
         terminal.print_message(str(error))
+
+
+def _select_workload(
+    rows: Sequence[ReplicaRow], target: str, *, is_first: bool
+) -> tuple[ReplicaRow, ...]:
+    """Return the rows of one workload or replica. Like an unknown deployment, none is no error."""
+    selected = tuple(row for row in rows if target in {row.full_workload_name, row.slot})
+    if is_first and not selected:
+        known = join_truncated(dict.fromkeys(row.full_workload_name for row in rows))
+        terminal.print_message(f"cannot find a replica of {target!r}; there are some of {known}")
+    return selected
 
 
 def _print_stopped(fleet: Fleet, name: str) -> None:

@@ -27,6 +27,11 @@ def has_imported_defaults(workload: Workload) -> bool:
     return workload.resources.pids == DEFAULT_PIDS and not workload.init
 
 
+def is_from_compose(workload: Workload) -> bool:
+    """Return whether a deployed workload has defaults that are signed for a Compose service."""
+    return has_imported_defaults(workload) or workload.sysctls.get(PING_SYSCTL) == PING_GROUPS
+
+
 def without_defaults(workload: Workload) -> Workload:
     """Return a workload without Compose's defaults, which are not worth a security warning."""
     security = workload.security

@@ -8,12 +8,14 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
+from edge.ctl.compose import privileges
 from edge.ctl.compose.selection import NODE_LABEL, ComposeOptions
 from edge.ctl.deploy.fitting import host_labels, steps
 from edge.ctl.deploy.loading.images import ManifestImages
 from edge.ctl.deploy.loading.request import DeployNotice, DeployRequest, resolve_request
 from edge.ctl.deploy.planning import planner, secret_changes, site_exceptions
 from edge.ctl.deploy.previews import builder, manifest_warnings, remounts, seed_plan
+from edge.ctl.deploy.previews.plan import without_compose_defaults
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.deploy.revisions import reused_names, site_checks
 from edge.ctl.fleet.fleet import Fleet
@@ -93,6 +95,11 @@ def prepare_deploy(
     request = site_exceptions.with_holds(fleet, request)
     planned = planner.plan_revision(fleet, request)
     draft = builder.build_preview(fleet, request, planned)
+    if not is_manifest:  # `manifest_warnings` knows the format of the file
+        after = draft.deployment
+        is_compose = all(map(privileges.is_from_compose, after.workloads))
+        plan = without_compose_defaults(draft.plan, draft.before, after, is_compose=is_compose)
+        draft = replace(draft, plan=plan)
     if not draft.plan.is_new_version:
         return draft
     site_exceptions.check_stops(fleet, draft.running, draft.deployment)

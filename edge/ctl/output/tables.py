@@ -17,7 +17,7 @@ from edge.documents import Scope
 from edge.events.query import happened_at
 from edge.names import APPROVAL_LABEL
 from edge.util import units
-from edge.util.text_utils import escape_unprintable, pluralise, replace_unprintable
+from edge.util.text_utils import escape_unprintable, pluralise, replace_unprintable, without_advice
 
 PS_FIELDS = (
     "deployment",
@@ -105,6 +105,7 @@ def format_replicas(rows: Iterable[ReplicaRow], now: float, *, is_wide: bool = F
     """
     replica_rows = tuple(rows)
     has_terms = is_wide or any(row.term > 1 for row in replica_rows)
+    reporting_sites = {row.site for row in replica_rows if row.state != "unknown"}
     columns: dict[str, Callable[[ReplicaRow], str]] = {
         "REPLICA": lambda row: f"{row.deployment}/{row.replica}",
         "REVISION": lambda row: str(row.revision),
@@ -115,7 +116,7 @@ def format_replicas(rows: Iterable[ReplicaRow], now: float, *, is_wide: bool = F
         "SINCE": lambda row: format_age(row.since, now),
         "ADDRESS": lambda row: row.address,
         **({"RESTARTS": lambda row: str(row.restarts)} if is_wide else {}),
-        "": _replica_note,
+        "": lambda row: _replica_note(row, is_brief=not (is_wide or row.site in reporting_sites)),
     }
     lines = ([cell(row) for cell in columns.values()] for row in replica_rows)
     return format_table(tuple(columns), lines)
@@ -219,7 +220,10 @@ def _column(title: str, *texts: str) -> list[str]:
     return [each.ljust(width) for each in cells]
 
 
-def _replica_note(row: ReplicaRow) -> str:
+def _replica_note(row: ReplicaRow, *, is_brief: bool) -> str:
+    """``is_brief`` is for a site that is offline, which rarely needs its backup restored."""
+    if is_brief and conditions.find(row, conditions.RECOVERY, "restore"):
+        return f"{without_advice(row.reason)}; `edgectl ps -o wide` shows how to recover its data"
     note = units.format_reason_with_restarts(row.reason, row.restarts)
     if row.healthy and row.state not in IDLE_JOB_STATES:
         is_rotating = row.rotation not in {"", "current"}

@@ -89,7 +89,7 @@ def deploy_once(options: WatchOptions, send: Send, *, is_confirmed: bool) -> Non
             advice = "choose a device with --on NODE"
             confirmation.confirm_data_location(draft, is_yes=options.is_yes, advice=advice)
             confirmation.confirm_deploy(
-                draft, is_yes=options.is_yes or is_confirmed, is_shown=options.is_verbose
+                draft, is_yes=options.is_yes or is_confirmed, is_wide=options.is_verbose
             )
             submission.sign_and_submit_deploy(fleet, draft)
         except EdgeError as error:

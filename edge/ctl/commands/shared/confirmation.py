@@ -35,13 +35,13 @@ def prepare_with_notices(
             shown = shown_notes.find_new(record, notes)
         if len(shown) > 1 and not draft.plan.is_new_version:
             shown = []
-        else:
+        elif not flags.get("is_dry"):
             shown_notes.save(record, parsed.notices)
     finally:  # a note may explain an error
         for note in shown:
             terminal.print_message(note)
     if hidden := len(notes) - len(shown):  # an ignored edit may be why nothing has changed
-        terminal.print_message(f"{parsed.file}: --verbose shows {pluralise(hidden, 'more note')}")
+        terminal.print_message(f"{parsed.file}: -o wide shows {pluralise(hidden, 'more note')}")
     return draft
 
 
@@ -85,14 +85,19 @@ def _auto_placed_data(draft: PreparedDeploy) -> list[ReplicaChange]:
     ]
 
 
-def confirm_deploy(draft: PreparedDeploy, *, is_yes: bool, is_shown: bool = False) -> None:
+def confirm_deploy(
+    draft: PreparedDeploy, *, is_yes: bool, is_shown: bool = False, is_wide: bool = False
+) -> None:
     """Show the deploy preview and ask for confirmation, or print only its notes if not asking.
 
-    ``is_shown`` always prints the whole preview, for ``--verbose`` or without a manifest.
+    ``is_shown`` always prints the changes, for a command without a manifest. ``is_wide`` prints the
+    whole preview.
     """
     is_asked = draft.plan.is_new_version and not is_yes and terminal.is_interactive()
-    if is_shown or (is_asked and draft.before is None):
+    if is_wide or (is_asked and draft.before is None):
         lines = plan_text.format_plan(draft.plan).splitlines()
+    elif is_shown:
+        lines = brief_text.format_changes(draft.plan).splitlines()
     elif is_asked:
         lines = brief_text.format_update(draft.plan).splitlines()
     else:

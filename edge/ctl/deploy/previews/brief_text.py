@@ -1,4 +1,7 @@
-"""Formats what `deploy` shows of a plan: the changes, the new notes and all warnings."""
+"""Formats a plan without what stays the same: the changes, the new notes and the warnings.
+
+The only warning that is left out is the known risk of a network split between two devices.
+"""
 
 from collections import Counter
 from collections.abc import Iterable
@@ -10,6 +13,20 @@ from edge.ctl.deploy.previews.plan import DeployPlan
 from edge.ctl.failover import prediction
 from edge.status.revision_diff import SectionDiff
 from edge.util.text_utils import join_truncated, names_by_reason, pluralise
+
+
+def format_changes(plan: DeployPlan, *, lists_replicas: bool = False) -> str:
+    """Return the preview of `plan` and `undo`; ``lists_replicas`` includes the unchanged ones."""
+    brief = _without_known_notes(plan)
+    if not lists_replicas:
+        changes = (each for each in plan.changes if each.kind != "unchanged" or each.wave)
+        brief = replace(brief, changes=tuple(changes))
+    text = plan_text.format_plan(brief)
+    return (
+        text
+        if brief == plan
+        else f"{text}\n  (`edgectl plan -o wide` also shows what stays the same)"
+    )
 
 
 def format_update(plan: DeployPlan) -> str:
@@ -55,12 +72,21 @@ def _describe_change(section: SectionDiff) -> str:
 
 def _without_known_notes(plan: DeployPlan) -> DeployPlan:
     known = plan.known_notes
-    warnings = prediction.merge_warnings([each for each in plan.prospects if each.text in known])
+    old = [each for each in plan.prospects if each.text in known and not each.is_split_warning]
     return replace(
         plan,
         notes=tuple(each for each in plan.notes if each not in known),
         calls=tuple(each for each in plan.calls if each.kind != "unchanged"),
         call_notes=tuple(each for each in plan.call_notes if each not in known),
         prospects=tuple(each for each in plan.prospects if each.text not in known),
-        warnings=(*plan.warnings, *by_site.truncate_lines(sorted(warnings))),
+        weakenings=_merge_known_weakenings(plan),
+        warnings=(*plan.warnings, *by_site.truncate_lines(sorted(prediction.merge_warnings(old)))),
     )
+
+
+def _merge_known_weakenings(plan: DeployPlan) -> tuple[str, ...]:
+    """Put a workload's old security warnings on one line, so that the new ones stand out."""
+    old = (each.partition(": ") for each in plan.weakenings if each in plan.known_notes)
+    by_workload = names_by_reason((text, names) for names, _, text in old)
+    merged = (f"{names} (as before): {'; '.join(texts)}" for names, texts in by_workload.items())
+    return (*merged, *(each for each in plan.weakenings if each not in plan.known_notes))

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
+from edge.ctl.compose import privileges
 from edge.ctl.deploy.loading import images
 from edge.ctl.deploy.loading.request import DeployRequest
 from edge.ctl.deploy.planning import site_exceptions
@@ -88,8 +89,7 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
     plan = _add_client_advice(fleet, request, plan, movable)
     places = planned.placement.places
     plan = wifi_links.add_wifi_warning(plan, deployment, places, fleet.snapshot.nodes())
-    if not request.is_dry:
-        plan = replace(plan, known_notes=_known_notes(fleet, request, planned, data_input))
+    plan = replace(plan, known_notes=_known_notes(fleet, request, planned, data_input))
     return PreparedDeploy(
         deployment=deployment,
         before=before,
@@ -141,13 +141,15 @@ def _known_notes(
         failover = replace(failover, deployment=running, places=places, colocated=colocated)
     placed = replace(planned.placement, places=failover.places, unplaced=(), unmatched=())
     plan = make_deploy_plan(running, running, placed, failover.places)
-    plan = without_compose_defaults(plan, running, running, is_compose=request.is_compose)
+    is_compose = request.is_compose or all(map(privileges.is_from_compose, running.workloads))
+    plan = without_compose_defaults(plan, running, running, is_compose=is_compose)
     plan = replace(plan, prospects=prediction.describe_failover(failover))
     plan = _add_replication(fleet, plan, replace(inputs, after=running))
     plan = _add_client_advice(fleet, request, plan, [*prediction.movable_lan_workloads(failover)])
     deployments = {**fleet.snapshot.deployments(), running.name: running}
     policy = network_policy.policy_notes(deployments, deployments, running.name)
-    return frozenset((*plan.notes, *plan.call_notes, *policy, *(e.text for e in plan.prospects)))
+    predictions = (each.text for each in plan.prospects)
+    return frozenset((*plan.notes, *plan.call_notes, *plan.weakenings, *policy, *predictions))
 
 
 def _add_replication(

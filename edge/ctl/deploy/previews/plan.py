@@ -126,7 +126,7 @@ class DeployPlan(msgspec.Struct, frozen=True, kw_only=True):
     values: tuple[str, ...] = ()
     """The values that replicas get, in the preview of one site."""
     known_notes: frozenset[str] = frozenset()
-    """The notes and failover predictions that hold for the running revision too."""
+    """The notes, security warnings and predictions that hold for the running revision too."""
 
     @property
     def brief_secrets(self) -> tuple[str, ...]:

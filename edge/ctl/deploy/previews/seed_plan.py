@@ -34,6 +34,8 @@ def add_seed_notes(
     """Return the preview with each seed's files, and a warning if a volume will not have them."""
     after = inputs.after
     notes = []
+    known = set(plan.known_notes)
+    old_seeds = volumes.seeds_by_volume(inputs.old_workloads.values())
     warnings = []
     seeds = volumes.seeds_by_volume(after.workloads)
     for volume, source in sorted(local.items()):
@@ -57,11 +59,14 @@ def add_seed_notes(
             else f"the initial content of volume {volume} is"
         )
         notes.append(f"{subject} {source.path}: {_list_files(seed)}")
+        if not new and seed == old_seeds.get(volume):
+            known.add(notes[-1])
         has_new_secret = any(f"{after.name}/{e.secret}" in changed_secrets for e in seed.entries)
         current = {None} if has_new_secret else {None, folders.digest(seed)}
         if outdated := [node for node, digest in digests.items() if digest not in current]:
             warnings.append(_format_outdated_warning(after, volume, source, outdated))
-    return replace(plan, notes=(*plan.notes, *notes), warnings=(*plan.warnings, *warnings))
+    plan = replace(plan, notes=(*plan.notes, *notes), known_notes=frozenset(known))
+    return replace(plan, warnings=(*plan.warnings, *warnings))
 
 
 def check_outgrown_mounts(

@@ -78,4 +78,4 @@ def test_workloads_and_sites_that_fail_over_alike_share_a_line_but_not_a_json_en
     assert named == [{"kiosk", "stall"}, {"pair"}, {"pair"}]
     assert len(plan_text.plan_to_json(plan)["prospects"]) == 6
     repeated = replace(plan, known_notes=frozenset(each.text for each in plan.prospects))
-    assert brief_text.format_notes(repeated) == lines[-1:]
+    assert brief_text.format_notes(repeated) == []

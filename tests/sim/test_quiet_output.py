@@ -1,0 +1,133 @@
+"""Commands print what changes, and advise a restore only where data may be damaged."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from edge.ctl.output import toml
+from edge.ctl.output.exits import ExitCode
+from edge.sim.device import runtime
+from tests.sim import test_commands
+from tests.sim.test_command_output import last_output
+from tests.sim.test_commands import CRASH, REPLICATED, ROLLOUT, SERVICE, deploy, run
+
+pytestmark = pytest.mark.long
+world = test_commands.world
+TWO_SITES = pytest.mark.parametrize("world", [{"a": 2, "b": 1}], indirect=True)
+DB = REPLICATED | {"every": "site", "serves": [5432]}
+WEB = SERVICE | {"every": "site", "needs": ["db"]}
+NEW_IMAGE = {"image": "registry.example/app:2"}
+
+
+def write_shop(workloads: dict, **settings: object) -> None:
+    manifest = {"name": "shop", "workload": workloads, **settings}
+    Path("shop.toml").write_text(toml.format_manifest(manifest))
+
+
+def output_of(world, line: str, code: ExitCode = ExitCode.OK) -> str:
+    assert run(world, line) == code, last_output(world)
+    return last_output(world)
+
+
+@TWO_SITES
+@pytest.mark.parametrize(
+    "command", ["plan shop.toml", "deploy shop.toml --yes", "rollout undo shop --yes"]
+)
+def test_old_notes_need_wide_output_but_host_access_and_unprotected_data_do_not(world, command):
+    web = WEB | {"volumes": ["/srv/images:/images"], "failover": "available"}
+    assert deploy(world, {"db": DB, "web": web}) == ExitCode.OK
+    old_notes = ("fails over", "network policy", "network split", "not a backup", "unchanged ")
+    for number, option in enumerate(("", "-o wide")):
+        write_shop({"db": DB, "web": web | {"env": {"BUILD": str(number)}}})
+        if "undo" in command:
+            output_of(world.run_for(20), "deploy shop.toml --yes")
+        output = output_of(world.run_for(20), f"{command} {option}")
+        assert [each in output for each in old_notes] == [bool(option)] * len(old_notes), output
+        assert all(each in output for each in ("env", "/srv/images", "unprotected")), output
+
+
+def test_plan_shows_a_note_that_the_change_makes_true_and_keeps_all_in_json(world):
+    assert deploy(world, {"db": REPLICATED}) == ExitCode.OK
+    write_shop({"db": REPLICATED, "web": SERVICE | {"failover": "strict"}})
+    output = output_of(world.run_for(20), "plan shop.toml")
+    assert ("lease" in output, "not a backup" in output) == (True, False)
+    plan = json.loads(output_of(world, "plan shop.toml -o json"))
+    assert any("not a backup" in each for each in plan["prospects"])
+    assert {each["kind"] for each in plan["changes"]} == {"new", "unchanged"}
+
+
+def write_project(settings: str) -> None:
+    service = "image: registry.example/app:1, healthcheck: {disable: true}, x-edge: {every: site}"
+    Path("compose.yaml").write_text(f"name: shop\nservices:\n  web: {{{service}, {settings}}}")
+
+
+def test_plan_repeats_the_notes_of_a_compose_file_only_in_wide_output(world):
+    write_project("privileged: true")
+    assert all("privileged" in output_of(world, each) for each in ("plan", "plan", "deploy --yes"))
+    assert "privileged" not in output_of(world, "plan")
+    assert "privileged" in output_of(world, "plan -o wide")
+
+
+@pytest.mark.parametrize("setting", ["init: false", "init: true", "pids_limit: 100"])
+def test_hold_and_undo_do_not_warn_of_the_defaults_of_compose(world, setting):
+    for build in (1, 2):
+        write_project(f"{setting}, environment: [BUILD={build}]")
+        assert "warning" not in output_of(world, "deploy --yes")
+    assert "warning" not in output_of(world, "rollout hold shop --site a --yes")
+    assert "warning" not in output_of(world, "rollout undo shop --to 1 --yes")
+
+
+@pytest.mark.parametrize("settings", [{}, {"rollout": ROLLOUT}])
+def test_a_timeout_while_a_job_runs_advises_no_restore(world, monkeypatch, settings):
+    workloads = {"db": DB, "gate": {"image": SERVICE["image"], "every": "site", "run": {}}}
+    web = WEB | {"needs": ["db", "gate"]}
+    assert deploy(world, workloads | {"web": web}, **settings) == ExitCode.OK
+    monkeypatch.setattr(runtime, "JOB_DURATION_SECONDS", (600.0, 600.0))
+    write_shop(workloads | {"web": web | NEW_IMAGE}, **settings)
+    output = output_of(
+        world.run_for(20), "deploy shop.toml --yes --timeout 60s", ExitCode.TIMED_OUT
+    )
+    assert "volumes" not in output
+
+
+@TWO_SITES
+@pytest.mark.parametrize("changed", ["web", "db"])
+def test_a_rollback_is_healthy_and_restores_nothing_at_an_offline_site(world, changed):
+    workloads = {"db": DB, "web": WEB}
+    assert deploy(world, workloads) == ExitCode.OK
+    world.run_for(20).nodes["n3"].cut_power()
+    workloads[changed] = workloads[changed] | CRASH
+    rollout = ROLLOUT | {"waves": ["site=a", "100%"]}
+    assert deploy(world.run_for(60), workloads, rollout=rollout) == ExitCode.ROLLOUT_FAILED
+    for output in (last_output(world), output_of(world, "rollout status shop")):
+        assert "revision 1 is healthy" in output
+        assert "restore a backup" not in output
+        assert ("warning: the data" in output) == (changed == "db"), output
+
+
+@pytest.mark.parametrize("settings", [{}, {"together": True}, {"rollout": ROLLOUT}])
+def test_failures_of_a_stateless_service_give_no_warning_about_data(world, settings):
+    assert deploy(world, {"db": REPLICATED, "web": SERVICE}, **settings) == ExitCode.OK
+    for attempt in ("1", "2"):
+        web = SERVICE | {"env": CRASH["env"] | {"ATTEMPT": attempt}}
+        code = deploy(world.run_for(20), {"db": REPLICATED, "web": web}, **settings)
+        assert code == ExitCode.ROLLOUT_FAILED
+        assert "warning: the data" not in last_output(world)
+
+
+@TWO_SITES
+def test_ps_explains_the_restore_of_an_offline_site_only_in_wide_output(world):
+    assert deploy(world, {"db": DB}) == ExitCode.OK
+    world.run_for(20).nodes["n3"].cut_power()
+    assert "promote" not in output_of(world.run_for(60), "ps")
+    assert "promote" in output_of(world, "ps -o wide")
+
+
+def test_ps_lists_one_workload_or_replica(world):
+    assert deploy(world, {"db": SERVICE, "web": SERVICE | {"replicas": 2}}) == ExitCode.OK
+    for target, names in {"web": ["web.1", "web.2"], "web.2": ["web.2"]}.items():
+        rows = json.loads(output_of(world, f"ps shop/{target} -o json"))
+        assert [each["replica"] for each in rows] == names
+    assert "shop/web" in output_of(world, "ps shop/wbe")
+    assert "'shop/web'" in output_of(world, "rollout status shop/web", ExitCode.NOT_FOUND)
