@@ -61,6 +61,7 @@ class HostChecks(Struct, kw_only=True):
         if self.hotplug.has_changed():
             self.report_due.set()
             self.wakeup.request_container_refresh()
+        self.reconciler.check_mounts()
         await self._check_cdi()
 
     def refresh_facts(self) -> None:

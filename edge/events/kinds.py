@@ -156,6 +156,9 @@ EVENT_KINDS: Mapping[str, EventKind] = {
         "device", "A function's MQTT broker lost its session, so messages may have been missed."
     ),
     "silent": EventKind("hub", "A device stopped reporting."),
+    "stale-mount": EventKind(
+        "device", "A host path was deleted or replaced, and a container still has the old one."
+    ),
     "started": EventKind("device", "edge-node started."),
     "takeover": EventKind("both", "A replica failed over to another device."),
     "time-zone": EventKind("hub", "An operator changed the time zone of a site."),

@@ -64,6 +64,7 @@ REVISION_LABEL = f"{TUTTI_PREFIX}.revision"
 FAILOVER_COUNT_LABEL = f"{TUTTI_PREFIX}.term"
 SPEC_DIGEST_LABEL = f"{TUTTI_PREFIX}.spec"
 DEVICES_LABEL = f"{TUTTI_PREFIX}.devices"
+DEVICE_FOLDERS_LABEL = f"{TUTTI_PREFIX}.device-folders"
 JOB_RUN_LABEL = f"{TUTTI_PREFIX}.run"
 JOB_ATTEMPT_LABEL = f"{TUTTI_PREFIX}.attempt"
 
@@ -231,13 +232,12 @@ def build_podman_spec(
     Raises `ConfigError` for an invalid workload.
     """
     workload = replica.workload
-    numbers = passthrough.encode_device_numbers_label(devices)
     name = container_name(replica)
     spec: dict[str, Any] = {
         "name": name,
         # By ID, so that retagging an image on the device has no effect.
         "image": image_id(replica, host.architecture).removeprefix("sha256:"),
-        "labels": _labels(replica, host) | ({DEVICES_LABEL: numbers} if numbers else {}),
+        "labels": _labels(replica, host) | _device_labels(devices),
         "env": dict(workload.env) | _environment(replica, host),
         "init": workload.init,
         "mounts": [
@@ -320,6 +320,14 @@ def _labels(replica: Replica, host: HostSettings) -> dict[str, str]:
         FAILOVER_COUNT_LABEL: str(replica.term),
         SPEC_DIGEST_LABEL: spec_digest(replica, host),
     }
+
+
+def _device_labels(devices: ResolvedDevices) -> dict[str, str]:
+    labels = {
+        DEVICES_LABEL: passthrough.encode_device_numbers_label(devices),
+        DEVICE_FOLDERS_LABEL: passthrough.encode_device_folders_label(devices),
+    }
+    return {key: value for key, value in labels.items() if value}
 
 
 def _add_devices(

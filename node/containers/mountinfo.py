@@ -1,5 +1,6 @@
 """Parses /proc/self/mountinfo (proc(5)) to find a path's mount and its aliases."""
 
+import posixpath
 from collections.abc import Iterator
 from typing import NamedTuple
 
@@ -9,6 +10,7 @@ DEVICE_FIELD = 2  # fields of mountinfo before the separator
 ROOT_FIELD = 3
 MOUNT_POINT_FIELD = 4
 OPTIONAL_FIELDS_SEPARATOR = " - "
+DELETED_ROOT_SUFFIX = "//deleted"
 OCTAL_PATH_ESCAPES = {r"\040": " ", r"\011": "\t", r"\012": "\n", r"\134": "\\"}
 
 
@@ -45,6 +47,20 @@ def paths_to_same_folder(mountinfo: str, path: str) -> tuple[str, ...]:
         if each.disk == own.disk and is_path_within_folder(inside, each.root)
     )
     return tuple(dict.fromkeys((path, *others)))
+
+
+def is_source_deleted(mountinfo: str, source: str, target: str) -> bool:
+    """Return whether the bind mount of ``source`` at ``target`` holds a deleted file or folder.
+
+    The mount point differs from ``target`` if the image has a symlink on the way, like /var/run.
+    """
+    for mount in _parse(mountinfo):
+        root = mount.root.removesuffix(DELETED_ROOT_SUFFIX)
+        has_same_name = posixpath.basename(mount.point) == posixpath.basename(target)
+        is_match = mount.point == target or (has_same_name and source.endswith(root))
+        if is_match and root != mount.root:
+            return True
+    return False
 
 
 def _joined(folder: str, rest: str) -> str:

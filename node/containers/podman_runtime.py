@@ -475,6 +475,7 @@ class PodmanRuntime:
         process = ProcessInfo(entry.id, entry.state, entry.pid, entry.exit_code, entry.started_at)
         last = self._exits.last_exit(process)
         missing = devfs.missing_devices(identity.devices)
+        folders = devfs.missing_folders(labels.get(container_spec.DEVICE_FOLDERS_LABEL, ""))
         return Container(
             id=entry.id,
             name=name,
@@ -502,7 +503,7 @@ class PodmanRuntime:
             has_device_shell=secret_mounts.HOST_SHELL_MOUNTED_LABEL in labels,
             host_name=labels.get(veth.NAME_LABEL, ""),
             files=self._files.loaded_config_digest(name),
-            missing_devices=tuple(missing),
+            missing_devices=(*missing, *folders),
             has_wrong_device=devfs.is_any_number_in_use(missing.values()),
         )
 

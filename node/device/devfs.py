@@ -18,6 +18,7 @@ from node.device import passthrough
 from node.device.passthrough import DeviceNode, ResolvedDevice
 
 DEV_FOLDER = "/dev"
+SHARED_MEMORY_FOLDER = "/dev/shm"  # noqa: S108 - the unit's private /dev has the host's
 HOST_DEV_MOUNT = Path("/run/tutti-dev")
 """Where the systemd unit mounts the host's /dev."""
 DEV_SYMLINK_FOLDERS = frozenset({"block", "char", "disk"})
@@ -30,6 +31,13 @@ def host_dev_folder() -> Path:
     """Return the path at which this process sees the host's /dev."""
     # Outside the unit, the mount point is an empty folder until the next boot.
     return HOST_DEV_MOUNT if (HOST_DEV_MOUNT / "null").exists() else Path(DEV_FOLDER)
+
+
+def visible_path(name: str) -> Path:
+    """Return the path at which this process sees a path of the host, which may be in /dev."""
+    if name.startswith(f"{DEV_FOLDER}/") and not name.startswith(f"{SHARED_MEMORY_FOLDER}/"):
+        return host_dev_folder() / name.removeprefix(f"{DEV_FOLDER}/")
+    return Path(name)
 
 
 def list_devices(root: Path) -> DeviceNumbers:
@@ -96,6 +104,11 @@ def missing_devices(label: str) -> dict[str, str]:
     """Return path → ``major:minor`` for the paths in a container's device label that are gone."""
     numbers = passthrough.decode_device_numbers_label(label)
     return {k: v for k, v in numbers.items() if resolve_device(k, host_dev_folder()) is None}
+
+
+def missing_folders(label: str) -> list[str]:
+    """Return the paths in a container's label of device folders that are gone."""
+    return [name for name in label.split() if not visible_path(name).exists()]
 
 
 def is_any_number_in_use(numbers: Collection[str]) -> bool:

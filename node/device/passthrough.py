@@ -77,6 +77,12 @@ def encode_device_numbers_label(resolved: ResolvedDevices) -> str:
     return " ".join(sorted(f"{name}={each.major}:{each.minor}" for name, each in plain.items()))
 
 
+def encode_device_folders_label(resolved: ResolvedDevices) -> str:
+    """Encode the folders of devices as a container label: ``/dev/input /dev/snd``."""
+    folders = (entry for entry, device in resolved.items() if device and device.is_folder)
+    return " ".join(sorted(device_files.parse_mapping(each).source for each in folders))
+
+
 def decode_device_numbers_label(label: str) -> dict[str, str]:
     """Return path → ``major:minor``."""
     return {name: number for name, _, number in (e.rpartition("=") for e in label.split())}

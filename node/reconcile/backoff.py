@@ -153,6 +153,11 @@ def record_start(record: RestartRecord, now: float) -> RestartRecord:
     return replace(record, since=now, gone_at=None, is_counted=False, is_started=True)
 
 
+def record_planned_stop(record: RestartRecord) -> RestartRecord:
+    """Return the restart history for a process that the daemon stops, whose exit is no failure."""
+    return replace(record, process_key="", is_started=False)
+
+
 def min_uptime_reached_at(record: RestartRecord) -> float:
     """Return when the container's process will have run long enough to count as started."""
     return record.since + MIN_UPTIME

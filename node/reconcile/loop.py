@@ -37,6 +37,7 @@ from node.containers.podman_api import HELPER_SUFFIX
 from node.containers.processes import ExitWatcher
 from node.containers.replica import Container, Replica, backup_helpers
 from node.containers.runtime import Runtime
+from node.containers.stale_mounts import StaleMountWatcher
 from node.containers.vault import Vault
 from node.desired.agent import Agent
 from node.desired.wakeup import Wakeup
@@ -93,6 +94,7 @@ class Reconciler(Struct, kw_only=True):
     observation_failed: asyncio.Event = field(default_factory=asyncio.Event)
     """The event that is set when listing Podman's containers fails."""
     _recreations: RecreationTracker = field(default_factory=RecreationTracker)
+    _mounts: StaleMountWatcher = field(default_factory=StaleMountWatcher)
     _pulls: dict[str, asyncio.Task[None]] = field(default_factory=dict)
     _is_reconciling: bool = False
     _diagnosing: set[str] = field(default_factory=set)
@@ -127,6 +129,17 @@ class Reconciler(Struct, kw_only=True):
             if recreate:
                 self._recreations.requested.discard(container.id)
 
+    def check_mounts(self) -> None:
+        """Restart the containers whose mounts were replaced on the host, or else report that."""
+        if not self.agent.observed.is_complete:
+            return
+        replicas = (*self.agent.replicas(), *self.agent.blue_replicas())
+        before = self._mounts.restarts
+        for mount in self._mounts.check(replicas, self.core.snapshot.containers):
+            self.agent.emit_event("stale-mount", mount.slot, mount.describe())
+        if self._mounts.restarts != before:
+            self.wakeup.request_container_refresh()
+
     async def run(self) -> None:
         """Reconcile until cancelled."""
         async with TaskGroup() as group:
@@ -154,6 +167,8 @@ class Reconciler(Struct, kw_only=True):
         core.history = {k: v for k, v in core.history.items() if k not in retryable}
         measured = self._measure()
         result = core.reconcile_pass(desired, measured, now)
+        if not self._mounts.has_checked:
+            self.check_mounts()
         self._start_tasks(group, result, now)
         self.wakeup.site.set()
         self.wakeup.traffic.set()
@@ -311,6 +326,7 @@ class Reconciler(Struct, kw_only=True):
             secret_digests=self.vault.digests(),
             to_recreate=self._recreations.containers(),
             recreation_advice=self._recreations.advice(),
+            replaced_mounts=self._mounts.restarts,
             free_space=self.free_space(),
             sizes=self.puller.needed,
             pull_progress={

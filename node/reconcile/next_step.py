@@ -16,6 +16,7 @@
   `node.reconcile.recreation` selects.
 - A container is not started while one of its host devices is missing: it keeps the device's
   number, which other hardware may get. If that happens while it runs, it is stopped.
+- A container is restarted if a folder, socket or device that it mounts was replaced on the host.
 """
 
 from collections.abc import Iterable, Mapping
@@ -91,6 +92,8 @@ class ReplicaStepInput(Struct, frozen=True, kw_only=True):
     """The error message if the current container exceeds its storage limit, or ""."""
     needs_recreation: bool = False
     """Whether the current container is replaced instead of being started again."""
+    replaced_mount: str = ""
+    """A host path that the current container mounts, and that has been replaced, or ""."""
     verdict: HealthVerdict | None = None
     """The health check result of the current container, or None before its first probe."""
     unhealthy_reason: str = "unhealthy"
@@ -174,12 +177,29 @@ def plan_replica(inputs: ReplicaStepInput) -> ReplicaStep:
                 [inputs.current], inputs.storage_violation, inputs.secret_digests
             )
             return ReplicaStep(state="stopping", reason=inputs.storage_violation, actions=gone)
-        if inputs.current.has_wrong_device and (reason := _describe_missing_devices(inputs)):
+        if reason := _describe_host_change(inputs, inputs.current):
             stops = _stops([inputs.current], reason)
             return ReplicaStep(state="stopping", reason=reason, actions=stops)
         return _running(inputs, inputs.current)
     waiting = wait_for_image_or_secrets(inputs) or wait_for_free_host_port(inputs)
     return waiting or _not_running(inputs)
+
+
+def is_stop_planned(inputs: ReplicaStepInput) -> bool:
+    """Return whether the replica's process runs, but must stop for a change on the host."""
+    if current := inputs.current:
+        return current.is_running and bool(_describe_host_change(inputs, current))
+    return any(e.is_running and e.process_key == inputs.record.process_key for e in inputs.others)
+
+
+def _describe_host_change(inputs: ReplicaStepInput, current: Container) -> str:
+    """Return why a running container must stop, although it has not failed, or ""."""
+    if current.has_wrong_device:
+        return _describe_missing_devices(inputs)
+    can_start = not (inputs.replica.waits_for or current.missing_devices)
+    if inputs.replaced_mount and can_start and inputs.now >= backoff.retry_at(inputs.record):
+        return f"{inputs.replaced_mount} was replaced on the host"
+    return ""
 
 
 def wait_for_image_or_secrets(inputs: ReplicaStepInput) -> ReplicaStep | None:

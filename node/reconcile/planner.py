@@ -81,6 +81,8 @@ class PlannerInput(Struct, frozen=True, kw_only=True):
     """The IDs of the containers that are replaced instead of being started again."""
     recreation_advice: Mapping[str, str] = field(default_factory=dict)
     """Container ID → advice, for crash-looping containers that are kept for their data."""
+    replaced_mounts: Mapping[str, str] = field(default_factory=dict)
+    """`Container.process_key` → a mounted host path for which the container is restarted."""
     busy: frozenset[str] = frozenset()
     """The keys of the action sequences (`ActionChain`) that are still running."""
     standbys: tuple[Replica, ...] = ()
@@ -225,7 +227,10 @@ class _Planner:
             is_failure = verdict == "unhealthy" and replica.restarts_if_unhealthy
             unhealthy = excess or (why if is_failure else "")
             record = backoff.update_restart_record(record, current, self.now, unhealthy=unhealthy)
-        step = next_step.plan_replica(self._replica_input(replica, current, verdict, record))
+        inputs = self._replica_input(replica, current, verdict, record)
+        step = next_step.plan_replica(inputs)
+        if next_step.is_stop_planned(inputs):
+            record = backoff.record_planned_stop(record)
         if replica.is_blue:
             self.blue_notes[replica.slot] = next_step.describe_old_replica(replica, step)
         elif replica.is_stopped and step.state == "ready" and self._is_blue_alive(replica.slot):
@@ -446,6 +451,7 @@ class _Planner:
             secret_digests=self.observed.secret_digests,
             storage_violation=violations.get(current.id, "") if current else "",
             needs_recreation=current is not None and current.id in self.observed.to_recreate,
+            replaced_mount=self.observed.replaced_mounts.get(process_key, ""),
             verdict=verdict,
             unhealthy_reason=self.observed.unhealthy_reasons.get(process_key, "unhealthy"),
             record=record,

@@ -130,3 +130,23 @@ def test_container_never_keeps_the_port_of_another_adapter(lab, deploy):
     assert_waits_for_its_adapter()
     link.unlink()  # the adapters are swapped while it runs
     assert_waits_for_its_adapter()
+    assert not events(lab, "restarted", "meter")
+
+
+def succeeds(lab: Lab, name: str, script: str) -> bool:
+    command = ("exec", name, "--", "/usr/bin/busybox", "sh", "-c", script)
+    return not lab.edgectl(*command, code=None).returncode
+
+
+def test_replugged_hardware_returns_to_a_folder_that_was_removed(lab, deploy):
+    """The kernel removes a folder in /dev together with its last device."""
+    hardware.plug(lab, "/dev/dri/card0")
+    deploy("screen", "exec sleep 999", 'devices = ["/dev/dri"]')
+    shell(lab, "screen", "touch /app/kept")
+    shutil.rmtree(hardware.host_path(lab, "/dev/dri"))
+    hardware.plug(lab, "/dev/dri/card0")
+    script = "head -c1 /dev/dri/card0 && test -e /app/kept"
+    wait(lambda: succeeds(lab, "screen", script), "the hardware returns", within=60, every=2)
+    wait(lambda: status(lab, "screen").get("healthy"), "the replica is healthy")
+    assert not status(lab, "screen").get("restarts")
+    assert not events(lab, "restarted", "screen")

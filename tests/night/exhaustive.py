@@ -445,7 +445,7 @@ EXHAUSTIVE_PARTS = {
     "self-healing": Part(
         6,
         "stale PID files, swapped adapters, and Podman's Btrfs driver",
-        integration("self_healing storage_drivers"),
+        integration("self_healing stale_mounts storage_drivers"),
         ("node/containers", "node/reconcile"),
     ),
     "hubs": Part(
