@@ -61,6 +61,10 @@ class HostChecks(Struct, kw_only=True):
         if self.hotplug.has_changed():
             self.report_due.set()
             self.wakeup.request_container_refresh()
+        # Hardware that has left and returned since the last check is no change for `hotplug`.
+        containers = self.reconciler.core.snapshot.containers
+        if any(devfs.visible_path(path).exists() for e in containers for path in e.missing_devices):
+            self.wakeup.request_container_refresh()
         self.reconciler.check_mounts()
         await self._check_cdi()
 
