@@ -18,6 +18,13 @@ _HOST_AND_PORT = re.compile(
 )
 _HOST_VARIABLE = re.compile(r"(?i).*_(?:host|hostname|server|addr|address|broker)")
 _ADDRESS_VARIABLE = re.compile(r"(?i).*_(?:host|addr|broker|url|uri|dsn)")
+_SERVICE_ACCOUNT_FILE = re.compile(r"(?:/var)?/run/secrets/kubernetes\.io/serviceaccount[\w./]*")
+_SERVICE_AND_NAMESPACE = re.compile(r"[a-z][a-z0-9-]*\.([a-z][a-z0-9-]+)")
+_TOP_LEVEL_DOMAIN = re.compile(
+    r"(?!db|mq)[a-z]{2}|com|org|net|edu|gov|info|biz|app|dev|cloud|tech|xyz|online|site"
+    r"|local|localhost|localdomain|lan|home|box|corp|internal|example|test|invalid"
+)
+"""Common endings of names outside a cluster. Any other ending is more likely a namespace."""
 OUTSIDE_ADVICE = (
     "once that is deployed, write WORKLOAD.DEPLOYMENT.internal, and add `calls` and `accepts`"
 )
@@ -50,6 +57,10 @@ def check_addresses(deployment: DeploymentDraft, targets: Mapping[str, ServiceTa
             if name not in scanned.workload.variables:
                 problem = "only the kubelet sets: add it to `env`, with a workload's name or port"
                 _report(deployment, scanned, name, problem)
+        for path in _SERVICE_ACCOUNT_FILE.findall(text):
+            problem = "only the kubelet mounts: write the value instead, or turn off what reads it"
+            _report(deployment, scanned, path, problem)
+        _warn_of_other_namespaces(deployment, scanned, hosts - known - on_host.keys())
         if _ADDRESS_VARIABLE.fullmatch(scanned.variable):
             _warn_of_short_names(deployment, scanned, hosts - known - on_host.keys())
 
@@ -98,3 +109,16 @@ def _warn_of_short_names(
         if re.fullmatch(r"[a-z][a-z0-9-]*", host) and host not in {"localhost", "true", "false"}:
             problem = f"{scanned.variable} of {scanned.workload.name} names the host {host}"
             deployment.report.warn(f"{scanned.at.location}: {problem}, which is not in the input")
+
+
+def _warn_of_other_namespaces(
+    deployment: DeploymentDraft, scanned: ScannedText, hosts: set[str]
+) -> None:
+    for host in sorted(hosts - scanned.workload.table.get("hosts", {}).keys()):
+        match = _SERVICE_AND_NAMESPACE.fullmatch(host)
+        if match and not _TOP_LEVEL_DOMAIN.fullmatch(match[1]):
+            subject = "an address in a secret" if scanned.is_secret else host
+            problem = f"{scanned.workload.name} uses {subject}, which may be a Service"
+            deployment.report.warn(
+                f"{scanned.at.location}: {problem} outside the input; {OUTSIDE_ADVICE}"
+            )

@@ -61,7 +61,6 @@ DEFAULTS = {
     "allocateLoadBalancerNodePorts": "true",
     "completionMode": "NonIndexed",
     "completions": "1",
-    "concurrencyPolicy": "Allow Forbid",
     "dnsPolicy": "ClusterFirst ClusterFirstWithHostNet",
     "enableServiceLinks": "true false",
     "externalTrafficPolicy": "Cluster",
@@ -110,7 +109,7 @@ topologySpreadConstraints priority priorityClassName preemptionPolicy schedulerN
 dnsPolicy lifecycle.preStop imagePullSecrets imagePullPolicy revisionHistoryLimit minReadySeconds
 progressDeadlineSeconds strategy.rollingUpdate updateStrategy podManagementPolicy spec.paused
 persistentVolumeClaimRetentionPolicy successfulJobsHistoryLimit failedJobsHistoryLimit
-ttlSecondsAfterFinished concurrencyPolicy podReplacementPolicy podFailurePolicy successThreshold
+ttlSecondsAfterFinished podReplacementPolicy podFailurePolicy successThreshold
 terminationMessagePath terminationMessagePolicy stdin stdinOnce tty resizePolicy runAsNonRoot
 fsGroupChangePolicy supplementalGroupsPolicy seLinuxOptions seLinuxChangePolicy appArmorProfile
 windowsOptions spec.os subdomain setHostnameAsFQDN readinessGates emptyDir.sizeLimit

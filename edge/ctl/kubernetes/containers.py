@@ -66,6 +66,10 @@ def _translate_resources(deployment: DeploymentDraft, workload: WorkloadDraft) -
         elif name == "cpu":
             cores = max(float(at.quantity()), CPUS_MIN)
             workload.set_entry("resources", "cpus", int(cores) if cores % 1 == 0 else cores, at)
+            if cores > 1:
+                text = f"only a device with at least {math.ceil(cores)} cores can run it"
+                deployment.report.note_about(workload.name, f"{text}; lower `cpus` for others")
+                workload.comment("resources", "A device needs at least as many cores as `cpus`.")
         else:
             problem = f"{workload.name} gets {name} from the kubelet or a device plugin"
             deployment.report.unresolved(at, f"{problem}: list the hardware in `devices`")
@@ -114,6 +118,7 @@ def _translate_security(
     for_all = added.difference(ROOT_CAPABILITIES)
     if for_all:
         workload.set_entry("security", "capabilities", sorted(for_all), context["capabilities"])
+        _report_ambient_capabilities(deployment, pod, workload)
     if for_root:
         workload.set_entry("security", "root_capabilities", sorted(for_root), context)
         workload.comment(
@@ -135,6 +140,25 @@ def _translate_security(
     if can_ping and workload is pod.main and not (pod.has_host_network or pod.is_job):
         workload.set_entry("sysctls", privileges.PING_SYSCTL, privileges.PING_GROUPS, context)
         workload.comment("sysctls", "ping_group_range allows ping without the NET_RAW capability.")
+
+
+def _report_ambient_capabilities(
+    deployment: DeploymentDraft, pod: PodDraft, workload: WorkloadDraft
+) -> None:
+    """Report that Podman gives added capabilities to every user, which containerd does not."""
+    user = _security_field(pod, workload, "runAsUser")
+    if user and user.integer() == 0:
+        return
+    workload.comment(
+        "security",
+        "`capabilities` grants more than Kubernetes did: every process gets them, not only root"
+        " and programs with file capabilities.",
+    )
+    if user or _security_field(pod, workload, "runAsNonRoot").peek() == "true":
+        at = workload.origins["security", "capabilities"]
+        names = ", ".join(workload.table["security"]["capabilities"])
+        problem = f"{workload.name} is not root, and now gets {names} in every process"
+        deployment.report.warn(f"{at.location}: {problem}; remove what it does not need")
 
 
 def _capability_names(at: ObjectField) -> set[str]:

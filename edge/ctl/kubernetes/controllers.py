@@ -1,11 +1,11 @@
 """Translates how a pod runs: its replicas or schedule, init containers and sidecars."""
 
 import itertools
-import re
 
+from edge.ctl.kubernetes import schedules
 from edge.ctl.kubernetes.drafts import DeploymentDraft, PodDraft, WorkloadDraft
 from edge.ctl.kubernetes.fields import ObjectField
-from edge.manifest.sections import JOB_TIMEOUT_RANGE, MAX_JOB_START_DELAY, RETRIES_MAX
+from edge.manifest.sections import JOB_TIMEOUT_RANGE, RETRIES_MAX
 from edge.util.units import format_exact_duration
 
 DEFAULT_BACKOFF_LIMIT = 6
@@ -20,7 +20,6 @@ INJECTION_ANNOTATIONS = {
     "vault.hashicorp.com/agent-inject": "gets files from Vault: add them to `secrets`",
     "dapr.io/enabled": "gets a Dapr sidecar: add it as a workload",
 }
-_ZONE_PREFIX = re.compile(r"(?:CRON_)?TZ=(\S+)\s+")
 
 
 def translate_controller(deployment: DeploymentDraft, pod: PodDraft) -> None:
@@ -64,12 +63,15 @@ def _translate_job(deployment: DeploymentDraft, pod: PodDraft) -> None:
         default_retries = 0
     retries = min(spec["backoffLimit"].integer(default_retries), RETRIES_MAX)
     deadline = spec["activeDeadlineSeconds"].integer(pod.spec["activeDeadlineSeconds"].integer())
-    has_limit = 0 < deadline <= JOB_TIMEOUT_RANGE[1]
-    limits: dict[str, object] = {"retries": retries} if retries else {}
-    limits["timeout"] = format_exact_duration(deadline) if has_limit else "none"
+    timeout = deadline if 0 < deadline <= JOB_TIMEOUT_RANGE[1] else 0
     first, *later = (*pod.init_jobs, pod.main)
+    trigger = _trigger(deployment, pod, first)
+    if is_scheduled:
+        timeout = schedules.choose_timeout(deployment, pod, first, timeout)
+    limits: dict[str, object] = {"retries": retries} if retries else {}
+    limits["timeout"] = format_exact_duration(timeout) if timeout else "none"
     at = pod.owner.spec["schedule"] if is_scheduled else spec
-    first.set_value("run", _trigger(pod, first) | limits, at)
+    first.set_value("run", trigger | limits, at)
     for workload in (*later, *pod.sidecars):
         workload.set_value("run", dict(limits), spec)
     if first.table["run"].keys().isdisjoint({"at", "called"}):
@@ -77,19 +79,11 @@ def _translate_job(deployment: DeploymentDraft, pod: PodDraft) -> None:
         deployment.report.note(f"{pod.name} runs again at each revision")
 
 
-def _trigger(pod: PodDraft, first: WorkloadDraft) -> dict[str, object]:
-    spec = pod.owner.spec
+def _trigger(deployment: DeploymentDraft, pod: PodDraft, first: WorkloadDraft) -> dict[str, object]:
     trigger: dict[str, object] = {}
     if pod.owner.kind == "CronJob":
-        schedule = spec["schedule"].required_text().replace("?", "*")
-        prefix = _ZONE_PREFIX.match(schedule)
-        trigger["at"] = schedule[prefix.end() :] if prefix else schedule
-        zone = spec["timeZone"].text(prefix[1] if prefix else "UTC")
-        if zone not in {"UTC", "Etc/UTC"}:
-            trigger["zone"] = zone
-        if late := spec["startingDeadlineSeconds"].integer():
-            trigger["late"] = format_exact_duration(min(late, MAX_JOB_START_DELAY))
-    if spec["suspend"].boolean():
+        trigger = schedules.translate_schedule(deployment, pod, first)
+    if pod.owner.spec["suspend"].boolean():
         schedule_text = f" Its schedule was {trigger['at']}." if trigger else ""
         first.comment("run", f"It was suspended, so only `edgectl run` starts it.{schedule_text}")
         return {"called": True}
@@ -125,5 +119,37 @@ def _attach_sidecars(deployment: DeploymentDraft, pod: PodDraft) -> None:
             sidecar.set_value("network_from", pod.name, at)
         if at.path[-2] == "initContainers":
             deployment.report.note(f"{sidecar.name} no longer starts before {pod.name}")
+            _check_later_init_jobs(deployment, pod, sidecar)
     if pod.sidecars and not (pod.is_per_device and pod.has_host_network):
         deployment.together_reasons.append(f"{pod.name} has a sidecar")
+
+
+def _check_later_init_jobs(
+    deployment: DeploymentDraft, pod: PodDraft, sidecar: WorkloadDraft
+) -> None:
+    """Report the init containers that Kubernetes starts while a native sidecar is running."""
+    position = int(sidecar.container.path[-1])
+    for job in pod.init_jobs:
+        if int(job.container.path[-1]) > position:
+            problem = f"{job.name} now runs before the sidecar {sidecar.name}, and cannot reach it"
+            advice = "if it needs the sidecar, make that a service of its own in the job's `needs`"
+            deployment.report.unresolved(job.container, f"{problem}: {advice}")
+
+
+def choose_update_order(deployment: DeploymentDraft, pod: PodDraft) -> None:
+    """Keep a Deployment's updates free of downtime, although its Service became a host port."""
+    table = pod.main.table
+    if pod.owner.kind != "Deployment" or "publish" not in table or "order" in table:
+        return
+    strategy = pod.owner.spec["strategy"]
+    has_no_surge = strategy["rollingUpdate"]["maxSurge"].peek() in {"0", "0%"}
+    if has_no_surge or any(port["hostPort"].integer() for port in pod.declared_ports):
+        return  # the cluster stopped the old pod first too
+    has_data = any(not each.endswith(":ro") for each in table.get("volumes", ()))
+    if has_data or pod.sidecars or "devices" in table:
+        deployment.report.note_about(pod.name, "an update stops the old container first")
+    elif "health" in table:
+        pod.main.set_value("order", "start-first", strategy)
+    else:
+        advice = 'to avoid that, add `health` and order = "start-first"'
+        deployment.report.note_about(pod.name, f"an update closes the ports briefly; {advice}")

@@ -88,6 +88,8 @@ def _translate_objects(deployment: DeploymentDraft) -> None:
     for workload in deployment.workloads:
         containers.check_privileged(deployment, workload)
     targets = services.translate_services(deployment)
+    for pod in deployment.pods:
+        controllers.choose_update_order(deployment, pod)
     routes.translate_routes(deployment, targets)
     scheduling.finish_placement(deployment)
     addresses.check_addresses(deployment, targets)

@@ -96,7 +96,7 @@ def test_a_stateful_set_keeps_its_host_name_claim_and_dns_name():
 
 def test_the_first_init_container_of_a_cron_job_has_the_schedule():
     result = translate(cron_job({"initContainers": [container("i")]}, timeZone="Europe/Berlin"))
-    limits = {"retries": 6, "timeout": "none"}
+    limits = {"retries": 6, "timeout": "24h"}
     assert result["web-i"]["run"] == {"at": "0 2 * * *", "zone": "Europe/Berlin", **limits}
     assert (result["web"]["run"], result["web"]["needs"]) == (limits, ["web-i"])
     assert result.content["together"]
