@@ -49,6 +49,8 @@ LOG_LINES_MAX = 50
 MAX_LOG_LINE_LENGTH = 512
 CORRUPT_DB_PREFIX = f"{DATABASE_FILE}.corrupt-"
 MAX_CORRUPT_DATABASES_KEPT = 3
+LOADING_DB_FILE = f"{DATABASE_FILE}.loading"
+"""A hard link to the database while the broker starts: Mosquitto 2.1 replaces a corrupt one."""
 RESTART_DELAY_MIN = 0.1
 RESTART_DELAY_MAX = 10.0
 BACKOFF_RESET_AFTER = 30.0  # seconds of uptime that reset the restart delay
@@ -154,6 +156,7 @@ class Mosquitto:
 
     async def _run_once(self) -> None:
         """Start the broker, read its output, and return when it exits."""
+        self._link_database()
         self._process = process = await self._start()
         self.starts += 1
         with suppress(StoreError):  # disk full; the kernel still ties it to the hub
@@ -201,6 +204,7 @@ class Mosquitto:
 
     def _handle_line(self, line: str) -> None:
         if line.endswith(READY_LOG_SUFFIX):
+            self._unlink_database()
             self.ready.set()
         if line == RELOADED_LOG_LINE:
             self._reloaded.set()
@@ -258,6 +262,16 @@ class Mosquitto:
         crashed = code < 0 and -code not in NON_CRASH_SIGNALS
         return crashed or any(DATABASE_ERROR_LOG_TEXT in line for line in self.lines)
 
+    def _link_database(self) -> None:
+        state = self._folder / STATE_FOLDER
+        self._unlink_database()
+        with suppress(OSError):  # there is no database yet, or the disk is full
+            os.link(state / DATABASE_FILE, state / LOADING_DB_FILE, follow_symlinks=False)
+
+    def _unlink_database(self) -> None:
+        with suppress(OSError):
+            (self._folder / STATE_FOLDER / LOADING_DB_FILE).unlink()
+
     def _move_database(self) -> None:
         """Rename a corrupt Mosquitto database, keeping the newest few such files for diagnosis."""
         database = self._folder / STATE_FOLDER / DATABASE_FILE
@@ -267,7 +281,10 @@ class Mosquitto:
         suffixes = (path.name.removeprefix(CORRUPT_DB_PREFIX) for path in paths)
         older = sorted(int(suffix) for suffix in suffixes if suffix.isdigit())
         number = older[-1] + 1 if older else 1
-        database.rename(database.with_name(f"{CORRUPT_DB_PREFIX}{number}"))
+        loaded = database.with_name(LOADING_DB_FILE)
+        original = loaded if loaded.exists() else database
+        original.rename(database.with_name(f"{CORRUPT_DB_PREFIX}{number}"))
+        files.remove(database)
         for old in older[: -MAX_CORRUPT_DATABASES_KEPT + 1]:
             files.remove(database.with_name(f"{CORRUPT_DB_PREFIX}{old}"))
         self._log_line(f"cannot load the broker database: moved to {CORRUPT_DB_PREFIX}{number}")

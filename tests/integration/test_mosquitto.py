@@ -290,6 +290,20 @@ async def test_a_database_that_does_not_load_is_moved_aside(site, content):
         assert (state / "mosquitto.db.corrupt-1").read_bytes() == spoilt
 
 
+async def test_keeps_a_corrupt_database_that_the_broker_replaces(site):
+    """Mosquitto 2.1 saves its empty state before it exits. The script does that for older ones."""
+    async with running(site.mosquitto()):
+        pass
+    state = site.folder / "broker" / "state"
+    shutil.copy(state / "mosquitto.db", state / "empty")
+    (state / "mosquitto.db").write_bytes(b"junk" * 100)
+    script = f"""cd {state}; test -e empty || exec "$0" "$@"
+        "$0" "$@"; mv empty mosquitto.db; exit 1"""
+    command = ("sh", "-c", script, child_process.find_program("mosquitto"))
+    async with running(site.mosquitto(command=command)):
+        assert [path.read_bytes() for path in state.iterdir()] == [b"junk" * 100]
+
+
 async def test_keeps_only_the_newest_corrupt_databases(site):
     """They must not fill a faulty disk."""
     state = site.folder / "broker" / "state"
