@@ -525,7 +525,10 @@ EXHAUSTIVE_PARTS = {
     "version-skew": Part(
         15,
         "downgrades, mixed sites, and installation with pip",
-        integration("upgrade_loop device_downgrade site_version_skew install pip distribution"),
+        integration(
+            "upgrade_loop device_downgrade site_version_skew install pip distribution"
+            " system_certificates"
+        ),
         ("edge/documents", "edge/model", "edge/api", "edge/install", "node/device", "hub/store"),
     ),
     "compatibility": Part(

@@ -30,9 +30,10 @@ def throwaway_key() -> Iterator[str]:
             subprocess.run(("gpgconf", "--homedir", home, "--kill", "gpg-agent"), check=True)
 
 
-def generate_key(name: str) -> None:
+def generate_key(name: str, lifetime: str = "never") -> None:
     options = ("--quiet", "--batch", "--passphrase", "")
-    subprocess.run(("gpg", *options, "--quick-gen-key", name, "ed25519", "sign"), check=True)
+    key = (name, "ed25519", "sign", lifetime)
+    subprocess.run(("gpg", *options, "--quick-gen-key", *key), check=True)
 
 
 def build_release(folder: Path) -> Path:

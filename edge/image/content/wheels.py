@@ -134,7 +134,9 @@ def _uv(*argv: str) -> None:
     if uv is None:
         problem = "cannot find the program uv, which downloads the dependencies"
         raise ImageError(f"{problem}: run `pip install uv` in edgectl's environment")
-    tools.run_command(uv, "--quiet", *argv, *python, env=dict(os.environ))
+    # A corporate proxy needs the system's CA certificates. An older uv would reject the flag.
+    environment = {"UV_SYSTEM_CERTS": "true", **os.environ}
+    tools.run_command(uv, "--quiet", *argv, *python, env=environment)
 
 
 def _remove_install_records(target: Path) -> None:

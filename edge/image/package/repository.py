@@ -18,6 +18,9 @@ INDEX_FILE = "Packages"
 RELEASE_FILE = "InRelease"
 PUBLIC_KEY_FILE = "tutti.asc"
 FILES = (INDEX_FILE, RELEASE_FILE, PUBLIC_KEY_FILE)
+KEY_ID_FIELD = 4  # in the output of `gpg --with-colons`
+EXPIRY_FIELD = 6
+FINGERPRINT_FIELD = 9
 
 
 def find_signing_key(name: str) -> str:
@@ -31,7 +34,23 @@ def find_signing_key(name: str) -> str:
     except ImageError as error:
         raise ImageError(f"cannot sign with {name!r}: {error}; {advice}") from error
     (created,) = (line for line in status.splitlines() if b" SIG_CREATED " in line)
-    return created.split()[-1].decode()
+    fingerprint = created.split()[-1].decode()
+    _check_never_expires(fingerprint)
+    return fingerprint
+
+
+def _check_never_expires(fingerprint: str) -> None:
+    """Raise if a key or its primary key expires: users download the public key only once."""
+    listing = _gpg("--with-colons", "--list-keys", fingerprint).decode(errors="replace")
+    records = [line.split(":") for line in listing.splitlines()]
+    for fields in records:
+        kind = fields[0]
+        is_used = kind == "pub" or (kind == "sub" and fingerprint.endswith(fields[KEY_ID_FIELD]))
+        if is_used and fields[EXPIRY_FIELD]:
+            primary = next(record[FINGERPRINT_FIELD] for record in records if record[0] == "fpr")
+            subkey = f" {fingerprint}" if kind == "sub" else ""
+            problem = f"cannot sign with {fingerprint}: apt would reject updates once it expires"
+            raise ImageError(f"{problem}; run `gpg --quick-set-expire {primary} never{subkey}`")
 
 
 def write_repository(folder: Path, key: str, released_at: int) -> None:

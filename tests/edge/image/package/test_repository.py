@@ -104,6 +104,21 @@ def test_only_the_public_half_of_the_signing_key_is_published(dist, key):
     assert [record[9] for record in records if record[0] == "fpr"] == [key]
 
 
+@pytest.mark.usefixtures("key")
+@pytest.mark.parametrize("part", ["primary", "subkey"])
+def test_a_key_that_expires_is_refused_until_the_remedy_is_applied(part):
+    """Users download the public key once, and `apt update` would fail from that day on."""
+    name = f"expiring {part}"
+    releases.generate_key(name, "2y" if part == "primary" else "never")
+    if part == "subkey":
+        add = ("--quick-add-key", repository.find_signing_key(name), "ed25519", "sign", "2y")
+        subprocess.run(("gpg", "--batch", "--passphrase", "", *add), check=True)
+    with pytest.raises(ImageError) as caught:
+        repository.find_signing_key(name)
+    subprocess.run(str(caught.value).split("`")[1].split(), check=True)
+    assert repository.find_signing_key(name)
+
+
 def test_the_dependency_list_has_the_libraries_of_each_package(dist):
     _, *rows = csv.reader((dist / dependency_list.FILE).read_text().splitlines())
     assert rows == [[deb.name, "tomli", "2.0", "MIT"] for deb in sorted(dist.glob("*.deb"))]
