@@ -262,5 +262,6 @@ def test_the_console_survives_a_root_rotation_and_ends_with_its_key(lab, pages):
     expect(page.get_by_role("log")).to_contain_text("still here")
     lab.edgectl("operator", "remove", "helpdesk")
     expect(page.get_by_role("log")).to_contain_text("support key helpdesk")  # the refusal
+    expect(page.locator("body")).to_have_attribute("data-state", "failed")
     assert page.goto("/").status != 200
     assert {each["user"] for each in audit(lab, "--operator", "helpdesk")} == {"", *USERS}

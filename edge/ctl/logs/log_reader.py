@@ -8,13 +8,15 @@ from typing import Protocol
 from msgspec import Struct, structs
 
 from edge.ctl.logs.lines import LineAssembler, LogLine, LogTarget
-from edge.ctl.output.exits import CommandExit, ExitCode
-from edge.errors import EdgeError, TrustError
+from edge.ctl.output.exits import CommandExit, ExitCode, exit_code_for
+from edge.errors import EdgeError, RequestError, TrustError
 from edge.remote.bodies import DeviceLogsRequest
 from node.logs.messages import LogChunk, LogMessage, LogStreamDecoder
 
 RETRY_DELAYS = (0.2, 1.0, 2.0, 5.0)
 """Seconds between attempts to reconnect to an unreachable device."""
+STALE_LOGIN_REASONS = frozenset({"expired", "no-session"})
+"""A hub that restarts during a login refuses it for these reasons, and accepts the next one."""
 MISSING_LINES_NOTICE = "lines are missing here: log rotation deleted them before they were read"
 
 
@@ -118,4 +120,6 @@ def _is_final(error: EdgeError) -> bool:
     """Return whether an error is permanent, so that reconnecting would not help."""
     if isinstance(error, CommandExit):
         return error.code in {ExitCode.NOT_ALLOWED, ExitCode.NOT_FOUND, ExitCode.USAGE}
+    if isinstance(error, RequestError) and error.reason not in STALE_LOGIN_REASONS:
+        return exit_code_for(error) == ExitCode.NOT_ALLOWED
     return isinstance(error, TrustError)

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from edge.ctl.logs.lines import LogTarget
 from edge.ctl.logs.log_reader import LogReader, LogUpdate
 from edge.ctl.output.exits import CommandExit, ExitCode
-from edge.errors import EdgeError, Unreachable
+from edge.errors import EdgeError, RequestError, Unreachable
 from edge.remote.bodies import DeviceLogsRequest
 from node.logs import messages
 from node.logs.messages import EndOfExistingLogs, LogChunk
@@ -68,6 +68,17 @@ def test_resumes_without_losing_or_repeating_lines():
 def test_does_not_retry_a_rejection():
     (end,) = read_updates(FakeDevice([REFUSED]))
     assert (end.end, end.is_over) == (REFUSED, True)
+
+
+def test_ends_when_the_hub_no_longer_accepts_the_key():
+    removed = RequestError(403, "not-authorised", "support key helpdesk was removed")
+    (end,) = read_updates(FakeDevice([removed], []))
+    assert (end.end, end.is_over) == (removed, True)
+
+
+def test_retries_a_login_that_a_restart_of_the_hub_interrupted():
+    updates = read_updates(FakeDevice([RequestError(403, "expired", "unknown nonce")], []))
+    assert [each.end for each in updates] == [None, None]
 
 
 def test_does_not_retry_without_follow():
