@@ -11,7 +11,7 @@ from http import HTTPStatus
 from starlette.applications import Starlette
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
-from starlette.responses import Response
+from starlette.responses import RedirectResponse, Response
 from starlette.routing import Route
 
 from edge.errors import RequestError
@@ -79,7 +79,12 @@ class SharedDashboardApp:
 
         async def guarded(request: Request) -> Response:
             name = _cookie_name(request.path_params.get("site", ""))
-            secret = pages.cookie_value(request.headers.get("cookie", ""), name)
+            cookies = request.headers.get("cookie", "")
+            secret = pages.cookie_value(cookies, name)
+            is_home = request.scope["path"] == "/"
+            if is_home and not self._find(secret) and (site := self._site_of_cookies(cookies)):
+                page = links.site_page_path(site)
+                return RedirectResponse(page, HTTPStatus.SEE_OTHER, PAGE_HEADERS)
             link = self._link(request, secret)
             if not links.share_link_allows_path(link, request.scope["path"]):
                 home = links.share_link_home_path(link)
@@ -107,9 +112,18 @@ class SharedDashboardApp:
         raise RequestError(HTTPStatus.UNAUTHORIZED, "no-link", f"{reason}; {NEW_LINK_HINT}")
 
     def _find(self, secret: str) -> ShareLink | None:
+        return links.find_share_link(self._valid_links(), secret)
+
+    def _site_of_cookies(self, header: str) -> str:
+        """Return the first site for which a browser has a valid link, or ""."""
+        pairs = (each.strip().partition("=") for each in header.split(";"))
+        held = {(name, links.hash_share_link_secret(secret)) for name, _, secret in pairs}
+        sites = (e.site for e in self._valid_links() if (_cookie_name(e.site), e.digest) in held)
+        return min(sites, default="")
+
+    def _valid_links(self) -> tuple[ShareLink, ...]:
         writer = self._writer
-        valid = links.valid_share_links(writer.share_links, writer.state.ledger, writer.clock())
-        return links.find_share_link(valid, secret)
+        return links.valid_share_links(writer.share_links, writer.state.ledger, writer.clock())
 
 
 def _cookie_name(site: str) -> str:

@@ -1,6 +1,6 @@
 """Builds the events for accepted documents and scheduling decisions."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 
 from msgspec import Struct, field
@@ -15,6 +15,7 @@ from edge.trust import Ledger
 from edge.util.text_utils import join_truncated
 from hub.autoscaling import autoscaler
 from hub.intake.decision import SchedulingDecision
+from hub.keys.links import ShareLink
 from hub.placement import changes, moves
 from hub.placement.changes import PlacementChange
 from hub.rollouts import events
@@ -78,6 +79,18 @@ def accepted_document_events(
             parts["operator"] = join_truncated(names)
         text = f"accepted {KIND_LABELS.get(kind, f'{kind} version')} {version}"
         yield PendingEvent(kind="accepted", subject=document.stream, text=text, parts=parts)
+
+
+def ended_link_events(
+    links: Iterable[ShareLink], former_operators: Mapping[str, str], now: float
+) -> Iterator[PendingEvent]:
+    """Yield an event for each working share link of these operators, given as key → name."""
+    for link in sorted(links, key=lambda each: each.name):
+        if link.key in former_operators and link.ends_at > now:
+            shown = f"site {link.site}" if link.site else link.shows
+            cause = f"its creator {former_operators[link.key]} no longer has fleet-wide permissions"
+            text = f"the dashboard link that shows {shown} was revoked, because {cause}"
+            yield PendingEvent(kind="link", subject=link.name, text=text)
 
 
 def signed_document_events(signed: Sequence[Document]) -> Iterator[PendingEvent]:

@@ -46,7 +46,7 @@ from hub.intake.decision_events import PendingEvent
 from hub.intake.mqtt import MessageEffects, MessageHandler
 from hub.intake.recovery_requests import LostDocumentRecovery
 from hub.intake.work_queue import ChangeNotifier, WorkQueue
-from hub.keys import identity, links
+from hub.keys import identity, links, readers
 from hub.keys.enrolment import IssuedCertificate
 from hub.keys.identity import HubIdentity
 from hub.readings.creation_time import read_creation_time
@@ -149,6 +149,8 @@ class StateWriter:
         self._failed: tuple[float, str] | None = None
         """When the last commit failed, and why."""
         self._meta: dict[str, str] = {}
+        self._link_creators: dict[str, str] = {}
+        """Key → name of the operators whose share links work under the last trust document."""
         self._pending_events: list[PendingEvent] = []
         """The current decision's events, emitted once it is committed."""
 
@@ -564,6 +566,19 @@ class StateWriter:
             self.queue.decision_due.set()
         if self.state.is_trusted_by_fleet:
             self.adopted.set()
+        self._report_ended_links()
+
+    def _report_ended_links(self) -> None:
+        """Emit an event for each share link that the new trust document has ended."""
+        ledger = self.state.ledger
+        keys = readers.fleet_wide_operator_keys(ledger)
+        former = {key: name for key, name in self._link_creators.items() if key not in keys}
+        operators = ledger.trust.operators if ledger.trust else ()
+        self._link_creators = {each.key: each.name for each in operators if each.key in keys}
+        if former:
+            self._emit_all(
+                decision_events.ended_link_events(self.share_links, former, self.clock())
+            )
 
     def _apply_effects(self, effects: MessageEffects) -> None:
         if effects.node:

@@ -95,6 +95,42 @@ async def test_full_link_shows_all_pages_but_not_the_api(browser: Browser) -> No
         assert (await browser.get(path)).status == 404, path
 
 
+async def store_site_links(browser: Browser, *stored: ShareLink) -> None:
+    encoded = links.encode_share_links(stored)
+    await browser.writer.update_db_metadata(links.SITE_LINKS_DB_KEY, lambda _: encoded)
+
+
+async def test_home_page_leads_to_the_site_of_a_link(browser: Browser) -> None:
+    await store_site_links(browser, link("a", site="bar"), link("b", site="hotel"))
+    await browser.get("/enter/b")
+    answer = await browser.get("/")
+    assert (answer.status, answer.headers["location"]) == (303, "/site/hotel")
+    assert (await browser.get("/nodes/n1")).status == 401
+    await store_site_links(browser, link("a", site="bar"))
+    assert (await browser.get("/")).status == 401
+
+
+async def test_home_page_prefers_a_link_to_the_whole_fleet(browser: Browser) -> None:
+    await store_site_links(browser, link("b", site="hotel"))
+    browser.cookie = f"{GUEST_COOKIE_NAME}-hotel=b; {GUEST_COOKIE_NAME}=phone"
+    assert (await browser.get("/")).body == b"page /"
+
+
+async def test_an_event_names_each_link_that_ends_with_its_operator(browser: Browser) -> None:
+    writer = browser.writer
+    await store_site_links(browser, link("guest", site="hotel"))
+    successor = builders.operator("bo")
+    ended = []
+    for version, operators in enumerate(
+        [(builders.operator(), successor), (successor,), (successor,)], start=2
+    ):
+        trust = offline_hub.trust_for(writer.identity, version, operators=operators)
+        assert (await offline_hub.post(writer, offline_hub.signed(trust))).status == 200
+        events = writer.backlog.take_batch().events
+        ended.append([each.subject for each in events if each.kind == "link"])
+    assert ended == [[], ["guest", "phone", "wall"], []]
+
+
 async def test_revoked_link_denies_access(browser: Browser) -> None:
     await browser.get("/enter/phone")
     await browser.writer.update_db_metadata(links.SHARE_LINKS_DB_KEY, lambda _: "[]")
