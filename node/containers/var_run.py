@@ -15,9 +15,9 @@ VAR_RUN = "/var/run"
 
 
 def has_movable_mount(workload: Workload, image_volumes: Collection[str]) -> bool:
-    """Return whether a tmpfs or a writable named volume is at /var/run, and no volume at /run."""
+    """Return whether a tmpfs or a volume is at /var/run, and no volume at /run."""
     targets = [each.target for each in workload.tmpfs]
-    targets += (e.target for e in workload.volumes if not (e.read_only or e.source.startswith("/")))
+    targets += (each.target for each in workload.volumes)
     taken = {each.target for each in workload.volumes} | workload.mounts.keys()
     taken.update(map(normalize_volume_path, image_volumes))
     return VAR_RUN in targets and RUN not in taken and not workload.disk

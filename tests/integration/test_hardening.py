@@ -13,6 +13,8 @@ import pytest
 from edge.model import MIB, Port, Resources, Security, Tmpfs, Ulimit, Volume
 from node.containers import log_config
 from node.containers.actions import Remove
+from node.containers.podman_runtime import PodmanRuntime
+from node.containers.private_folders import PrivateFolders
 from node.reconcile.storage_limits import StorageLimiter
 from tests.support.podman_box import run
 from tests.support.podman_device import SLEEP, replica, until, workload_pid
@@ -290,3 +292,22 @@ async def test_mount_at_var_run_hides_neither_init_nor_secrets(device, web, moun
     container = await device.running(replica(web, command=SLEEP, **settings, **mounts))
     script = "touch /var/run/web.pid && cat /run/secrets/token"
     assert "hunter2" in device.box.podman("exec", container.id, "sh", "-c", script)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_read_only", [False, True])
+async def test_host_folder_at_var_run_starts_and_hides_private_folders(
+    device, web, tmp_path, is_read_only
+):
+    (tmp_path / "private").mkdir()
+    (tmp_path / "private" / "key").touch()
+    (tmp_path / "bus").touch()
+    private = PrivateFolders([str(tmp_path / "private")])
+    device.runtime = PodmanRuntime(device.box.url, device.host, private)
+    volume = Volume(source=str(tmp_path), target="/var/run", read_only=is_read_only)
+    wanted = replica(web, command=SLEEP, volumes=(volume,), init=not is_read_only)
+    container = await device.running(wanted)
+    seen = device.box.podman("exec", container.id, "find", "/var/run/").split()
+    assert "/var/run/bus" in seen
+    assert "/var/run/private/key" not in seen
+    assert not (tmp_path / ".containerenv").exists()
