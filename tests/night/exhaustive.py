@@ -155,7 +155,7 @@ EXHAUSTIVE_PARTS = {
     "pipelines": Part(
         9,
         "deploy keys, read-only operators and root keys",
-        integration("pipelines release_defaults root_keys"),
+        integration("pipelines plain_words release_defaults root_keys"),
         ("edge/trust", "edge/ctl/release", "edge/ctl/apply"),
     ),
     "succession": Part(

@@ -2,7 +2,7 @@
 
 import shlex
 from collections.abc import Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, nullcontext
 from functools import cache
 from pathlib import Path
 
@@ -90,13 +90,14 @@ def apply(  # noqa: PLR0913 - one parameter for each option
     with errors_exit_as_failure(exit_code=exit_code), ExitStack() as stack:
         # The fleet is opened at its first use, so that an invalid folder is reported without one.
         get_fleet = cache(lambda: stack.enter_context(open_fleet(opts.context)))
-        lookup = cache(lambda name: deployed_reading.newest_reading(get_fleet(), name))
-        manifest_folder = read_manifest_folder(folder, replace(compose, deployed_reading=lookup))
+        compose = deployed_reading.with_lazy_lookup(lambda: nullcontext(get_fleet()), compose)
+        manifest_folder = read_manifest_folder(folder, compose)
         for warning in manifest_folder.warnings:
             terminal.print_message(warning)
+        has_queried = get_fleet.cache_info().currsize > 0
         fleet = get_fleet()
         fleet.requested_scope = scope
-        if not lookup.cache_info().currsize:  # a prefetch opens a new connection
+        if not has_queried:  # a prefetch opens a new connection
             fleet.prefetch_hub_responses(*paths.deploy_prefetch_paths(fleet.trusted_keys.version))
         change = changeset.compute_changes(
             fleet, manifest_folder, is_pruned=prune, is_yes=yes, is_as_written=as_written

@@ -13,6 +13,8 @@ from contextlib import suppress
 
 from edge.model import FILE_MAX
 
+Setting = tuple[str, str]
+"""A name and its value."""
 MIN_SECRET_CHARS = 6
 """Minimum length of a secret to search for in other text. Shorter ones match by chance."""
 MIN_DISTINCTIVE_SECRET_CHARS = 16
@@ -201,25 +203,41 @@ def contains_credential(text: str, paths: Iterable[str] = ()) -> bool:
     return any(_has_keyword(name) and _is_credential_setting(name, e) for name, e in settings)
 
 
-def find_possible_key(text: str, paths: Iterable[str]) -> str:
-    """Return a name whose literal may be a credential, in a web script that is not secret; or "".
+def find_script_keys(text: str, paths: Iterable[str]) -> list[Setting]:
+    """Return the literals that may be credentials, in a web script that is not secret.
 
     Nothing shows whether ``STORAGE_KEY = "basket"`` opens a storage account or names a map's entry.
     """
     names = [path.lower() for path in paths]
     if "\0" in text or not any(map(_WEB_SCRIPT.search, names)):
-        return ""
+        return []
+    if any(map(_FILE_WITHOUT_SETTINGS.search, names)):
+        return []
     if not any(map(_SOURCE_FILE.search, names)):
         text = _mapped_sources(text)
     parts = _SOURCE_BREAK.split(_COMMENT.sub("", text))
-    for name, value in _source_literals("\n".join(filter(_has_keyword, parts))):
-        if len(value) < MIN_SECRET_CHARS or not _has_keyword(name):
-            continue
-        is_token_class = name == "token" and _TOKEN_CLASS.match(value)
-        is_code = is_token_class or _CODE_OR_LABEL.match(value) or value.upper() == name
-        if not is_code and _is_credential_setting(name, value):
-            return name
-    return ""
+    literals = _source_literals("\n".join(filter(_has_keyword, parts)))
+    return [each for each in literals if _has_keyword(each[0]) and _is_possible_key(*each)]
+
+
+def _is_possible_key(name: str, value: str) -> bool:
+    if len(value) < MIN_SECRET_CHARS and not _NETWORK_KEYWORD.search(_normalized(name)):
+        return False
+    is_token_class = name == "token" and _TOKEN_CLASS.match(value)
+    is_code = is_token_class or _CODE_OR_LABEL.match(value) or value.upper() == name
+    return not is_code and _is_credential_setting(name, value)
+
+
+def select_plain_words(keys: Iterable[Setting], text: str) -> frozenset[Setting]:
+    """Return those of a script's possible keys for which it is worth encrypting, if it can be."""
+    if len(text.encode()) > FILE_MAX:
+        return frozenset()
+    return frozenset(
+        (name, value)
+        for name, value in keys
+        if _NETWORK_KEYWORD.search(_normalized(name))
+        or not (_LOOKUP_KEY.search(_normalized(name)) or _TOKEN_CLASS.match(value))
+    )
 
 
 def _mapped_sources(text: str) -> str:
@@ -230,22 +248,14 @@ def _mapped_sources(text: str) -> str:
 
 
 def _is_ordinary_script_literal(name: str, value: str, *, is_small: bool) -> bool:
-    """Return whether a literal in a web script is a label, a key's name or a parser's token."""
+    """Return whether a literal in a web script is a label or a plain word."""
     if _CODE_OR_LABEL.match(value) or value.upper() == name:
         return True
-    words = _normalized(name)
-    is_lookup_key = bool(_LOOKUP_KEY.search(words))
-    is_network_key = _NETWORK_KEYWORD.search(words) and (is_small or not is_lookup_key)
-    if _DEFINITE_KEYWORD.search(words) or "TOKEN" in name or is_network_key:
+    if _DEFINITE_KEYWORD.search(_normalized(name)) or "TOKEN" in name:
         return False
     if is_small and _LIKELY_TOKEN.fullmatch(f"{name}={value}"):
         return False
-    if len(value) < MIN_SECRET_CHARS:
-        return True
-    if _GENERATED.search(value):
-        return False
-    # A false match in a script that is too large to be encrypted would fail the deploy.
-    return not is_small or is_lookup_key or bool(_TOKEN_CLASS.match(value))
+    return len(value) < MIN_SECRET_CHARS or not _GENERATED.search(value)
 
 
 def _has_keyword(text: str) -> bool:

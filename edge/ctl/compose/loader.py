@@ -1,7 +1,7 @@
 """Loads a Compose file as a manifest; errors point into the Compose file."""
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -10,7 +10,7 @@ from typing import cast
 import msgspec
 
 from edge import folders, manifest
-from edge.ctl.compose import diagnostics, mounted_files, project, seeding
+from edge.ctl.compose import diagnostics, mounted_files, plain_words, project, seeding
 from edge.ctl.compose.loading import ConversionRequest
 from edge.ctl.compose.models import ProjectFiles, SecretSource
 from edge.ctl.compose.project import ConversionResult
@@ -64,15 +64,43 @@ def _load_with_fallback(
 ) -> tuple[ConversionResult, Manifest]:
     """Load a project. If only a part that 0.2.0 skipped is invalid, skip it with a warning."""
     try:
-        return _load(_convert(text, file, files, options), file, files)
+        return _load_project(text, file, files, options)
     except ManifestError as error:
         for skipped, changes in FALLBACKS.items():
             with suppress(ManifestError):
                 fallback = msgspec.structs.replace(options, **changes)
-                result, parsed = _load(_convert(text, file, files, fallback), file, files)
+                result, parsed = _load_project(text, file, files, fallback)
                 notices = (warning_line(f"skipping {skipped} because of this error: {error}"),)
                 return msgspec.structs.replace(result, notices=notices + result.notices), parsed
         raise
+
+
+def _load_project(
+    text: str, file: str, files: ProjectFiles, options: ComposeOptions
+) -> tuple[ConversionResult, Manifest]:
+    """Load a project, and load it again if some scripts with a plain word are to be encrypted."""
+
+    def load_encrypting(sources: Iterable[str]) -> tuple[ConversionResult, Manifest]:
+        chosen = msgspec.structs.replace(options, encrypted_scripts=frozenset(sources))
+        return _load(_convert(text, file, files, chosen), file, files)
+
+    result = _convert(text, file, files, options)
+    try:
+        result, plain = _load(result, file, files)
+    except ManifestError:  # single files may be too large for a deployment unless they are secrets
+        if not result.scripts:
+            raise
+        return load_encrypting(each.source for each in result.scripts)
+    state = plain_words.DeployedState()
+    if result.scripts and options.deployed_words:
+        state = options.deployed_words(plain, result.scripts)
+    kept = {each.source for each in result.scripts if each.target in state.encrypted}
+    if new := plain_words.choose_new_secrets(result.scripts, plain, state):
+        with suppress(ManifestError):
+            sealed_result, sealed = load_encrypting(new | kept)
+            if not plain_words.adds_problems(plain, sealed):
+                return sealed_result, sealed
+    return load_encrypting(kept) if kept else (result, plain)
 
 
 def _convert(

@@ -126,8 +126,19 @@ class ReadingDifference(msgspec.Struct, frozen=True):
     text: str
 
 
+class PlainWordScript(msgspec.Struct, frozen=True, kw_only=True):
+    """An unencrypted web script that `edge.ctl.compose.plain_words` may choose to encrypt."""
+
+    source: str
+    """The local file, or the name of an inline config."""
+    target: str
+    """The target that its secret would have."""
+    words: frozenset[tuple[str, str]]
+
+
 Translation = (
     ReadingDifference
+    | PlainWordScript
     | ManifestField
     | IgnoredKey
     | Notice

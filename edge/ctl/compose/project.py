@@ -28,6 +28,7 @@ from edge.ctl.compose.models import (
     ComposeService,
     InlineConfig,
     ManifestField,
+    PlainWordScript,
     ProjectFiles,
     SecretHint,
     SecretSource,
@@ -102,6 +103,7 @@ class ConversionResult(msgspec.Struct, frozen=True, kw_only=True):
     reading_differences: tuple[str, ...] = ()
     secret_hints: tuple[str, ...] = ()
     """Those of `notices` that come from a `SecretHint`."""
+    scripts: tuple[PlainWordScript, ...] = ()
 
     def map_error_to_compose_line(self, error: ManifestError) -> ManifestError:
         """Return a manifest error with its position changed to the Compose file."""
@@ -119,6 +121,8 @@ def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) 
     services = loaded.services
     folder = posixpath.dirname(request.file)
     has_networks = top.get_or_empty("networks").is_map
+    rules = secret_rules.read_rules(top, folder, (loaded.name, *services))
+    scripts = request.options.encrypted_scripts
     project = ComposeProject(
         name=loaded.name,
         folder=folder,
@@ -146,7 +150,7 @@ def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) 
         variables=loaded.variables,
         files=files,
         sources=loaded.sources,
-        secret_rules=secret_rules.read_rules(top, folder, (loaded.name, *services)),
+        secret_rules=msgspec.structs.replace(rules, encrypted_scripts=scripts),
     )
     split = [e for e in project.secrets if syntax.to_manifest_name(e) in project.split_secrets]
     is_stack_file = stack_files.is_stack_file(top, services, split)
@@ -270,6 +274,7 @@ def _convert_services(project: ComposeProject, loaded: loading.LoadedProject) ->
         secrets=tuple(secrets),
         secret_hints=diagnostics.format_notices(e for e in tagged if isinstance(e[1], SecretHint)),
         reading_differences=diagnostics.format_reading_differences(tagged),
+        scripts=tuple(item for _, item in tagged if isinstance(item, PlainWordScript)),
         files=_inline_files([item for _, item in tagged]),
     )
 

@@ -21,6 +21,7 @@ from edge.ctl.compose.models import (
     InlineConfig,
     ManifestField,
     Notice,
+    PlainWordScript,
     SecretSource,
     Translation,
     WarningNotice,
@@ -78,6 +79,11 @@ class PlaintextEntry(msgspec.Struct, frozen=True, kw_only=True):
         return (*self.field.path[:-2], "secrets")
 
     @property
+    def source(self) -> str:
+        """Return a file's local path, or the name of its inline config."""
+        return self.file or str(self.field.value)
+
+    @property
     def target(self) -> str:
         """Return the variable's name, or the file's path in the container."""
         return str(self.field.path[-1])
@@ -120,16 +126,22 @@ def move_credentials_to_secrets(
     for own in result.values():
         own += [*exposure.setting_warnings(own, known, project)]
     for workload, files in plain_files.items():
-        result[workload] += _possible_key_warnings(files)
+        result[workload] += _possible_keys(files)
     return result
 
 
-def _possible_key_warnings(files: Sequence[PlaintextEntry]) -> Iterator[WarningNotice]:
-    names = [credentials.find_possible_key(e.text, (e.target, e.file)) for e in files]
-    doubtful = [(entry, name) for entry, name in zip(files, names, strict=True) if name]
+def _possible_keys(files: Sequence[PlaintextEntry]) -> Iterator[Translation]:
+    """Yield one warning for the scripts that may have a key, and each that is worth encrypting."""
+    doubtful = []
+    for entry in files:
+        keys = credentials.find_script_keys(entry.text, (entry.target, entry.file))
+        if words := credentials.select_plain_words(keys, entry.text):
+            yield PlainWordScript(source=entry.source, target=entry.target, words=words)
+        if keys:
+            doubtful.append((entry, keys[0][0]))
     if doubtful:
-        keys = {str(entry.field.value): name for entry, name in doubtful}
-        yield WarningNotice(describe_possible_keys(keys), doubtful[0][0].field.at)
+        names = {str(entry.field.value): name for entry, name in doubtful}
+        yield WarningNotice(describe_possible_keys(names), doubtful[0][0].field.at)
 
 
 def describe_possible_keys(keys: Mapping[str, str]) -> str:
@@ -269,6 +281,8 @@ def _holds_credential(
     if not entry.is_file:
         is_named = credentials.is_credential(entry.target, entry.text)
         return is_named or exposure.contains_secret(entry.text, entry.origin, known, project)
+    if entry.source in project.secret_rules.encrypted_scripts:
+        return True
     text = entry.content.content.decode(errors="replace") if entry.content else entry.text
     is_small_script = len(text) <= FILE_MAX and entry.target.endswith((".sql", ".sh"))
     values = project.secret_rules.searched_values(known)

@@ -23,6 +23,8 @@ class SecretRules(msgspec.Struct, frozen=True, kw_only=True):
     secret: Mapping[str, YamlCursor] = {}
     public_words: frozenset[str] = frozenset()
     """The names of the project and its services, which the whole fleet can read."""
+    encrypted_scripts: frozenset[str] = frozenset()
+    """The sources that `edge.ctl.compose.plain_words` has chosen to encrypt."""
 
     def is_secret_name(self, name: str) -> bool | None:
         """Return whether a variable or inline config is listed as secret; None if unlisted."""

@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from edge import folders
 from edge.ctl.compose import credentials
 from edge.ctl.compose.document.nodes import YamlCursor
-from edge.ctl.compose.models import ProjectFiles, SecretSource
+from edge.ctl.compose.models import PlainWordScript, ProjectFiles, SecretSource
 from edge.ctl.compose.mounted_files import RESERVED_BYTES_PER_WORKLOAD
 from edge.ctl.compose.project import ConversionResult
 from edge.ctl.compose.sealing import SECRETS_MAX, describe_possible_keys
@@ -60,6 +60,7 @@ class _Candidate(Struct, frozen=True, kw_only=True):
     """Secret name → path in the folder."""
     possible_keys: Mapping[str, str]
     """Unencrypted script → a name in it whose value may be a credential."""
+    scripts: tuple[PlainWordScript, ...]
 
 
 class _UnencryptableError(OSError):
@@ -127,6 +128,8 @@ def choose_seeds(
             problem += f"; {rules.format_public_advice(own.path)}"
         local[each.volume] = LocalFolder(own.path, problem, own.is_read_only, is_required)
     local = {volume: folder for volume, folder in local.items() if volume not in empty}
+    scripts = (e for each in candidates if each.volume not in problems for e in each.scripts)
+    result = replace(result, scripts=(*result.scripts, *scripts))
     return replace(result, content=content, secrets=(*secrets,), notices=(*notices,)), local
 
 
@@ -169,14 +172,21 @@ def _candidate(
     """Choose the files to encrypt; raise `OSError` if one cannot be encrypted."""
     secrets = {}
     possible_keys = {}
+    scripts = []
     entries = []
     for entry in folder.entries:
-        path = posixpath.join(rules.folder, source, entry.path)
+        path = posixpath.normpath(posixpath.join(rules.folder, source, entry.path))
         listed = rules.is_secret_path(path)
-        if listed is False or not entry.content or not (listed or _holds_credential(entry, known)):
+        if listed is False or not entry.content:
             entries.append(entry)
-            if listed is None and (key := credentials.find_possible_key(entry.text, [entry.path])):
-                possible_keys[posixpath.join(source, entry.path)] = key
+            continue
+        if not (listed or path in rules.encrypted_scripts or _holds_credential(entry, known)):
+            entries.append(entry)
+            if keys := credentials.find_script_keys(entry.text, [entry.path]):
+                possible_keys[posixpath.join(source, entry.path)] = keys[0][0]
+            if words := credentials.select_plain_words(keys, entry.text):
+                target = f"{volume}:{entry.path}"
+                scripts.append(PlainWordScript(source=path, target=target, words=words))
             continue
         if len(entry.content) > FILE_MAX or not entry.path.isprintable():
             limit = f"at most {FILE_MAX // KIB}KiB, with a printable name"
@@ -197,6 +207,7 @@ def _candidate(
         is_empty=not entries,
         secrets=secrets,
         possible_keys=possible_keys,
+        scripts=tuple(scripts),
     )
 
 

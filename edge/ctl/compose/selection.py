@@ -1,11 +1,18 @@
 """Command-line options that select Compose files, services and their target device."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING
 
 import msgspec
 
+if TYPE_CHECKING:
+    from edge.ctl.compose.models import PlainWordScript
+    from edge.ctl.compose.plain_words import DeployedState
+    from edge.manifest import Manifest
+
 ReadingLookup = Callable[[str], str]
 """Returns the reading (`edge.ctl.compose.readings`) of the deployment with a given name."""
+WordsLookup = Callable[["Manifest", Sequence["PlainWordScript"]], "DeployedState"]
 
 
 class ComposeOptions(msgspec.Struct, frozen=True, kw_only=True):
@@ -41,6 +48,10 @@ class ComposeOptions(msgspec.Struct, frozen=True, kw_only=True):
     """Whether ``profiles: []`` disables a service, as it did in 0.2.0."""
     deployed_reading: ReadingLookup | None = None
     """None reads the file as for a new deployment."""
+    deployed_words: WordsLookup | None = None
+    """None assumes a new deployment, and devices that can receive secrets."""
+    encrypted_scripts: frozenset[str] = frozenset()
+    """The sources that `edge.ctl.compose.plain_words` has chosen to encrypt."""
 
     def for_folder(self) -> "ComposeOptions":
         """Return only the options that also apply to a folder of manifests."""
@@ -49,6 +60,7 @@ class ComposeOptions(msgspec.Struct, frozen=True, kw_only=True):
             no_cache=self.no_cache,
             pull=self.pull,
             deployed_reading=self.deployed_reading,
+            deployed_words=self.deployed_words,
             allows_outside_builds=self.allows_outside_builds,
         )
 

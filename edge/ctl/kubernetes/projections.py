@@ -151,7 +151,8 @@ class ProjectionTranslator:
         text = content.decode(errors="replace")
         self._deployment.texts.append(ScannedText(workload=workload, text=text, at=file.entry.at))
         is_secret = text and credentials.is_secret_file(text, (path,), ())
-        if is_secret or credentials.contains_sql_password(text):
+        words = credentials.select_plain_words(credentials.find_script_keys(text, (path,)), text)
+        if is_secret or words or credentials.contains_sql_password(text):
             problem = f"{path} may contain a password; `mounts` are not encrypted, so use `secrets`"
             self._report.warn(f"{file.entry.at.location}: {problem}")
 

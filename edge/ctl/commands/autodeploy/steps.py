@@ -4,7 +4,7 @@ import os
 import sys
 import time
 from contextlib import suppress
-from functools import cache, partial
+from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -146,11 +146,6 @@ def follow_logs(options: WatchOptions, name: str, since: float, _send: Send) -> 
         time.sleep(LOG_RETRY_DELAY)
 
 
-def _fetch_reading(options: WatchOptions, name: str) -> str:
-    with _open(options) as fleet:
-        return deployed_reading.newest_reading(fleet, name)
-
-
 def load_project(options: WatchOptions, send: Send) -> tuple[Manifest, ComposeOptions]:
     """Load what a plain deploy would load now, and report the files to watch."""
     read: set[Path] = set()
@@ -163,8 +158,7 @@ def load_project(options: WatchOptions, send: Send) -> tuple[Manifest, ComposeOp
             project = project_folder.ProjectFolder("", on_read=read.add)
             name, compose, _ = discovery.discover(str(file), compose, project)
             file = Path(name)
-        lookup = cache(partial(_fetch_reading, options))
-        compose = msgspec.structs.replace(compose, deployed_reading=lookup)
+        compose = deployed_reading.with_lazy_lookup(partial(_open, options), compose)
         parsed = manifests.load_manifest(file, compose, read.add)
         if file.with_name("fleet.toml").is_file():
             from edge.ctl.apply import folder  # rarely needed

@@ -1,6 +1,9 @@
-"""Looks up the reading (`edge.ctl.compose.readings`) that a deployment was deployed with."""
+"""Lets the Compose converter look up how a deployment's file was read when it was deployed."""
 
-from functools import partial
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, nullcontext
+from functools import cache
+from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
@@ -8,10 +11,33 @@ from edge.ctl.compose import readings
 from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.fleet.fleet import Fleet
 
+if TYPE_CHECKING:
+    from edge.ctl.compose.models import PlainWordScript
+    from edge.ctl.compose.plain_words import DeployedState
+    from edge.manifest import Manifest
+
 
 def with_lookup(fleet: Fleet, options: ComposeOptions) -> ComposeOptions:
     """Return options that read a Compose file as its deployment in this fleet was read."""
-    return replace(options, deployed_reading=partial(newest_reading, fleet))
+    return with_lazy_lookup(lambda: nullcontext(fleet), options)
+
+
+def with_lazy_lookup(
+    open_fleet: Callable[[], AbstractContextManager[Fleet]], options: ComposeOptions
+) -> ComposeOptions:
+    """Like `with_lookup`, but open the fleet only if a file needs it."""
+
+    def fetch_reading(name: str) -> str:
+        with open_fleet() as fleet:
+            return newest_reading(fleet, name)
+
+    def fetch_words(parsed: "Manifest", scripts: Sequence["PlainWordScript"]) -> "DeployedState":
+        from edge.ctl.deploy.loading import deployed_words  # rarely needed
+
+        with open_fleet() as fleet:
+            return deployed_words.load_state(fleet, parsed, scripts)
+
+    return replace(options, deployed_reading=cache(fetch_reading), deployed_words=fetch_words)
 
 
 def newest_reading(fleet: Fleet, name: str) -> str:

@@ -1,0 +1,97 @@
+"""Decides which web scripts to encrypt only because they set a key to a plain word.
+
+``weatherKey = "swordfish"`` may be a credential, but ``sensorKey = "temperature"`` looks the same.
+Such a guess must not change a running deployment, fail a deploy or approve a device.
+"""
+
+from collections.abc import Collection, Iterable, Iterator, Sequence
+
+from msgspec import Struct
+
+from edge.ctl.compose import credentials
+from edge.ctl.compose.credentials import Setting
+from edge.ctl.compose.models import PlainWordScript
+from edge.ctl.compose.sealing import SECRETS_MAX
+from edge.manifest import Manifest
+from edge.model import Workload
+from edge.model.folders import Folder
+
+
+class DeployedState(Struct, frozen=True, kw_only=True):
+    """What the fleet adds to the decision. The defaults are for a command without a fleet."""
+
+    encrypted: frozenset[str] = frozenset()
+    """The targets of the running revision's secrets."""
+    exposed: frozenset[Setting] = frozenset()
+    """The plain words that the running revision sends unencrypted."""
+    blocked: frozenset[str] = frozenset()
+    """The workloads that may run on a device that cannot receive a secret yet."""
+
+
+def choose_new_secrets(
+    scripts: Sequence[PlainWordScript], parsed: Manifest, state: DeployedState
+) -> frozenset[str]:
+    """Return the sources of the scripts to encrypt for the first time.
+
+    ``parsed`` has all of them in plain text.
+    """
+    workloads = [each.template for each in parsed.workloads]
+    blocked = state.blocked - _needing_approved_devices(parsed)
+    room = {each.name: SECRETS_MAX - len(each.secrets) for each in workloads}
+    targets: dict[str, set[str]] = {}
+    for script in sorted(scripts, key=lambda each: each.target not in state.encrypted):
+        if script.target in state.encrypted or not script.words <= state.exposed:
+            targets.setdefault(script.source, set()).add(script.target)
+    chosen = set()
+    for source, own in targets.items():
+        users = [each.name for each in workloads for target in own if _has_file(each, target)]
+        is_possible = blocked.isdisjoint(users) and all(room[e] >= users.count(e) for e in users)
+        is_new = own.isdisjoint(state.encrypted)
+        if is_new and not is_possible:
+            continue
+        for name in users:
+            room[name] -= 1
+        if is_new:
+            chosen.add(source)
+    return frozenset(chosen)
+
+
+def _needing_approved_devices(parsed: Manifest) -> set[str]:
+    """Return the workloads whose devices need an approval for other secrets anyway."""
+    workloads = [each.template for each in parsed.workloads]
+    names = {each.name for each in workloads if each.all_secrets.keys() - parsed.optional_secrets}
+    return {each.name for each in workloads} if names and parsed.together else names
+
+
+def _has_file(workload: Workload, target: str) -> bool:
+    is_mounted = any(f"{target}/".startswith(f"{path}/") for path in workload.mounts)
+    return is_mounted or target in workload.files or target.partition(":")[0] in workload.seeds
+
+
+def adds_problems(plain: Manifest, sealed: Manifest) -> bool:
+    """Return whether encryption has turned a mount into a volume, or has dropped a seed."""
+    before = plain.local_folders
+    after = sealed.local_folders.items()
+    return any(name not in before or (e.problem and not before[name].problem) for name, e in after)
+
+
+def signed_folders(workloads: Iterable[Workload]) -> Iterator[Folder]:
+    for workload in workloads:
+        yield from workload.seeds.values()
+        yield from filter(None, (each.folder for each in workload.mounts.values()))
+
+
+def signed_files(workloads: Sequence[Workload]) -> Iterator[tuple[str, str]]:
+    """Yield the path and text of each unencrypted file, except those in a folder's archive."""
+    for workload in workloads:
+        yield from workload.files.items()
+        yield from ((path, e.file.text) for path, e in workload.mounts.items() if e.file)
+    for folder in signed_folders(workloads):
+        yield from ((each.path, each.text) for each in folder.entries)
+
+
+def find_words(wanted: Collection[Setting], files: Iterable[tuple[str, str]]) -> set[Setting]:
+    """Return those of the wanted words that the files contain."""
+    likely = ((path, text) for path, text in files if any(value in text for _, value in wanted))
+    settings = (e for path, text in likely for e in credentials.find_script_keys(text, [path]))
+    return set(wanted).intersection(settings)
