@@ -142,7 +142,7 @@ class DowntimeTracker(Struct, kw_only=True):
         """Add to the failover input the replicas that wait for a device or are handed over."""
         volumes = {device: notice.image_volumes for device, notice in self.active.items()}
         held = handover.held_replicas(inputs, ownership, volumes)
-        inputs = replace(inputs, held=held, in_downtime=frozenset(volumes))
+        inputs = replace(inputs, held=inputs.held | held, in_downtime=frozenset(volumes))
         if self.is_handing_over:
             takers = self.acknowledged_by(inputs.view)
             return replace(inputs, offered=handover.offers(inputs, ownership, self.me, takers))

@@ -26,7 +26,14 @@ from node.containers.replica import OtherRuns
 from node.desired.agent import Agent
 from node.desired.decide import DataDecision, FailoverDecision
 from node.desired.site_config import SiteConfig
-from node.failover import colocation, restarts, sick_devices, takeover_order, unsaved
+from node.failover import (
+    colocation,
+    restarts,
+    sick_devices,
+    stopped_replicas,
+    takeover_order,
+    unsaved,
+)
 from node.failover.claims import OWNERSHIP_CLAIM_TOMBSTONE, ReplicaOwnershipAnnouncer, Side
 from node.failover.drains import DrainedReplicas
 from node.failover.guarded_containers import GuardedContainers, InspectContainerCallback
@@ -396,12 +403,17 @@ class FailoverLoop:
         return self._readiness.step(self.mesh.view, data, self.clock())
 
     def _constrained_input(self, view: MeshView, now: float) -> FailoverInput:
-        """Return the failover input with the constraints of sickness, reboots and data."""
+        """Return the failover input with the constraints of sickness, stops, reboots and data."""
         inputs = self._verdicts.constrain(
             self._build_input(view),
             self.failover.ownership.owner_device_ids(),
             self._power_cuts.with_image_volumes,
         )
+        if stops := [each for each in self.agent.site_stops() if each.workloads]:
+            held = stopped_replicas.held_replicas(
+                inputs, self.failover.ownership, stops, self._power_cuts.with_image_volumes
+            )
+            inputs = replace(inputs, held=inputs.held | held)
         if self.downtime or any(DOWNTIME_GOSSIP_KEY in each for each in view.gossip.values()):
             inputs = self.load_downtime().step(inputs, now)
         self.load_data_rules()

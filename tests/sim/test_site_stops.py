@@ -332,3 +332,53 @@ def test_run_everywhere_leaves_out_a_stopped_site(world) -> None:
     output = output_of(world, "run shop/job --all -o json")
     results = json.loads(output[output.index("[") : output.rindex("]") + 1])
     assert [each["slot"] for each in results] == ["shop/job~a", "shop/job~c"]
+
+
+STATEFUL = app(1) | {"volumes": ["data:/data"]}
+
+
+def stop_stateful_site(world: Simulation, **settings: object) -> str:
+    """Return the device that has the stopped replica's data."""
+    assert deploy(world, {"web": STATEFUL | settings}) == ExitCode.OK
+    assert stop(world.run_for(5), "b") == ExitCode.OK
+    return owner_at(world.run_for(5), "b")
+
+
+def device_in_use(world: Simulation) -> str:
+    (node,) = (e.node for e in world.container_runs if e.is_running and e.slot == "shop/web~b")
+    return node
+
+
+@long
+@larger_site
+@pytest.mark.parametrize("failover", ["available", "strict"])
+def test_stopped_replica_stays_with_its_data_while_its_device_is_off(world, failover) -> None:
+    owner = stop_stateful_site(world, failover=failover)
+    world.nodes[owner].cut_power()
+    world.run_for(400).nodes[owner].boot()
+    assert start(world.run_for(20), "b") == ExitCode.OK
+    assert device_in_use(world) == owner
+    assert run(world, "status") == ExitCode.OK
+
+
+@long
+@larger_site
+@pytest.mark.parametrize("failover", ["available", "strict"])
+def test_start_fails_a_replica_with_data_over_if_its_device_is_still_off(world, failover) -> None:
+    owner = stop_stateful_site(world, failover=failover)
+    world.nodes[owner].cut_power()
+    assert start(world.run_for(60), "b") == ExitCode.TIMED_OUT  # it names the offline device
+    assert device_in_use(world.run_for(30)) != owner
+
+
+@long
+@larger_site
+@pytest.mark.parametrize("command", ["node drain {} --wait --timeout 2m", "node revoke {} --yes"])
+def test_operator_can_take_a_stopped_replica_with_data_off_its_device(world, command) -> None:
+    owner = stop_stateful_site(world)
+    rows = world.nodes[owner].storage.volumes["shop", "data"].files.rows
+    assert run(world, command.format(owner)) == ExitCode.OK
+    assert start(world.run_for(30), "b") == ExitCode.OK
+    assert device_in_use(world.run_for(30)) != owner
+    kept = world.nodes[device_in_use(world)].storage.volumes["shop", "data"].files.rows
+    assert (set(rows) <= set(kept)) == ("drain" in command)

@@ -1,0 +1,37 @@
+"""Keeps a stopped replica with its unreplicated data, whatever happens to its device.
+
+A takeover would restore no service, and the replica would later start empty. Once the operator
+starts the site, the replica fails over as usual if its device is still down.
+"""
+
+from collections.abc import Collection, Container
+
+from edge.documents import SiteStop
+from edge.names import Slot
+from edge.placement import colocation
+from node.desired.site_config import MovableReplica
+from node.failover.boot_wait import has_data
+from node.failover.conflicts import is_drained
+from node.failover.models import FailoverInput
+from node.failover.owners import OwnershipTable
+
+
+def held_replicas(
+    inputs: FailoverInput,
+    ownership: OwnershipTable,
+    stops: Collection[SiteStop],
+    with_image_volumes: Container[Slot],
+) -> frozenset[Slot]:
+    """Return the stopped replicas that must not fail over. A drain still moves them."""
+    return frozenset(
+        slot
+        for slot, replica in inputs.movable.items()
+        if _is_group_stopped(replica, stops) and has_data(replica, with_image_volumes)
+        if not (replica.is_replicated or replica.follows)
+        if not is_drained(inputs, ownership.owner_device_id(slot))
+    )
+
+
+def _is_group_stopped(replica: MovableReplica, stops: Collection[SiteStop]) -> bool:
+    group = colocation.colocated_replicas(replica.placement_request, replica.slot)
+    return all(any(stop.stops(slot) for stop in stops) for slot, _ in group)
