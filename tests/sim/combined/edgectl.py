@@ -16,6 +16,8 @@ from queue import SimpleQueue
 from tempfile import TemporaryDirectory
 from unittest.mock import patch
 
+from msgspec.structs import replace
+
 from edge.api.hub import HubStorage
 from edge.ctl import health_rows, main
 from edge.ctl.fleet.fleet import Fleet
@@ -23,6 +25,7 @@ from edge.ctl.home import credentials, trust_store
 from edge.ctl.home.contexts import Context
 from edge.ctl.hub.http_client import Headers, HttpReply, HubConnection, parse_address
 from edge.ctl.output.exits import exit_code_for
+from edge.ctl.registry.indexes import OciStartupConfig
 from edge.ctl.registry.resolver import ImageResolver
 from edge.documents import Document
 from edge.errors import EdgeError, Unreachable
@@ -164,10 +167,23 @@ class _SimRegistry:
         pass
 
     def resolve_reference(self, reference: Reference, _: object) -> Image:
-        return fleet.fake_image(f"{reference.name}:{reference.tag}")
+        image = fleet.fake_image(f"{reference.name}:{reference.tag}")
+        # An image ID that equals the manifest's digest would count as unknown.
+        manifest = fleet.fake_image(image.pinned).digest
+        platforms = tuple(replace(each, manifest=manifest) for each in image.platforms)
+        return replace(image, platforms=platforms)
 
     def declared_volume_paths(self, *_: str) -> tuple[str, ...]:
         return ()
+
+    def exposed_ports(self, *_: str) -> tuple[str, ...]:
+        return ()
+
+    def startup_config(self, _: Reference) -> OciStartupConfig:
+        return OciStartupConfig()
+
+    def startup_config_by_id(self, *_: str) -> OciStartupConfig:
+        return OciStartupConfig()
 
     def layer_sizes_by_digest(self, *_: str) -> dict[str, int]:
         return {}

@@ -13,6 +13,7 @@ from edge.sealing import SigningKey
 from edge.sim import promotions
 from edge.sim.device.oracle import SiteVolume
 from edge.sim.fleet import DeviceSpec
+from edge.sim.simulation import Simulation
 from tests.sim.combined.edgectl import Process
 from tests.sim.unattended.checks import Prediction
 from tests.sim.unattended.shops import (
@@ -72,28 +73,8 @@ class Operator:
         if restarts_hub:
             self._site.simulation.hub.restart()
             self._wait(1.0)
-        new = self.boot_blank_device(old)
+        new = boot_blank_device(self._site.simulation, old)
         self.require(f"node replace {name} --new-id {new.id} --powered-off --timeout 5m")
-
-    def boot_blank_device(self, old: DeviceSpec) -> DeviceSpec:
-        """Enrol new hardware with the join file, as `edge-node run --join` does."""
-        simulation = self._site.simulation
-        join = joinfile.parse(JOIN_FILE.read_text())
-        JOIN_FILE.unlink()
-        spec = replace(old, is_replacement=True, serial=f" {self._site.now:.0f}")
-        member = documents.Member(
-            fleet=join.fleet,
-            device=spec.id,
-            name=spec.name,
-            version=1,
-            voucher=joinfile.voucher(join).id,
-            keys=spec.keys,
-        )
-        enrolment = (join.voucher, documents.sign(member, SigningKey(join.seed), spec.signing_key))
-        refusal = simulation.hub.submit(*enrolment)
-        assert not refusal, refusal
-        simulation.swap_hardware(replace(spec, enrolment=enrolment))
-        return spec
 
     def promote_as_advised(self) -> bool:
         """Promote the intact copy that `ps` names, if any. Simulated devices take no calls."""
@@ -133,3 +114,23 @@ class Operator:
             self._site.report("command-failed", f"`{line}` exited with {process.exit_code}")
             self._wait(1.0)
         return process.output
+
+
+def boot_blank_device(simulation: Simulation, old: DeviceSpec) -> DeviceSpec:
+    """Enrol new hardware with the join file, as `edge-node run --join` does."""
+    join = joinfile.parse(JOIN_FILE.read_text())
+    JOIN_FILE.unlink()
+    spec = replace(old, is_replacement=True, serial=f" {simulation.kernel.now:.0f}")
+    member = documents.Member(
+        fleet=join.fleet,
+        device=spec.id,
+        name=spec.name,
+        version=1,
+        voucher=joinfile.voucher(join).id,
+        keys=spec.keys,
+    )
+    enrolment = (join.voucher, documents.sign(member, SigningKey(join.seed), spec.signing_key))
+    refusal = simulation.hub.submit(*enrolment)
+    assert not refusal, refusal
+    simulation.swap_hardware(replace(spec, enrolment=enrolment))
+    return spec

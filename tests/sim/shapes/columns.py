@@ -1,0 +1,123 @@
+"""The columns of the table: one small application, in each shape and in both file formats."""
+
+import json
+from dataclasses import dataclass
+from pathlib import Path
+
+from edge.ctl.output import toml
+from edge.sim.device.runtime import FAULT_VARIABLE
+from tests.sim.combined.manifests import Table
+
+DEPLOYMENT = "shop"
+VOLUME = "data"
+SITES = {"a": 2, "b": 2}
+"""The devices are n1 and n2 at site a, and n3 and n4 at site b."""
+LABELS = {"n1": {"role": "till"}, "n3": {"role": "till"}}
+BACKUP_SECRET = "backup-password"
+SECRET = "token"
+SECRET_FILE = Path("token.txt")
+ROLLOUT = {"healthy_for": "3s", "progress_deadline": "40s"}
+
+
+@dataclass(frozen=True, kw_only=True)
+class Shape:
+    """How the replicas are counted and placed."""
+
+    containers: int
+    """How many containers the fleet must run."""
+    replicas: int = 1
+    every: str = ""
+    together: bool = False
+    """Whether a second workload shares the first one's device and volume."""
+
+    @property
+    def workloads(self) -> tuple[str, ...]:
+        return ("db", "web") if self.together else ("db",)
+
+    @property
+    def is_per_device(self) -> bool:
+        return self.every not in {"", "site"}
+
+
+SHAPES = {
+    "one": Shape(containers=1),
+    "three": Shape(containers=3, replicas=3),
+    "all": Shape(containers=4, every="*"),
+    "label": Shape(containers=2, every="role=till"),
+    "site": Shape(containers=2, every="site"),
+    "together": Shape(containers=2, together=True),
+    "together-site": Shape(containers=4, every="site", together=True),
+}
+
+
+@dataclass(frozen=True, kw_only=True)
+class App:
+    """What a row may vary. Everything else has the defaults of its file format."""
+
+    build: int = 1
+    fault: str = ""
+    has_rollout: bool = False
+    has_backup: bool = False
+    has_secret: bool = False
+
+    @property
+    def image(self) -> str:
+        return f"registry.example/app:{self.build}"
+
+    @property
+    def env(self) -> dict[str, str]:
+        return {"BUILD": str(self.build)} | ({FAULT_VARIABLE: self.fault} if self.fault else {})
+
+
+def write_manifest(shape: Shape, app: App) -> Path:
+    workload: Table = {
+        "image": app.image,
+        "env": app.env,
+        "volumes": [f"{VOLUME}:/data"],
+        "health": {"tcp": ":80", "every": "2s"},
+    }
+    workload |= {"every": shape.every} if shape.every else {"replicas": shape.replicas}
+    if app.has_secret:
+        workload["secrets"] = {SECRET: "$TOKEN"}
+    workloads = {name: dict(workload) for name in shape.workloads}
+    if app.has_backup:
+        workloads["db"]["backup"] = _backup_table(shape)
+    path = Path("shop.toml")
+    top = {"name": DEPLOYMENT, **_top_level_keys(shape, app)}
+    path.write_text(toml.format_manifest({**top, "workload": workloads}))
+    return path
+
+
+def write_compose_file(shape: Shape, app: App) -> Path:
+    """The secret is a variable that `edgectl` detects, so a deploy sets it."""
+    service: Table = {
+        "image": app.image,
+        "environment": app.env | ({"TOKEN": SECRET_FILE.read_text()} if app.has_secret else {}),
+        "volumes": [f"{VOLUME}:/data"],
+        "healthcheck": {"test": ["CMD", "true"], "interval": "2s"},
+    }
+    extension = _top_level_keys(shape, app)
+    if shape.every:
+        extension["every"] = shape.every
+    else:
+        service["deploy"] = {"replicas": shape.replicas}
+    services = {name: dict(service) for name in shape.workloads}
+    if app.has_backup:
+        services["db"]["x-edge"] = {"backup": _backup_table(shape)}
+    path = Path("compose.yaml")
+    top = {"name": DEPLOYMENT, "x-edge": extension, "services": services, "volumes": {VOLUME: {}}}
+    path.write_text(json.dumps(top, indent=2))  # JSON is YAML too
+    return path
+
+
+FORMATS = {"manifest": write_manifest, "compose": write_compose_file}
+
+
+def _top_level_keys(shape: Shape, app: App) -> Table:
+    keys: Table = {"together": True} if shape.together else {}
+    return keys | ({"rollout": ROLLOUT} if app.has_rollout else {})
+
+
+def _backup_table(shape: Shape) -> Table:
+    folder = {"": "shop", "site": "@{site}"}.get(shape.every, "@{node}")
+    return {"repository": f"rest:https://backup.example/{folder}", "password_secret": BACKUP_SECRET}

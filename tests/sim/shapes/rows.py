@@ -1,0 +1,205 @@
+"""The rows of the table: what Tutti promises for every shape of deployment."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from edge.ctl.output.exits import ExitCode
+from edge.sim.device import restic
+from node.backup.restore_choice import StartEmpty
+from tests.sim.shapes.cell import Cell
+from tests.sim.shapes.columns import BACKUP_SECRET, SECRET, SECRET_FILE, SHAPES, App
+
+
+@dataclass(frozen=True)
+class Refusal:
+    """The command of a row that Tutti refuses, without changing anything."""
+
+    command: str
+    exit_code: ExitCode
+    mentions: str
+    """A key or option in the error, which distinguishes it from other errors."""
+
+
+@dataclass(frozen=True)
+class Row:
+    check: Callable[[Cell], None]
+    mutation: tuple[str, Callable[..., object]]
+    """A function of the product, and a broken replacement with which the check must fail."""
+    refusals: Mapping[str, Refusal] = field(default_factory=dict)
+    """By the name of the shape."""
+
+
+def lost_data_is_reported(cell: Cell) -> None:
+    cell.deploy(App())
+    cell.wait_for_all_containers()
+    rows = cell.rows()
+    cell.replace_device(cell.containers()[0].node)
+    cell.wait_for_all_containers()
+    emptied = cell.replicas_without(rows)
+    (name,) = {f"shop/data@{each.node}" for each in cell.containers() if each.slot in emptied}
+    assert [(e.kind.value.alert, e.subject.name) for e in cell.problems()] == [("data-lost", name)]
+    cell.run("status", ExitCode.FAILURE)
+    cell.run(f"volumes accept-loss {name}")
+    cell.run("status")
+
+
+def backup_is_restored(cell: Cell) -> None:
+    Path("password").write_text("invented")
+    cell.run(f"secret set shop/{BACKUP_SECRET} --from-file password --yes")
+    cell.deploy(App(has_backup=True))
+    cell.wait_for_all_containers()
+    first = cell.containers()[0]
+    rows = cell.rows()[first.slot]
+    backups = cell.world.oracle.disks[restic.SERVER_DISK].copies
+
+    def saved_rows() -> set[int]:
+        return rows & {row for each in backups.values() for row in each.files["data"].rows}
+
+    cell.wait_until(saved_rows)
+    cell.wait(20)
+    saved = saved_rows()
+    cell.replace_device(first.node)
+    cell.wait_for_all_containers()
+    assert not cell.replicas_without({first.slot: saved})
+    cell.run("status")
+
+
+def drain_keeps_the_data(cell: Cell) -> None:
+    """A per-device replica cannot move. It finds its data again after the drain."""
+    cell.deploy(App())
+    cell.wait_for_all_containers()
+    rows = cell.rows()
+    busy = {each.node: cell.site_of(each) for each in cell.containers()}
+    node = min(busy, key=lambda name: list(busy.values()).count(busy[name]))  # has a free neighbour
+    cell.run(f"node drain {node} --wait --timeout 2m")
+    assert node not in {each.node for each in cell.containers()}
+    if not cell.shape.is_per_device:
+        assert not cell.replicas_without(rows)
+    cell.run(f"node uncordon {node}")
+    cell.wait_for_all_containers()
+    assert not cell.replicas_without(rows)
+    cell.run("status")
+
+
+def hold_holds(cell: Cell) -> None:
+    cell.deploy(App())
+    cell.run("rollout hold shop --site a --yes")
+    cell.deploy(App(build=2))
+    assert cell.builds() == {("a", 1), ("b", 2)}
+    cell.replace_device(next(e.node for e in cell.containers() if cell.site_of(e) == "a"))
+    cell.wait_for_all_containers()
+    assert cell.builds() == {("a", 1), ("b", 2)}
+    assert ("a", 2) not in cell.builds(cell.world.container_runs)
+    cell.run("rollout hold shop --site a --off --yes")
+    assert cell.builds() == {("a", 2), ("b", 2)}
+
+
+def stop_holds(cell: Cell) -> None:
+    cell.deploy(App())
+    cell.wait_for_all_containers()
+    rows = cell.rows()
+    node = cell.containers()[0].node
+    cell.run("stop shop --yes")
+    starts = len(cell.world.container_runs)
+    cell.world.hub.restart()
+    cell.world.nodes[node].reboot()
+    cell.wait(60)
+    assert not cell.containers()
+    assert len(cell.world.container_runs) == starts
+    cell.run("start shop --yes")
+    assert not cell.replicas_without(rows)
+    cell.run("status")
+
+
+def stop_of_a_site_holds(cell: Cell) -> None:
+    cell.deploy(App())
+    cell.wait_for_all_containers()
+    rows = cell.rows()
+    cell.run("stop shop --site a --yes")
+    starts = len(cell.world.container_runs)
+    cell.deploy(App(build=2))
+    cell.world.nodes["n1"].reboot()
+    cell.wait(60)
+    assert cell.builds() == {("b", 2)}
+    assert {cell.site_of(each) for each in cell.world.container_runs[starts:]} == {"b"}
+    cell.run("start shop --site a --yes")
+    assert cell.builds() == {("a", 2), ("b", 2)}
+    assert not cell.replicas_without(rows)
+    cell.run("status")
+
+
+def bad_revision_rolls_back(cell: Cell) -> None:
+    cell.deploy(App(has_rollout=True))
+    cell.wait_for_all_containers()
+    rows = cell.rows()
+    builds = cell.builds()
+    cell.deploy(App(build=2, fault="crash", has_rollout=True), ExitCode.ROLLOUT_FAILED)
+    cell.wait_for_all_containers()
+    assert cell.builds() == builds
+    assert not cell.replicas_without(rows)
+    assert "rollout-failed" in {each.kind.value.alert for each in cell.problems()}
+    cell.deploy(App(build=3, has_rollout=True))
+    assert cell.builds() == {(site, 3) for site, _ in builds}
+    cell.run("status")
+
+
+def secret_rotates(cell: Cell) -> None:
+    app = App(has_secret=True, has_rollout=True)
+    set_secret = f"secret set shop/{SECRET} --from-file {SECRET_FILE} --yes"
+    SECRET_FILE.write_text("first-value")
+    if cell.file_format == "manifest":
+        cell.run(set_secret)
+    cell.deploy(app)
+    cell.wait_for_all_containers()
+    rows = cell.rows()
+    SECRET_FILE.write_text("second-value")
+    if cell.file_format == "manifest":
+        cell.run(f"{set_secret} --timeout 2m")
+    else:
+        cell.deploy(app)
+    assert {value for e in cell.containers() for value in e.secrets.values()} == {b"second-value"}
+    assert not cell.replicas_without(rows)
+    cell.run("status")
+
+
+NUMBERED_SHAPES = [name for name, shape in SHAPES.items() if not shape.every]
+"""Their replicas belong to no site."""
+
+ROWS = {
+    "lost-data": Row(
+        lost_data_is_reported,
+        mutation=("hub.fleet.lost_volumes.losses_by_device", lambda *_: {}),
+    ),
+    "backup": Row(
+        backup_is_restored,
+        mutation=("node.backup.restore_choice.choose_snapshot", lambda *_: StartEmpty()),
+        refusals={"three": Refusal("deploy", ExitCode.FAILURE, "replicas = 1")},
+    ),
+    "drain": Row(
+        drain_keeps_the_data,
+        mutation=("edge.placement.data_moves.drain_moves_data", lambda *_: False),
+    ),
+    "hold": Row(
+        hold_holds,
+        mutation=("edge.substitution.with_site_program", lambda workload, _: workload),
+        refusals=dict.fromkeys(NUMBERED_SHAPES, Refusal("rollout hold", ExitCode.FAILURE, "every")),
+    ),
+    "stop": Row(
+        stop_holds,
+        mutation=("edge.ctl.deploy.revisions.overrides.stop_workload", lambda workload: workload),
+    ),
+    "site-stop": Row(
+        stop_of_a_site_holds,
+        mutation=("node.failover.stopped_replicas.held_replicas", lambda *_: frozenset()),
+        refusals=dict.fromkeys(NUMBERED_SHAPES, Refusal("stop", ExitCode.FAILURE, "every")),
+    ),
+    "rollback": Row(
+        bad_revision_rolls_back,
+        mutation=("hub.rollouts.state_machine._apply_verdict", lambda inputs, _: inputs.memory),
+    ),
+    "secret": Row(
+        secret_rotates,
+        mutation=("node.rollout.secret_rotation.SecretRotation._begin", lambda *_: None),
+    ),
+}
