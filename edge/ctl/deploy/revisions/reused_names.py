@@ -5,7 +5,7 @@ Voters do not order two names that a revision has side by side (`edge.placement.
 beside the first ``a``. The same happens if a workload is renamed to a name that is being removed.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from itertools import product
 
 from msgspec.structs import replace
@@ -28,6 +28,7 @@ def unordered_rename_problem(
             is_reused
             and old.failover == "strict"
             and _is_same_program(old, replace(new, name=old.name))
+            and not _stay_apart(old, new, newest, after)
         ):
             reused = old.name if old.name in after.workloads_by_name else new.name
             return (
@@ -36,6 +37,20 @@ def unordered_rename_problem(
                 f" a later deploy, or first run `edgectl stop {after.name}/{old.name}`"
             )
     return ""
+
+
+def _stay_apart(old: Workload, new: Workload, newest: Deployment, after: Deployment) -> bool:
+    """Return whether two workloads select other devices, and a reused name keeps its own.
+
+    One site's workload then merely gets the settings that another site's had.
+    """
+    successor = after.workloads_by_name.get(old.name, old)
+    predecessor = newest.workloads_by_name.get(new.name, new)
+    return _selectors(successor) == _selectors(old) != _selectors(new) == _selectors(predecessor)
+
+
+def _selectors(workload: Workload) -> tuple[set[str], Mapping[str, str]]:
+    return set(workload.sites), workload.require
 
 
 def possible_renames(before: Deployment, after: Deployment) -> dict[str, list[str]]:

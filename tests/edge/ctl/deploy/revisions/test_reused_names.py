@@ -74,3 +74,34 @@ def test_edited_workload_may_be_renamed_if_a_name_is_reused(history: str, expect
     texts = history.split(",")
     assert reused_names.possible_renames(*(revision(e, "strict") for e in texts)) == expected
     assert not reused_names.possible_renames(*(revision(e, "available") for e in texts))
+
+
+def placed(text: str, key: str) -> Deployment:
+    """``a1x`` is the strict workload a, which runs the program 1 in the place x."""
+    workloads = []
+    for name, program, place in text.split():
+        selector = {key: (place,) if key == "sites" else {"room": place}}
+        env = {"PROGRAM": program}
+        workloads.append(builders.workload(name, failover="strict", env=env, **selector))
+    return builders.deployment(workloads=tuple(workloads))
+
+
+@pytest.mark.parametrize("key", ["sites", "require"])
+@pytest.mark.parametrize(
+    ("history", "is_accepted"),
+    [
+        ("a1x, a2x b1y", True),
+        ("a1x b2y, a3x b1y", True),
+        ("a1x b2y, b1y", True),
+        ("a1x, a2x b1x", False),
+        ("a1x, a2y b1x", False),
+        ("a1x, a2z b1y", False),
+        ("a1x b2z, b1y", False),
+    ],
+)
+def test_settings_that_pass_to_another_place_only_get_a_warning(
+    key: str, history: str, *, is_accepted: bool
+) -> None:
+    newest, after = (placed(each, key) for each in history.split(","))
+    assert bool(reused_names.unordered_rename_problem(newest, after, {"a", "b"})) != is_accepted
+    assert reused_names.possible_renames(newest, after)["a"] == ["b"]
