@@ -7,8 +7,8 @@ from dataclasses import replace
 from edge.manifest import converters, scalars
 from edge.manifest.drafts import Build, BuildSecret, Manifest
 from edge.manifest.fields import (
-    MAX_COLLECTION_ENTRIES,
     TomlTable,
+    as_written,
     checked_table,
     convert_or_raise_at,
 )
@@ -43,17 +43,22 @@ def read_build(table: TomlTable) -> Build | None:
     inner = table.subtable("build", BUILD_KEYS)
     if "file" in inner and "inline" in inner:
         raise inner.error("inline", "cannot use both a Dockerfile and inline text: remove one")
-    args = inner.read_map("args", _parse_name, converters.parse_env_value, MAX_COLLECTION_ENTRIES)
     return Build(
         context=inner.read("context", _parse_path, "."),
         file=inner.read("file", _parse_path, ""),
         inline=inner.read("inline", scalars.parse_text, ""),
         target=inner.read("target", _parse_name, ""),
-        args=tuple(sorted(args.items())),
+        args=tuple(sorted(_read_arguments(inner))),
         secrets=tuple(_read_secrets(inner)),
         no_cache=inner.read("no_cache", scalars.parse_bool, default=False),
         pull=inner.read("pull", scalars.parse_bool, default=False),
     )
+
+
+def _read_arguments(table: TomlTable) -> Iterator[tuple[str, str]]:
+    for name, value, place in table.read_entries("args"):
+        text = convert_or_raise_at(as_written(value, place), converters.parse_env_value, place)
+        yield convert_or_raise_at(name, _parse_name, place), text
 
 
 def _read_secrets(build: TomlTable) -> Iterator[BuildSecret]:

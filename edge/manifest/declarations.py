@@ -22,6 +22,7 @@ A mapping has an entry for each field that is shown; the key ``*`` stands for us
 TEXT: Schema = {"type": "string"}
 BOOLEAN: Schema = {"type": "boolean"}
 TEXT_OR_INTEGER: Schema = {"type": ["string", "integer"]}
+SCALAR: Schema = {"type": ["string", "number", "boolean"]}
 NAME: Schema = {**TEXT, "pattern": f"^{names.NAME.pattern}$"}
 SIZE: Schema = {**TEXT_OR_INTEGER, "pattern": r"^[0-9]+(\.[0-9]+)? ?[KMG]i?B$"}
 DURATION: Schema = {"type": ["string", "number"], "pattern": r"^[0-9]+(\.[0-9]+)? ?(ms|s|m|h|d)$"}

@@ -44,6 +44,10 @@ class Source(msgspec.Struct, frozen=True, kw_only=True, dict=True):
         """Return the line number of each key in the manifest."""
         return line_numbers.find_key_lines(self.text)
 
+    @cached_property
+    def unquoted_values(self) -> Mapping[KeyPath, str]:
+        return line_numbers.find_unquoted_values(self.text)
+
 
 class Place(msgspec.Struct, frozen=True, kw_only=True):
     """The position of a value in a manifest: the source text and the key path."""
@@ -129,7 +133,7 @@ class TomlTable(msgspec.Struct, frozen=True, kw_only=True):
     def read_map(
         self, key: str, convert_name: Converter[str], convert: Converter[str], max_entries: int
     ) -> dict[str, str]:
-        """Return a table with user-chosen keys, such as ``env``, with keys and values parsed."""
+        """Return a table with user-chosen keys, with keys and values parsed."""
         entries = self.read_entries(key, max_entries)
         return {
             convert_or_raise_at(k, convert_name, at): convert_or_raise_at(v, convert, at)
@@ -183,6 +187,17 @@ def convert_or_raise_at(value: object, convert: Converter[T], place: Place) -> T
     if has_placeholder and TEMPLATE_KEYS.isdisjoint(place.path):
         problem += f"; {PLACEHOLDER_ADVICE}"
     raise place.error(problem)
+
+
+def as_written(value: object, place: Place) -> object:
+    """Return a number, boolean or date as the manifest spells it, so ``1.10`` is not ``1.1``.
+
+    Any other value is returned unchanged. So is one that does not come from a TOML text.
+    """
+    if isinstance(value, (str, dict, list)):
+        return value
+    text = place.source.unquoted_values.get(place.path)
+    return value if text is None else text.replace("_", "")  # it only groups digits
 
 
 def expect_table(value: object, place: Place) -> dict[str, object]:

@@ -9,6 +9,7 @@ from edge.manifest.declarations import (
     BOOLEAN,
     DURATION,
     NAME,
+    SCALAR,
     TEXT,
     TEXT_OR_INTEGER,
     Field,
@@ -64,12 +65,12 @@ def _workload() -> Schema:
 
 
 def _values() -> Schema:
-    overrides = {**map_of(map_of(TEXT)), "propertyNames": NAME}
+    overrides = {**map_of(map_of(SCALAR)), "propertyNames": NAME}
     keys = {
         "site": Field(overrides, "The values of single sites, in [values.site.NAME]."),
         "node": Field(overrides, "The values of single devices, in [values.node.NAME]."),
     }
-    return table_of(keys) | map_of(TEXT)
+    return table_of(keys) | map_of(SCALAR)
 
 
 def _rollout() -> Schema:

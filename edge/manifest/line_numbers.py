@@ -35,10 +35,19 @@ class _ScanError(Exception):
 
 def find_key_lines(text: str) -> Mapping[KeyPath, int]:
     """Return the 1-based line number of every key and list item in ``text``."""
+    return _scan(text).key_lines
+
+
+def find_unquoted_values(text: str) -> Mapping[KeyPath, str]:
+    """Return the spelling of every number, boolean and date in ``text``."""
+    return _scan(text).unquoted_values
+
+
+def _scan(text: str) -> "_Scanner":
     scanner = _Scanner(text)
     with suppress(_ScanError, RecursionError):
         scanner.read_document()
-    return scanner.key_lines
+    return scanner
 
 
 class _Scanner:
@@ -46,6 +55,7 @@ class _Scanner:
 
     def __init__(self, text: str) -> None:
         self.key_lines: dict[KeyPath, int] = {}
+        self.unquoted_values: dict[KeyPath, str] = {}
         self._text = text
         self._at = 0
         self._line_ends = [index for index, sign in enumerate(text) if sign == "\n"]
@@ -114,7 +124,7 @@ class _Scanner:
         elif self._peek('"') or self._peek("'"):
             self._match(_STRING)
         else:
-            self._match(_SCALAR)
+            self.unquoted_values[path] = self._match(_SCALAR).strip()
 
     def _read_list(self, path: KeyPath) -> None:
         self._consume("[")

@@ -5,7 +5,7 @@ import re
 from edge import virtual_machines
 from edge.manifest import config_files, converters, kernel, scalars, sections
 from edge.manifest.drafts import UNRESOLVED_IMAGE
-from edge.manifest.fields import Place, TomlTable, checked_table, convert_or_raise_at
+from edge.manifest.fields import Place, TomlTable, as_written, checked_table, convert_or_raise_at
 from edge.manifest.scalars import quote_value
 from edge.model import Failover, Port, Rejoin, Scale, Ulimit, Workload
 from edge.names import REPLICAS_PER_SITE_MAX
@@ -139,7 +139,7 @@ def read_environment(table: TomlTable) -> dict[str, str]:
         convert_or_raise_at(name, converters.parse_env_name, place)
         if name in reserved:
             raise place.error(f"cannot set {name}: the device sets it for each replica; rename it")
-        env[name] = convert_or_raise_at(value, converters.parse_env_value, place)
+        env[name] = convert_or_raise_at(as_written(value, place), converters.parse_env_value, place)
     return env
 
 

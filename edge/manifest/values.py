@@ -14,6 +14,7 @@ from edge.manifest.fields import (
     PLACEHOLDER_ADVICE,
     Place,
     TomlTable,
+    as_written,
     convert_or_raise_at,
     expect_table,
 )
@@ -70,7 +71,7 @@ def _read_texts(texts: Mapping[str, object], place: Place) -> Iterator[tuple[str
         if not names.LABEL_KEY.fullmatch(key):
             rule = "write at most 63 lower-case letters and digits, with . _ / or - between them"
             raise at.error(f"cannot use the key {scalars.quote_value(key)}: {rule}")
-        yield key, convert_or_raise_at(value, _parse_value, at)
+        yield key, convert_or_raise_at(as_written(value, at), _parse_value, at)
 
 
 def _parse_value(value: object) -> str:

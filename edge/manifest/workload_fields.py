@@ -23,6 +23,7 @@ from edge.manifest.declarations import (
     BOOLEAN,
     DURATION,
     PUBLISHED_PORT,
+    SCALAR,
     SERVED_PORT,
     SIZE,
     TEXT,
@@ -109,7 +110,7 @@ WORKLOAD_FIELDS = {
         bundle="program",
     ),
     "env": Field(
-        map_of(TEXT),
+        map_of(SCALAR),
         "Environment variables. Use `secrets` for passwords.",
         read=readers.read_environment,
         bundle="keys",

@@ -157,7 +157,7 @@ def test_support_bundles_hide_values_also_in_messages():
 @pytest.mark.parametrize(
     "values",
     [
-        *("k = -18", 'K = "1"', '"fact.arch" = "1"', r'k = "\u0000"', 'site = "1"', 'site.k = "1"'),
+        *("k = [-18]", 'K = "1"', '"fact.arch" = "1"', r'k = "\u0000"', 'site = "1"', 'site.k = "1"'),
         *('sites.s1.k = "1"', 'site."s*".k = "1"', 'node.N1.k = "1"', 'site.s1.node = "1"'),
     ],
 )
@@ -180,3 +180,32 @@ def test_the_values_of_500_sites_fit_three_times_and_more_is_refused():
     assert signed(manifest.parse(export.export_manifest(revision).text)) == revision
     with pytest.raises(ManifestError, match="values"):
         manifests.check_size(parsed(values, names="abcde"))
+
+
+@pytest.mark.parametrize(
+    ("written", "text"),
+    [
+        *((each, each) for each in ("5000", "-18.5", "1.10", "0x76", "true", "07:30:00")),
+        ("5_000  # watts", "5000"),
+    ],
+)
+def test_an_unquoted_value_or_variable_keeps_its_spelling(written, text):
+    values = f"k = {written}\nsite.s1.k = {written}\n[values.node.n1]\nk = {written}"
+    (draft,) = parsed(values, f'env.A = "@{{k}}"\nenv.B = {written}').workloads
+    table = draft.template.value_tables["k"]
+    assert {table.default, table.site["s1"], table.node["n1"], draft.template.env["B"]} == {text}
+
+
+def test_a_number_serves_as_an_alert_limit_and_a_build_argument():
+    text = """
+    name = "shop"
+    values = { limit = 5000, site = { a = { limit = 1.50 } } }
+    [workload.web]
+    build = { args = { PYTHON = 3.10 } }
+    telemetry = true
+    alerts.high = { metric = "watts", above = "@{limit}" }
+    """
+    (draft,) = manifest.parse(text).workloads
+    assert draft.template.alerts["high"].above == 5000
+    assert draft.template.site_values["limit"].site == {"a": "1.50"}
+    assert draft.build.args == (("PYTHON", "3.10"),)

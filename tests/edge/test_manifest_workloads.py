@@ -174,9 +174,8 @@ def test_number_in_a_command_has_its_position() -> None:
     assert refusal('command = ["sleep", 1]').path == "workload.app.command[1]"
 
 
-def test_number_in_the_environment_gets_advice() -> None:
-    error = refusal("env = { PORT = 80 }")
-    assert (error.path, 'write "80"' in error.problem) == ("workload.app.env.PORT", True)
+def test_a_list_in_the_environment_is_refused() -> None:
+    assert refusal("env = { PORT = [80] }").path == "workload.app.env.PORT"
 
 
 @pytest.mark.parametrize("name", sorted(readers.RESERVED_ENV))
