@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator
 
 from edge import substitution
-from edge.model import Workload
+from edge.model import Backup, Workload
 from edge.model.workloads import BACKUP_REPOSITORY_VARIABLE
 from edge.secrets import secret_values
 from edge.substitution import LabelledDevice
@@ -17,6 +17,12 @@ OLD_PASSWORD_WARNING = (
 def password_secrets(deployment: str, workloads: Iterable[Workload]) -> set[str]:
     """Return the full names of the secrets that encrypt repositories."""
     return {f"{deployment}/{each.backup.password_secret}" for each in workloads if each.backup}
+
+
+def access_settings(backup: Backup) -> object:
+    """Return the settings that decide whether a device can open the repository."""
+    password = (backup.password_secret, backup.secrets_per)
+    return backup.repository, password, backup.env, backup.secrets, backup.files, backup.calls
 
 
 def find_owner(unit: Iterable[Workload]) -> Workload | None:

@@ -305,8 +305,12 @@ def _restore(options: argparse.Namespace, config: Settings) -> int:
     if images.is_dir() and not identity.hub_identity_exists(config.state):
         blob_backup.copy_store(images, config.state / FOLDER, is_mirror=False)
     history = series_backup.history_file(options.file)
+    metrics = f"warning: no metrics were restored, because {history} does not exist"
     if history.exists() and not identity.hub_identity_exists(config.state):
-        series_backup.restore_history(history, config.state)
+        is_restored = series_backup.restore_history(history, config.state)
+        metrics = f"restored the metrics from {history}"
+        if not is_restored:
+            metrics = f"kept the metrics that {config.state} already has, instead of {history}"
     revoked = backup.restore_backup(
         options.file, sqlite, contents, config.database, revoke_at=revoke_at
     )
@@ -318,6 +322,7 @@ def _restore(options: argparse.Namespace, config: Settings) -> int:
         why = "these dashboard links are older than release 0.5.0, and may now show no charts"
         commands = (f"edgectl dashboard set-series {name} '*'" for name in names)
         print(f"warning: {why}; to show all charts:", *commands, sep="\n  ", file=sys.stderr)
+    print(metrics, file=sys.stderr)
     message = f"restored the hub in {config.state}, for {config.url}"
     if config.database:
         message += "; any fleet data already in PostgreSQL was left unchanged"

@@ -18,7 +18,9 @@ def check_losses(rows: FleetRows) -> Iterator[Problem]:
                 f" to go on without it, run `edgectl volumes accept-loss {name}`"
             )
             deployment = rows.ledger.deployments.get(loss.deployment)
-            if "@" in loss.slot and loss.node != device.name:
+            if data_moves.is_excluded_from_backup(deployment, loss.volume):
+                summary += "; `backup.exclude` leaves it out of the backups"
+            elif "@" in loss.slot and loss.node != device.name:
                 summary += f"; only a device named {loss.node} would restore any backup of it"
             elif data_moves.backup_names(deployment, VolumeStatus(loss.deployment, loss.volume)):
                 command = f"edgectl volumes promote {name} --from ID"

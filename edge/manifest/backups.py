@@ -9,6 +9,7 @@ from msgspec import structs
 from edge import substitution
 from edge.errors import ManifestError
 from edge.manifest import (
+    backup_exclusions,
     builds,
     config_files,
     converters,
@@ -28,20 +29,26 @@ from edge.model.workloads import BACKUP_KEEP_MAX, BACKUP_PASSWORD_FILE, BACKUP_R
 from edge.placement import slot_kinds
 from edge.secrets import secret_files
 from edge.substitution import NODE_LABEL, SITE_LABEL
+from edge.util.notices import warning_line
 from edge.util.units import HOUR
 
 DEFAULT_IMAGE = "docker.io/restic/restic:0.18.1"
 KEEP_ALL = "all"
 KEEP_RANGE = (HOUR, BACKUP_KEEP_MAX)  # less means a missing unit, or months written as "6m"
 BACKENDS = ("rest", "s3", "azure", "b2", "gs", "swift", "sftp", "rclone")
+REST_SERVER_DEPTH_MAX = 2
+REST_SERVER_NAMES = frozenset({"config", "data", "index", "keys", "locks", "snapshots"})
 EXAMPLE_REPOSITORY = "rest:https://backup.example/shop"
 REQUIRED_KEYS = {"repository": EXAMPLE_REPOSITORY, "password_secret": "backup-password"}
 BACKUP_KEYS = {
     **{key: "" for key, field in subtables.BACKUP.items() if field.schema},
     "every": "write `at`, a cron schedule",
+    "ignore": "write `exclude`",
+    "include": "write `exclude`, and list the other volumes",
     "password": "write `password_secret`, the name of a secret that holds the password",
     "retention": "write `keep`",
     "schedule": "write `at`",
+    "volumes": "write `exclude`, and list the other volumes",
 }
 RESERVED_VARIABLES = {
     BACKUP_REPOSITORY_VARIABLE: "repository",
@@ -65,6 +72,11 @@ def read_backup(workload: WorkloadTable) -> Backup | None:
         if key not in table:
             raise table.place.error(f'cannot back up without `{key}`: write {key} = "{example}"')
     repository = table.read("repository", _parse_repository, "")
+    if repository.startswith("rclone:") and "image" not in table:
+        advice = "set `image` to one that has both restic and rclone"
+        raise table.error(
+            "repository", f"cannot use rclone, which the default image lacks: {advice}"
+        )
     env = readers.read_environment(table)
     placeholders = {
         *config_files.placeholder_labels({"": repository}, table.place.at("repository")),
@@ -81,6 +93,7 @@ def read_backup(workload: WorkloadTable) -> Backup | None:
         secrets=mounts.read_secrets(table),
         calls=sections.read_allowed_egress(table, workload.deployment),
         values=tuple(sorted(placeholders)),
+        exclude=table.read_list("exclude", backup_exclusions.parse_entry),
     )
     if backup.calls and workload.content.get("network") == "none":
         raise table.error("calls", 'cannot use `calls` with network = "none": remove one of them')
@@ -180,6 +193,21 @@ def check_repositories(workloads: Sequence[Workload], top: Place, *, is_together
             problem = f"cannot share a repository with {owners[address]}"
             raise place.at("repository").error(f"{problem}: append -{workload.name} to the path")
         owners[address] = workload.name
+
+
+def repository_warnings(workloads: Sequence[Workload]) -> Iterator[str]:
+    """Yield a warning for each path that rest-server refuses. Other REST servers may accept it."""
+    for workload in workloads:
+        if not (workload.backup and workload.backup.repository.startswith("rest:")):
+            continue
+        plain = substitution.LABEL_PLACEHOLDER_PATTERN.sub("x", workload.backup.repository)
+        folders = [each for each in plain.partition("//")[2].split("/")[1:] if each]
+        start = f"workload.{workload.name}.backup.repository: rest-server"
+        if len(folders) > REST_SERVER_DEPTH_MAX:
+            advice = 'join some, as in "@{site}/shop-@{node}"'
+            yield warning_line(f"{start} accepts at most two folder levels; {advice}")
+        elif reserved := REST_SERVER_NAMES.intersection(folders):
+            yield warning_line(f"{start} reserves the name {min(reserved)}; use another folder")
 
 
 def _placeholder_problem(workload: Workload, address: str) -> str:

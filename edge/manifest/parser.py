@@ -131,7 +131,7 @@ def _read_manifest(root: TomlTable) -> Manifest:
         file=place.source.file,
         values=texts,
         literal_placeholders=tuple(values.find_literal_placeholders(root.content, place)),
-        notices=tuple(metrics.rule_warnings(templates)),
+        notices=(*metrics.rule_warnings(templates), *backups.repository_warnings(templates)),
     )
 
 

@@ -7,7 +7,7 @@ jobs that share its volumes. Stopped workloads count too, so that starting one b
 from collections.abc import Iterator, Sequence
 
 from edge.errors import ManifestError
-from edge.manifest import scalars
+from edge.manifest import backup_exclusions, scalars
 from edge.manifest.fields import Place, TomlTable, toml_keys_of_struct
 from edge.model import Workload
 from edge.model.replication import MAX_COPIES, MAX_SYNC_INTERVAL, MIN_SYNC_INTERVAL, Replicate
@@ -59,6 +59,8 @@ def check_replication(workloads: Sequence[Workload], root: TomlTable, *, is_toge
         unit = workloads if is_together else (owner, *jobs)
         errors = (
             *_workload_kind_errors(owner, unit, root.place),
+            *backup_exclusions.find_errors(owner, unit, root.place),
+            *_host_folder_errors(owner, unit, root.place),
             *_volume_errors(owner, unit, workloads, root.place),
             *_settings_errors(owner, unit, root.place),
             *_rollout_errors(owner, root),
@@ -92,25 +94,41 @@ def _workload_kind_errors(
         yield at.at("replicas").error(f"{problem}: write replicas = 1, or remove `{key}`")
 
 
+def _host_folder_errors(
+    owner: Workload, unit: Sequence[Workload], top: Place
+) -> Iterator[ManifestError]:
+    """Yield an error for each writable host folder, unless only backups would lack it."""
+    _, verb = _key_and_verb(owner)
+    has_standbys = any(each.replicate and each.replicate.copies for each in unit)
+    excluded = {entry for each in unit for entry in each.excluded_from_backup}
+    for member in unit:
+        for index, mount in enumerate(member.volumes):
+            if mount.read_only or not mount.source.startswith("/"):
+                continue
+            problem = f"cannot {verb} the host folder {mount.source}"
+            advice = (
+                f'use a named volume, as in "data:{mount.target}", or make it read-only:'
+                f' "{mount.source}:{mount.target}:ro"'
+            )
+            if mount.source in excluded:
+                if not has_standbys:
+                    continue
+                problem = f"cannot replicate the host folder {mount.source}"
+                advice = f"`backup.exclude` does not apply to a standby's copy; {advice}"
+            elif not has_standbys and any(each.backup for each in unit):
+                advice = f"list it in `backup.exclude` to leave it out, {advice}"
+            yield top.at("workload", member.name, "volumes", index).error(f"{problem}: {advice}")
+
+
 def _volume_errors(
     owner: Workload, unit: Sequence[Workload], workloads: Sequence[Workload], top: Place
 ) -> Iterator[ManifestError]:
     key, verb = _key_and_verb(owner)
-    for member in unit:
-        for index, mount in enumerate(member.volumes):
-            if mount.source.startswith("/") and not mount.read_only:
-                problem = f"cannot {verb} the host folder {mount.source}"
-                advice = (
-                    f'use a named volume, as in "data:{mount.target}", or make it read-only:'
-                    f' "{mount.source}:{mount.target}:ro"'
-                )
-                at = top.at("workload", member.name, "volumes", index)
-                yield at.error(f"{problem}: {advice}")
     at = top.at("workload", owner.name, key)
-    if not any(map(volumes.writable_mount_sources, unit)):
+    mounted = volumes.all_named_volumes(unit)
+    if not any(mounted.intersection(volumes.writable_mount_sources(each)) for each in unit):
         advice = f'write volumes = ["data:/path/in/container"], or remove `{key}`'
         yield at.error(f"cannot {verb} without a writable named volume: {advice}")
-    mounted = volumes.all_named_volumes(unit)
     for other in (each for each in workloads if each.run is None and each not in unit):
         if shared := mounted & volumes.named_volumes(other):
             problem = f"cannot {verb} volume {min(shared)}, which {other.name} also mounts"

@@ -96,6 +96,11 @@ BACKUP = {
         'How long backups are kept, or "all" for an append-only server. Default: "30d".',
         bundle="value",
     ),
+    "exclude": Field(
+        list_of(TEXT),
+        'What is not saved: volumes, host folders, and paths such as "data/cache".',
+        bundle="value",
+    ),
     "env": Field(map_of(TEXT), "Environment variables for restic.", bundle="keys"),
     "secrets": Field(map_of(TEXT), 'Secrets for restic, as name = "$VARIABLE".', bundle="keys"),
     "files": Field(map_of(TEXT), "Files for restic, such as a CA certificate.", bundle="keys"),

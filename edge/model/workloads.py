@@ -364,7 +364,7 @@ BACKUP_KEEP_MAX = 3650 * 86_400.0
 class Backup(Value, frozen=True):
     """Uploads a unit's volumes to a restic repository, from a helper container.
 
-    The fields from ``env`` on are like those of `Workload`, but apply only to that container.
+    The fields from ``env`` to ``value_tables`` are as in `Workload`, but apply to that container.
     """
 
     repository: Text
@@ -386,6 +386,10 @@ class Backup(Value, frozen=True):
     calls: Annotated[tuple[ServiceName, ...], Meta(max_length=256)] = ()
     values: Annotated[tuple[Short, ...], Meta(max_length=64)] = ()
     value_tables: Annotated[dict[Short, ValueTable], Meta(max_length=64)] = {}
+    exclude: Annotated[
+        tuple[Text, ...], Meta(max_length=64), Since(14, called="backup.exclude")
+    ] = ()
+    """What is not saved: volumes, host folders, and paths that begin with a volume's name."""
 
 
 HELD_PROGRAMS_MAX = 8
@@ -613,6 +617,10 @@ class Workload(Value, frozen=True):
         A workload that has any stays with its data, and gets restore points.
         """
         return self.replicate or (WITHOUT_STANDBYS if self.backup else None)
+
+    @property
+    def excluded_from_backup(self) -> tuple[str, ...]:
+        return self.backup.exclude if self.backup else ()
 
     @property
     def backup_helper(self) -> "Workload | None":

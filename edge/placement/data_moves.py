@@ -102,6 +102,17 @@ def diverged_volume_name(volume: str, number: int) -> str:
     return volume[: LABEL_MAX - len(suffix)].rstrip("-") + suffix
 
 
+def backed_up_volumes(deployment: Request, owner: Workload) -> frozenset[str]:
+    """Return the named volumes that a workload's ``backup`` table saves."""
+    names = volumes.all_named_volumes(replicated_workloads(deployment, owner))
+    return names.difference(owner.excluded_from_backup)
+
+
+def is_excluded_from_backup(deployment: Request | None, volume: str) -> bool:
+    workloads = deployment.workloads if deployment else ()
+    return any(volume in each.excluded_from_backup for each in workloads)
+
+
 def backup_names(deployment: Request | None, volume: VolumeStatus) -> frozenset[str]:
     """Return the names under which a volume's backups are recorded; none without ``backup``.
 
@@ -111,7 +122,7 @@ def backup_names(deployment: Request | None, volume: VolumeStatus) -> frozenset[
         return frozenset()
     for owner in (each for each in deployment.workloads if each.backup):
         unit = replicated_workloads(deployment, owner)
-        names = volumes.all_named_volumes(unit)
+        names = backed_up_volumes(deployment, owner)
         if volume.volume in names:
             return frozenset({volume.volume})
         if volume.from_image and any(each.name == workload_of(volume.slot) for each in unit):

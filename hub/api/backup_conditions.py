@@ -10,6 +10,7 @@ from edge.api.nodes import ReplicaRow
 from edge.model import Run
 from edge.model.backup_status import BackupStatus
 from edge.names import NodeName
+from edge.placement import data_moves
 from edge.runs import schedule
 from edge.util.units import HOUR, MINUTE
 from hub.fleet import backup_records
@@ -45,7 +46,7 @@ def _with_backup(
     unreported = VolumeBackup(volume="", record=None, at=enabled_at)
     reported = device.report.backups if device.report else ()
     status = next((e for e in reported if e.slot == row.slot), BackupStatus(row.slot, ()))
-    names = sorted(backup_records.backed_up_volumes(deployment, workload)) or status.volumes
+    names = sorted(data_moves.backed_up_volumes(deployment, workload)) or status.volumes
     known = (newest.get(backup_records.volume_key(row.slot, name), unreported) for name in names)
     oldest = min(known, key=lambda each: each.at, default=unreported)
     stale_at = _stale_at(workload.backup.at, workload.backup.zone, oldest.at // MINUTE * MINUTE)

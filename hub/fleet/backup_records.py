@@ -8,11 +8,9 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec import Struct
 
-from edge.documents import Assignment, Deployment
-from edge.model import Workload
+from edge.documents import Assignment
 from edge.model.backup_status import BackupRecord, BackupStatus
 from edge.names import deployment_of, parts_of
-from edge.placement import data_moves, volumes
 
 KEPT_VOLUMES_MAX = 1024
 """The most volumes that are remembered for one device; those in its last report come first."""
@@ -35,11 +33,6 @@ def volume_key(slot: str, volume: str) -> str:
     """Return a name such as ``shop/data~berlin``, which no rename or replacement changes."""
     _, separator, suffix = parts_of(slot)
     return f"{deployment_of(slot)}/{volume}{separator}{suffix}"
-
-
-def backed_up_volumes(deployment: Deployment, workload: Workload) -> frozenset[str]:
-    """Return the named volumes that a workload's ``backup`` table covers."""
-    return volumes.all_named_volumes(data_moves.replicated_workloads(deployment, workload))
 
 
 def may_report(slot: str, node: str, site: str, assignment: Assignment | None) -> bool:

@@ -13,7 +13,7 @@ from edge.documents import Assignment, schemas
 from edge.model import ReplicaPlace
 from edge.model.backup_status import RestorePermit
 from edge.names import Slot, parts_of
-from edge.placement import replicated
+from edge.placement import data_moves, replicated
 from hub.fleet import backup_records
 from hub.fleet.backup_records import VolumeBackup
 from hub.fleet.devices import DeviceStatus
@@ -61,7 +61,7 @@ class RestorePlanner:
             spec = target_spec(self._desired, Slot(place.slot))
             if spec is None or spec[1].backup is None:
                 continue
-            names = backup_records.backed_up_volumes(*spec)
+            names = data_moves.backed_up_volumes(*spec)
             if _reports_data(device, place, names):
                 continue
             if permit := self._find_permit(device, place, names):

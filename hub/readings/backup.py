@@ -30,13 +30,15 @@ def back_up_history(state: Path, target: Path) -> None:
     _copy(state / METRICS_FILE, target)
 
 
-def restore_history(source: Path, state: Path) -> None:
-    """Restore a snapshot, unless the folder has a history already."""
+def restore_history(source: Path, state: Path) -> bool:
+    """Restore a snapshot; return False if the folder has a history already."""
     target = state / METRICS_FILE
-    if not target.exists():
-        files.make_folder(state)
-        remove_database(target)  # a leftover WAL file would corrupt the copy
-        _copy(source, target)
+    if target.exists():
+        return False
+    files.make_folder(state)
+    remove_database(target)  # a leftover WAL file would corrupt the copy
+    _copy(source, target)
+    return True
 
 
 def _copy(source: Path, target: Path) -> None:

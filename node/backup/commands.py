@@ -46,7 +46,12 @@ class ResticCommands:
     async def initialise(self) -> None:
         """An interrupted `init` can leave a folder that only a person can remove."""
         arguments = ("init", *COMMON_OPTIONS)
-        await self._require(ResticCommand(arguments, QUERY_TIMEOUT, is_interruptible=False))
+        async with self._turn:  # a test of the repository may coincide with the first upload
+            result = await self._run(
+                ResticCommand(arguments, QUERY_TIMEOUT, is_interruptible=False)
+            )
+        if result.exit_code != 0 and not output.is_initialised_already(result):
+            raise output.describe_init_failure(result)
 
     async def list_snapshots(self, repository_id: str) -> RepositoryListing:
         """`restic snapshots` leaves out damaged ones without an error, so the files are listed."""

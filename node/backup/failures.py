@@ -10,6 +10,10 @@ REMEDIES = {
     "local": "",  # the cause has the remedy
     "unreachable": "check the server, and the address and login in the backup table",
     "missing": "check the address and the server; if the repository is lost, use a new path",
+    "bad-path": (
+        "check the address; rest-server accepts at most two folder levels, and none named"
+        " config, data, index, keys, locks or snapshots"
+    ),
     "no-bucket": "check the address, or create the bucket",
     "half-initialised": "if its folder has no snapshots, remove that folder on the server",
     "wrong-password": "set the repository's password; if another fleet uses it, use a new path",

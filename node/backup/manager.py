@@ -80,7 +80,7 @@ class BackupManager(OptionalService):
         self._on_change()
 
     def statuses(self) -> tuple[BackupStatus, ...]:
-        return tuple(map(self._status, self._targets[:REPORTED_BACKUPS_MAX]))
+        return tuple(map(self.status, self._targets[:REPORTED_BACKUPS_MAX]))
 
     def list_backups(self) -> Iterator["ListedBackup"]:
         """Yield the complete snapshots that each repository had when it was last opened."""
@@ -141,6 +141,17 @@ class BackupManager(OptionalService):
         self._delays.pop(target.slot, None)
         return True
 
+    async def test_repository(self, target: BackupTarget) -> str:
+        """Open or create the repository as an upload would; return the problem, or ""."""
+        settings = self._settings(target)
+        try:
+            async with self._open(target) as repository:
+                await repository.test_access()
+        except BackupError as error:
+            self._fail_upload(target, error, settings)
+            return str(error)
+        return ""
+
     async def maintain(self, target: BackupTarget) -> None:
         """After a successful upload, check and prune the repository. This needs no local copy."""
         listing = self._unmaintained.pop(target.slot, None)
@@ -162,6 +173,7 @@ class BackupManager(OptionalService):
     ) -> RestoreChoice:
         """Decide how a unit starts. Call it only if no device has the unit's volumes."""
         repository_id = ""
+        problem = None
         try:
             async with self._open(target) as repository:
                 repository_id = await repository.restic.read_id()
@@ -172,7 +184,9 @@ class BackupManager(OptionalService):
             address = self._address(target)
             was_opened = bool(repository_id) or address == self._store.get(target).opened_address
             choice = restore_choice.choose_after_error(error, record, was_opened=was_opened)
-        changes: dict[str, object] = {"expected": record, "history": "", "problem": None}
+            if error.code != "missing":  # the first upload creates the repository
+                problem = error.as_problem("use the repository")
+        changes: dict[str, object] = {"expected": record, "history": "", "problem": problem}
         if repository_id:
             changes["opened_address"] = repository.address
         if isinstance(choice, WaitForBackup):
@@ -230,7 +244,7 @@ class BackupManager(OptionalService):
         finally:
             report_retry(None)
 
-    def _status(self, target: BackupTarget) -> BackupStatus:
+    def status(self, target: BackupTarget) -> BackupStatus:
         state = self._store.get(target)
         problem = self._retrying.get(target.slot) or state.problem or state.maintenance_problem
         return BackupStatus(

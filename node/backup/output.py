@@ -37,6 +37,7 @@ ERROR_PATTERNS = {
     "damaged": r"verification failed|invalid data|not found in|> does not exist|too short",
 }
 """restic exits with 1 for all of these. The first pattern that matches counts."""
+MISSING_PROGRAM_PATTERN = re.compile(r'exec: "([^"]+)": executable file not found')
 RETRY_PATTERN = re.compile(r"returned error, retrying after \S+ (.*)")
 RETRY_SUCCESS = "operation successful after"
 QUIET_RETRIES = 3
@@ -123,11 +124,26 @@ def describe_failure(result: ResticOutput, default_code: str = "failed") -> Back
     if result.exit_code in EXIT_ERRORS:
         return BackupError(*EXIT_ERRORS[result.exit_code])
     messages = _messages(result.stderr)
+    if program := MISSING_PROGRAM_PATTERN.search("\n".join(messages)):
+        advice = "set backup.image to an image that has both it and restic"
+        return BackupError("local", f"the backup image has no {program[1]}; {advice}")
     if result.exit_code == EXIT_PARTIAL:
         return BackupError("partial", "".join(messages[-2:-1]) or "some files cannot be read")
     if result.exit_code is None:
         return _classify(messages or ["the server does not answer"], "unreachable")
     return _classify(messages or [f"restic exited with {result.exit_code}"], default_code)
+
+
+def is_initialised_already(result: ResticOutput) -> bool:
+    return bool(re.search(r"config (file already exists|already initialized)", result.stderr))
+
+
+def describe_init_failure(result: ResticOutput) -> BackupError:
+    """Like `describe_failure`, but recognise a path that a REST server does not accept."""
+    message = _last_message(result.stderr)
+    if re.search(r"\(40[45]\)|40[45] (Not Found|Method Not Allowed)", message):
+        return BackupError("bad-path", message)
+    return describe_failure(result)
 
 
 def find_retried_error(stderr: str) -> BackupError | None:

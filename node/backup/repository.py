@@ -58,12 +58,14 @@ class UnitRepository(Struct, frozen=True, kw_only=True):
         self.store.save_listing(self.target, listing.snapshots)
         return listing
 
+    async def test_access(self) -> None:
+        """Raise if an upload would fail before it sends any data."""
+        self._own_snapshots(await self.restic.list_snapshots(await self._open_or_initialise()))
+
     async def upload(self, copy: LocalCopy, taken_at: float) -> RepositoryListing:
         """Store a snapshot, and return the listing with it."""
         listing = await self.read_listing(await self._open_or_initialise())
-        own = listing.from_source(self.source)
-        if not own and (other := listing.other_source(self.source)):
-            raise failures.shared_repository(other)
+        own = self._own_snapshots(listing)
         size = await self.restic.measure(copy.folder)
         self._record_attempt(own, copy.history)
         tags = SnapshotTags(
@@ -170,6 +172,13 @@ class UnitRepository(Struct, frozen=True, kw_only=True):
                 raise
         await self.restic.initialise()
         return await self.restic.read_id()  # fails if another device has initialised it too
+
+    def _own_snapshots(self, listing: RepositoryListing) -> list[BackupSnapshot]:
+        """Return this unit's snapshots; raise if the repository belongs to another one."""
+        own = listing.from_source(self.source)
+        if not own and (other := listing.other_source(self.source)):
+            raise failures.shared_repository(other)
+        return own
 
     def _record_attempt(self, own: list[BackupSnapshot], history: str) -> None:
         """Reserve a counter, and note any snapshot with data that this device never had or lost."""

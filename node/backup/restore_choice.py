@@ -35,8 +35,12 @@ RestoreChoice = Restore | WaitForBackup | StartEmpty
 def choose_after_error(
     error: BackupError, record: BackupRecord | None, *, was_opened: bool
 ) -> RestoreChoice:
-    """A new site opens without its server, but only once restic has really asked it."""
-    if record is None and not was_opened and error.code != "local":
+    """Decide how a unit starts if its repository cannot be read.
+
+    A new site opens without its server, but only once restic has really asked it. A wrong password
+    proves that a repository exists, which may have the unit's backups.
+    """
+    if record is None and not was_opened and error.code not in {"local", "wrong-password"}:
         return StartEmpty()
     return WaitForBackup(f"cannot look for its backup: {error}", error.code)
 

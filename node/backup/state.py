@@ -29,7 +29,7 @@ class BackupTarget(Struct, frozen=True, kw_only=True):
     workload: Workload
     """That workload. The placeholders in the table are not filled in."""
     volumes: tuple[str, ...]
-    """The unit's named volumes."""
+    """The unit's named volumes, except the excluded ones."""
 
     @property
     def deployment(self) -> str:

@@ -57,6 +57,12 @@ class Copies(Protocol):
     async def promote(self, request: PromoteVolumeRequest) -> str:
         """Make this device's version of a volume the original; return a line for the user."""
 
+    async def back_up(self, volume: VolumeRequest) -> str:
+        """Back up a volume's unit to its repository now, and return the snapshot's ID."""
+
+    async def test_repository(self, volume: VolumeRequest) -> str:
+        """Return why the backup repository of a volume's unit cannot be used, or ""."""
+
     def snapshot(self, folder: Path, slots: tuple[str, ...]) -> AbstractAsyncContextManager[Path]:
         """Yield a temporary, crash-consistent copy of a volume that these replicas write to."""
 

@@ -107,6 +107,12 @@ HANDLERS: Mapping[str, HandlerSpec] = MappingProxyType(
         "volume-save": HandlerSpec(
             serve=volume_copy.save_volume, targets_container=False, volume=VolumeRequest
         ),
+        "volume-test-backup": HandlerSpec(
+            serve=volume_admin.test_repository, targets_container=False, volume=VolumeRequest
+        ),
+        "volume-upload": HandlerSpec(
+            serve=volume_admin.upload_backup, targets_container=False, volume=VolumeRequest
+        ),
         "volumes": HandlerSpec(
             serve=volume_listing.list_volumes, targets_container=False, filters_by_scope=True
         ),

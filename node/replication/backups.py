@@ -4,6 +4,7 @@ Unlike orders, uploads and restores take hours, so they run alongside a unit's s
 is imported only when a unit needs it.
 """
 
+import asyncio
 from collections.abc import Callable, Collection, Coroutine
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, Protocol
@@ -11,12 +12,15 @@ from typing import TYPE_CHECKING, Any, Literal, Protocol
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from edge.errors import EdgeError, RuntimeFailure
+from edge.errors import ConfigError, EdgeError, RuntimeFailure
 from edge.util.units import HOUR
 from node.failover.loop import FailoverLoop
+from node.replication import backup_requests, promotion
+from node.replication.backup_requests import BackupRequest
 from node.replication.constraints import DecidedUnit
 from node.replication.inputs import BackupInput, RestoreProgress, UnitDecision, UnitInput
 from node.replication.models import Snapshot, Unit
+from node.replication.orders import SendOrder
 
 if TYPE_CHECKING:
     from asyncio import Task
@@ -30,6 +34,7 @@ MAX_SEARCH_DELAY = 60.0
 FIRST_DOWNLOAD_DELAY = 15.0
 MAX_DOWNLOAD_DELAY = HOUR
 """The most seconds between attempts to restore; each attempt downloads the backup again."""
+REQUEST_POLL_INTERVAL = 0.5
 Activity = Literal["", "upload", "maintenance", "restore"]
 
 
@@ -57,6 +62,16 @@ class _UnitWork(Struct):
     table: object = None
     retry_delay: float = 0.0
     retry_at: float = 0.0
+    requests: list[BackupRequest] = []
+    is_copying: bool = False
+    """Whether the local copy is being updated."""
+
+    def end_requests(self, until: float, *, snapshot: str = "", problem: str = "") -> None:
+        """Give a result to the requests that were made up to a time."""
+        for request in (each for each in self.requests if each.at <= until):
+            request.snapshot = snapshot
+            request.problem = problem
+        self.requests = [each for each in self.requests if not each.has_ended]
 
     def cancel(self) -> None:
         if self.task and not self.is_cancelled:  # a second cancel would interrupt its clean-up
@@ -90,11 +105,13 @@ class BackupRunner(Struct):
         backup = replace(backup, is_uploading="upload" in activities)
         if is_reserved or not backup.is_enabled:
             return backup
+        work = self._work.get(inputs.unit)
         if record and record.role == "primary" and inputs.local.is_assigned and not activities:
+            if work and work.requests:
+                return replace(backup, due_at=inputs.now, is_requested=True)
             history = _history_id(record.history.marks.history)
             wait = self._manager().seconds_until_due(_target(inputs), history)
             return replace(backup, due_at=inputs.now + wait)
-        work = self._work.get(inputs.unit)
         if work is None or (work.progress.starts_empty and work.settings != self._settings(inputs)):
             return backup
         return replace(backup, restore=work.progress)
@@ -107,12 +124,46 @@ class BackupRunner(Struct):
         active = {e.inputs.unit: e for e in own if e.inputs.unit.id not in reserved}
         for unit in [each for each in self._work if each not in active]:
             self._work[unit].cancel()
+            problem = "cannot back up: its workload or data has moved or changed meanwhile"
+            self._work[unit].end_requests(self.loop.clock(), problem=problem)
             if self._work[unit].task is None:
                 del self._work[unit]
         for unit, each in active.items():
             work = self._work.setdefault(unit, _UnitWork())
+            order = each.machine.order
+            work.is_copying = isinstance(order, SendOrder) and order.local is not None
             self._follow_upload(work, each.inputs, each.machine.decision)
             self._follow_restore(work, each.inputs, each.machine.decision)
+
+    async def back_up(self, inputs: UnitInput) -> str:
+        """Back up a unit's present data; return the snapshot's ID, or raise `EdgeError`.
+
+        An upload of older data finishes first. The backup goes on if the caller is cancelled.
+        """
+        work = self._work.get(inputs.unit)
+        refusal = backup_requests.find_refusal(inputs)
+        if refusal or work is None:
+            raise ConfigError(f"cannot back up: {refusal or promotion.BUSY}")
+        request = BackupRequest(self.loop.clock())
+        work.requests.append(request)
+        self.loop.wakeup.set()
+        active_at = request.at
+        while not request.has_ended:
+            if work.is_copying or self.activities(inputs.unit):
+                active_at = self.loop.clock()
+            elif self.loop.clock() >= active_at + backup_requests.START_TIMEOUT:
+                cause = "its data is being checked, copied or moved; see `edgectl ps`"
+                work.end_requests(request.at, problem=f"cannot back up now: {cause}")
+            await asyncio.sleep(REQUEST_POLL_INTERVAL)
+        if request.problem:
+            raise RuntimeFailure(request.problem)
+        return request.snapshot
+
+    async def test_repository(self, inputs: UnitInput) -> str:
+        """Return why a unit's repository cannot be used, or ""."""
+        if not _is_responsible(inputs):
+            raise ConfigError("its workload does not run on this device")
+        return await self._manager().test_repository(_target(inputs))
 
     async def remove_stale_helpers(self) -> None:
         """Remove restic containers left by the previous daemon, before their folder changes."""
@@ -139,8 +190,10 @@ class BackupRunner(Struct):
     def _follow_upload(self, work: _UnitWork, inputs: UnitInput, decision: UnitDecision) -> None:
         if decision.backup_problem:
             self._manager().record_failure(_target(inputs), decision.backup_problem)
+            work.end_requests(inputs.now, problem=f"cannot back up: {decision.backup_problem}")
         if decision.upload and not self.activities(inputs.unit):
-            self._start(work, "upload", self._upload(work, inputs, decision.upload))
+            upload = self._upload(work, inputs, decision.upload, decision.upload_taken_at)
+            self._start(work, "upload", upload)
         elif work.activity == "upload" and not decision.upload:
             work.cancel()
 
@@ -179,7 +232,9 @@ class BackupRunner(Struct):
         work.activity = ""
         self.loop.wakeup.set()
 
-    async def _upload(self, work: _UnitWork, inputs: UnitInput, copy: Snapshot) -> None:
+    async def _upload(
+        self, work: _UnitWork, inputs: UnitInput, copy: Snapshot, taken_at: float
+    ) -> None:
         from node.backup.repository import LocalCopy  # noqa: PLC0415 - saves memory
 
         manager = self._manager()
@@ -191,11 +246,15 @@ class BackupRunner(Struct):
             is_stored = await manager.upload(target, local)
         except (OSError, EdgeError) as error:
             manager.record_failure(target, str(error))
+            is_stored = False
+        status = manager.status(target)
+        if not (is_stored and status.last):
+            work.end_requests(taken_at, problem=status.problem)
             return
-        if is_stored:
-            work.activity = "maintenance"
-            self.loop.wakeup.set()
-            await manager.maintain(target)
+        work.end_requests(taken_at, snapshot=status.last.snapshot)
+        work.activity = "maintenance"
+        self.loop.wakeup.set()
+        await manager.maintain(target)
 
     async def _restore(self, work: _UnitWork, inputs: UnitInput) -> None:
         from node.backup import restore_choice, snapshots  # noqa: PLC0415 - saves memory
@@ -235,7 +294,8 @@ def _target(inputs: UnitInput) -> "BackupTarget":
 
     backup = inputs.backup
     assert backup.workload is not None  # noqa: S101 - it is enabled
-    return BackupTarget(slot=backup.slot, workload=backup.workload, volumes=inputs.unit.volumes)
+    saved = tuple(each for each in inputs.unit.volumes if each not in backup.exclude)
+    return BackupTarget(slot=backup.slot, workload=backup.workload, volumes=saved)
 
 
 def _history_id(history: int) -> str:

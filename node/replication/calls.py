@@ -123,6 +123,8 @@ class CopyCommands:
         """Return the intact local copy of a unit without standbys whose files have vanished."""
         if not (inputs.keeps_points and inputs.record and inputs.record.history.vanished):
             return None
+        if {*inputs.record.history.vanished} <= {*inputs.backup.exclude}:
+            return None
         name = (await self._service.local_copy_folder(inputs.record.unit)).name
         copy = (await self._service.require(name, InspectJob())).snapshot
         return VolumeVersion(kind="copy", id=name) if copy and not copy.is_damaged else None
@@ -136,6 +138,24 @@ class CopyCommands:
             return False
         order = startup.check_order(record, is_boot=True)
         return not (await self._service.check(record.unit, order)).emptied
+
+    async def back_up(self, volume: VolumeRequest) -> str:
+        """Back up a volume's unit to its repository now, and return the snapshot's ID."""
+        return await self._coordinator.backups.back_up(await self._require_backed_up(volume))
+
+    async def test_repository(self, volume: VolumeRequest) -> str:
+        """Return why the backup repository of a volume's unit cannot be used, or ""."""
+        inputs = await self._require_backed_up(volume)
+        return await self._coordinator.backups.test_repository(inputs)
+
+    async def _require_backed_up(self, volume: VolumeRequest) -> UnitInput:
+        await versions.wait_until(lambda: self._coordinator.is_started, INSPECT_TIMEOUT)
+        inputs = self._coordinator.find_unit(volume.deployment, volume.volume)
+        if inputs is None:
+            raise ConfigError(f"no workload on this device uses {volume.title}; see `edgectl ps`")
+        if not inputs.backup.is_enabled:
+            raise ConfigError(f"no `backup` table covers {volume.title} on this device")
+        return inputs
 
     def snapshot(self, folder: Path, slots: tuple[str, ...]) -> AbstractAsyncContextManager[Path]:
         return self._service.snapshot(folder, slots)

@@ -126,6 +126,8 @@ class BackupInput(Struct, frozen=True, kw_only=True):
     workload: Workload | None = None
     """The replica and the workload with the `backup` table."""
     due_at: float = float("inf")
+    is_requested: bool = False
+    """Whether an operator waits for a backup, which is then made of unhealthy replicas too."""
     is_uploading: bool = False
     """Whether restic may be reading the local copy, even if it has been cancelled."""
     permit: RestorePermit | None = None
@@ -137,6 +139,10 @@ class BackupInput(Struct, frozen=True, kw_only=True):
     @property
     def is_enabled(self) -> bool:
         return self.workload is not None
+
+    @property
+    def exclude(self) -> tuple[str, ...]:
+        return self.workload.excluded_from_backup if self.workload else ()
 
 
 class UnitInput(Struct, frozen=True, kw_only=True):
@@ -337,6 +343,8 @@ class UnitDecision(Struct, frozen=True, kw_only=True):
     """When the next sync is due."""
     upload: Snapshot | None = None
     """The local copy, for as long as it should be uploaded."""
+    upload_taken_at: float = 0.0
+    """When the data in ``upload`` was current."""
     backup_problem: str = ""
     """Why the backup that is due has failed before its upload."""
     is_restoring: bool = False

@@ -11,7 +11,7 @@ from msgspec import Struct
 
 from node.replication.inputs import UnitInput
 from node.replication.models import Marks, Snapshot, Unit
-from node.replication.orders import OrderResult
+from node.replication.orders import LocalSync, OrderResult
 from node.replication.records import UnitRecord
 from node.replication.standbys import StandbySchedule
 from node.replication.updates import is_update_waiting
@@ -48,11 +48,12 @@ def describe_problem(problem: str) -> str:
 
 
 class LocalCopyPlan(Struct, frozen=True, kw_only=True):
-    """What to do with the local copy; ``upload`` and ``backup_problem`` as in `UnitDecision`."""
+    """What to do with the local copy; the last three fields are as in `UnitDecision`."""
 
     sync_at: float = float("inf")
     is_for_backup: bool = False
     upload: Snapshot | None = None
+    upload_taken_at: float = 0.0
     backup_problem: str = ""
 
 
@@ -62,6 +63,9 @@ class LocalCopyRules(Struct):
     _due_since: float | None = None
     _copy: Snapshot | None = None
     """The result of the sync for this backup."""
+    _taken_at: float = 0.0
+    _exclude: tuple[str, ...] = ()
+    """What `_copy` lacks. After an edit of ``exclude``, its upload would get the wrong tags."""
     _has_begun: bool = False
     _problems: tuple[str, ...] = ()
     _retry_at: float = 0.0
@@ -70,12 +74,13 @@ class LocalCopyRules(Struct):
         """Plan the next sync or upload. Called while the original is in use and not moving."""
         backup = inputs.backup
         has_ended = self._has_begun and not backup.is_uploading
-        if self._copy and (has_ended or not _may_upload(inputs, self._copy.marks, marks)):
+        is_obsolete = has_ended or self._exclude != backup.exclude
+        if self._copy and (is_obsolete or not _may_upload(inputs, self._copy.marks, marks)):
             self._copy = None
         self._has_begun = self._copy is not None
         if self._copy or backup.is_uploading:
             self._due_since = None
-            return LocalCopyPlan(upload=self._copy)
+            return LocalCopyPlan(upload=self._copy, upload_taken_at=self._taken_at)
         if len(self._problems) >= BACKUP_SYNC_ATTEMPTS:
             problem = describe_problem(self._problems[-1])
             self._problems = ()
@@ -84,11 +89,13 @@ class LocalCopyRules(Struct):
         sync_at = min(backup_at, schedule.local_due_at(inputs))
         return LocalCopyPlan(sync_at=sync_at, is_for_backup=backup_at <= inputs.now)
 
-    def record(self, result: OrderResult, now: float) -> None:
+    def record(self, sync: LocalSync, result: OrderResult, now: float) -> None:
         """Record the end of a sync for a backup."""
         self._retry_at = now + BACKUP_SYNC_RETRY_DELAY
         if not result.problem:
             self._copy = result.snapshot
+            self._taken_at = result.taken_at or 0.0
+            self._exclude = sync.exclude
             self._problems = ()
         elif result.code != "no-volumes":
             self._problems += (result.problem,)
@@ -100,7 +107,8 @@ class LocalCopyRules(Struct):
             return due_at
         if self._due_since is None:
             self._due_since = inputs.now
-        delay = MAX_BACKUP_DELAY if _is_unsettled(inputs, marks) else 0.0
+        can_wait = _is_unsettled(inputs, marks) and not inputs.backup.is_requested
+        delay = MAX_BACKUP_DELAY if can_wait else 0.0
         return max(self._due_since + delay, self._retry_at)
 
 

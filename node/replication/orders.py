@@ -35,6 +35,8 @@ class LocalSync(Struct, frozen=True, kw_only=True):
     takes_points: bool
     is_for_backup: bool
     copy_age: float | None
+    exclude: tuple[str, ...] = ()
+    """`Backup.exclude`. The local copy leaves out what the backups do not need."""
 
 
 class SendOrder(Struct, frozen=True, kw_only=True):

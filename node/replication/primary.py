@@ -187,7 +187,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
             else:
                 self.schedule.record_local(result, inputs.now)
                 if order.local.is_for_backup:
-                    self._local_copy.record(result, inputs.now)
+                    self._local_copy.record(order.local, result, inputs.now)
             is_stale = inputs.record and order.offer.snapshot.marks != inputs.record.history.marks
             if is_stale or (is_update_waiting(inputs) and not order.is_for_point):
                 self.schedule.expedite(inputs.now)
@@ -436,6 +436,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
             is_settled=is_proven and self.schedule.is_complete(standbys, count),
             is_timed=is_on_trial or is_disputed or (self._health.is_running and is_unverified),
             upload=plan.upload,
+            upload_taken_at=plan.upload_taken_at,
             backup_problem=plan.backup_problem,
         )
         self._has_run |= inputs.local.is_running
@@ -486,6 +487,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
                 takes_points=inputs.keeps_points,
                 is_for_backup=plan.is_for_backup,
                 copy_age=None if taken_at is None else inputs.now - taken_at,
+                exclude=inputs.backup.exclude,
             ),
         )
 

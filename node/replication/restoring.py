@@ -50,6 +50,20 @@ def usable_volumes(unit: Unit, backup: Snapshot) -> tuple[VolumeSpec, ...]:
     return tuple(e for e in backup.volumes if e.name in unit.volumes or e.slot in unit.slots)
 
 
+def with_excluded_volumes(
+    inputs: UnitInput, staged: tuple[VolumeSpec, ...]
+) -> tuple[VolumeSpec, ...]:
+    """Add the volumes that a version lacks because of ``exclude``. A promotion leaves them as is.
+
+    If another device has the original, the volumes here are outdated, and none is added.
+    """
+    if inputs.primary:
+        return staged
+    missing = {*inputs.unit.volumes} - {each.name for each in staged}
+    kept = sorted(missing.intersection(inputs.backup.exclude))
+    return (*staged, *(VolumeSpec(name=each) for each in kept))
+
+
 def repeats_jobs(inputs: UnitInput) -> bool:
     """Return whether run-once jobs, such as migrations, must run again on restored data."""
     if inputs.record is None:

@@ -311,6 +311,8 @@ class ReplicationService(OptionalService):
         created |= {name: each for name, each in order.created.items() if name in omitted}
         if created != order.created:
             return OrderResult(created=created)
+        if order.local:
+            local = {name: each for name, each in local.items() if name not in order.local.exclude}
         if not local and order.offer.mode == "snapshot":
             return standbys.NO_VOLUMES
         snapshot = replace(
@@ -349,6 +351,7 @@ class ReplicationService(OptionalService):
             is_for_point=order.is_for_point,
             marker=order.marker,
             position=order.offer.snapshot.position,
+            exclude=order.local.exclude if order.local else (),
         )
 
     async def _sync_locally(
@@ -363,7 +366,8 @@ class ReplicationService(OptionalService):
             copy_age=options.copy_age,
             needs_point=offer.needs_point and options.takes_points,
             takes_points=options.takes_points,
-            sources=tuple(job.volumes.values()),
+            sources=job.volumes,
+            exclude=job.exclude,
         )
         request = JobRequest(store=str(folder.parent), name=folder.name, job=receive)
         sender, receiver = socket.socketpair()

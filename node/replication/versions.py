@@ -97,8 +97,11 @@ class VersionPromoter:
                 result = await self._service.require(staging, replace(job, slots=unit.slots))
                 specs = result.volumes
             await self._wait_until_idle(unit)
-            if self._coordinator.require_unit(request).unit.id != unit.id:
+            inputs = self._coordinator.require_unit(request)
+            if inputs.unit.id != unit.id:
                 raise ConfigError(f"{self._problem}: the deployment has changed; try again")
+            if self._source.kind != "volumes":
+                specs = restoring.with_excluded_volumes(inputs, specs)
             return self._coordinator.promote(request, specs)
         except (EdgeError, asyncio.CancelledError):
             self._service.discard_folder(staging)

@@ -176,3 +176,23 @@ def test_an_unsafe_table_is_refused_at_its_place(changes, key):
         parse(**changes)
     assert raised.value.path == f"workload.db.{key}"
     assert "hunter2" not in str(raised.value)
+
+
+@pytest.mark.parametrize(
+    ("path", "has_warning"),
+    [
+        ("@{site}/shop/@{node}", True),
+        ("@{node}/data", True),
+        ("config/@{node}", True),
+        ("@{site}/shop-@{node}/", False),
+    ],
+)
+def test_a_path_that_rest_server_refuses_gets_a_warning(path, has_warning):
+    parsed = parse(keys=PER_DEVICE, repository=f"rest:https://b.example/{path}")
+    assert bool(parsed.notices) == has_warning
+
+
+def test_rclone_needs_an_image_that_has_it():
+    with pytest.raises(ManifestError, match="`image`"):
+        parse(repository="rclone:remote:shop")
+    assert parse(repository="rclone:remote:shop", backup='image = "a.b/restic-rclone:1"')

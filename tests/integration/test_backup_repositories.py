@@ -10,26 +10,30 @@ from msgspec.structs import replace
 
 from edge.errors import RuntimeFailure
 from edge.util.units import DAY, MIB
-from node.backup.restore_choice import StartEmpty
+from node.backup.restore_choice import StartEmpty, WaitForBackup
 from tests.support import backup_hub, restic
 from tests.support.backup_device import PASSWORD, BackupDevice
 from tests.support.disks_and_cgroups import tmpfs
 from tests.support.labs import wait
-from tests.support.restic import BackupServer
+from tests.support.restic import BackupServer, RestServer
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
-both_servers = pytest.mark.parametrize("server", ["rest", "s3"], indirect=True)
-append_only = pytest.mark.parametrize("server", ["append-only"], indirect=True)
+all_servers = pytest.mark.parametrize("server", ["rest", "rest-server", "s3"], indirect=True)
+append_only = pytest.mark.parametrize(
+    "server", ["append-only", "rest-server append-only"], indirect=True
+)
+rest_server = pytest.mark.parametrize("server", ["rest-server"], indirect=True)
 WITHOUT_CAPABILITIES = ("setpriv", "--bounding-set=-all")
 
 
 @pytest.fixture
 def server(request, tmp_path):
     kind = getattr(request, "param", "rest")
-    options = {"is_s3": kind == "s3", "is_append_only": kind == "append-only"}
+    options = {"is_s3": kind == "s3", "is_append_only": kind.endswith("append-only")}
     if kind == "s3":
         (tmp_path / "server/shop").mkdir(parents=True)  # the bucket
-    with BackupServer(tmp_path / "server", **options) as server:
+    program = RestServer if kind.startswith("rest-server") else BackupServer
+    with program(tmp_path / "server", **options) as server:
         yield server
 
 
@@ -67,7 +71,7 @@ def damage(path):
         file.write(bytes(32))
 
 
-@both_servers
+@all_servers
 async def test_a_replacement_restores_files_with_their_owners_and_holes(device, replacement):
     with (device.volume / "sparse").open("wb") as file:
         file.truncate(20 * MIB)
@@ -93,7 +97,7 @@ async def test_a_replacement_restores_files_with_their_owners_and_holes(device, 
     assert [each.counter for each in replacement.manager.list_backups()] == [1, 2]
 
 
-@both_servers
+@all_servers
 async def test_a_mistyped_address_neither_starts_empty_nor_is_created(server, device, replacement):
     await device.back_up("rows")
     replacement.edit(repository=server.url("shpo"))
@@ -256,7 +260,7 @@ async def test_a_second_fleet_neither_restores_nor_writes(server, device, tmp_pa
     before = {*server.folder.rglob("*")}
     other = BackupDevice(tmp_path / "other", server.url("shop"), fleet_id="namesake")
     other.password = password
-    assert await other.find() == StartEmpty()
+    assert isinstance(await other.find(), StartEmpty if code == "shared" else WaitForBackup)
     assert not await other.back_up("other rows", history="b2")
     assert other.status.code == code
     assert {*server.folder.rglob("*")} == before
@@ -266,3 +270,35 @@ async def test_a_huge_counter_from_the_hub_does_not_hide_later_snapshots(device,
     await device.find(backup_hub.record(2**50))
     snapshot = await device.back_up("rows")
     assert (await replacement.find()).snapshot.id == snapshot
+
+
+@rest_server
+@pytest.mark.parametrize("path", ["shop-1/n1/shop", "shop-1/config", "shop-1/data"])
+async def test_a_path_that_rest_server_refuses_is_reported_with_its_rule(server, device, path):
+    device.edit(repository=server.url(path))
+    assert not await device.back_up("rows")
+    assert device.status.code == "bad-path"
+
+
+async def test_a_wrong_password_never_starts_a_workload_empty(device, replacement):
+    await device.back_up("rows")
+    replacement.password = "mistyped"
+    assert isinstance(await replacement.find(None), WaitForBackup)
+
+
+async def test_an_image_without_rclone_is_no_damaged_repository(device):
+    device.prefix = ("env", "PATH=/nonexistent")
+    device.edit(repository="rclone:remote:shop")
+    assert not await device.back_up("rows")
+    assert device.status.code == "local"
+
+
+@all_servers
+async def test_a_test_creates_the_repository_and_finds_a_wrong_password(device, replacement):
+    assert not await device.manager.test_repository(device.target)
+    async with device.open("", device.target.workload.backup_helper, None) as commands:
+        await commands.initialise()  # as if the first upload had found no repository either
+    assert await device.back_up("rows")
+    replacement.password = "mistyped"
+    assert await replacement.manager.test_repository(replacement.target)
+    assert replacement.status.code == "wrong-password"

@@ -210,6 +210,7 @@ class Pair:
     is_for_point: bool = False
     marks: Marks = field(default_factory=Marks)
     marker: str = ""
+    exclude: tuple[str, ...] = ()
     receive_options: dict[str, object] = field(default_factory=dict)
 
     def note_boot(self, *, is_retry: bool = False) -> None:
@@ -238,6 +239,7 @@ class Pair:
             is_for_point=self.is_for_point,
             marker=self.marker,
             position=Position(1, self.syncs),
+            exclude=self.exclude,
         )
         offered = msgspec.structs.replace(snapshot(self.syncs, tuple(volumes)), marks=self.marks)
         receive = jobs.ReceiveJob(key=KEY, snapshot=offered, **self.receive_options)

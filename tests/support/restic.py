@@ -1,4 +1,4 @@
-"""Real restic: the program, an image for labs, and rclone's REST and S3 servers."""
+"""Real restic: the program, an image for labs, rest-server, and rclone's REST and S3 servers."""
 
 import base64
 import hashlib
@@ -23,7 +23,7 @@ S3_LOGIN = {"AWS_ACCESS_KEY_ID": S3_KEY, "AWS_SECRET_ACCESS_KEY": S3_SECRET}
 
 
 def program(name: str) -> Path:
-    """Return restic or rclone as ./dev has installed it."""
+    """Return restic, rest-server or rclone as ./dev has installed it."""
     path = Path(sys.prefix, "bin", name)
     assert path.exists(), f"{path} is missing: run this test with `./dev integration-long`"
     return path
@@ -103,9 +103,7 @@ class BackupServer:
         if not self.port:
             with socket.create_server((self.host, 0)) as free:
                 self.port = free.getsockname()[1]
-        address = f"--addr={self.host}:{self.port}"
-        options = (*self._options(), *(self._tls_options() if self.has_tls else ()))
-        command = (program("rclone"), "serve", *options, address, "--config=", self.folder)
+        command = self._command()
         with self.folder.with_suffix(".log").open("ab") as log:
             self._process = subprocess.Popen(command, stderr=log, env={"PATH": os.defpath})
         try:
@@ -119,6 +117,11 @@ class BackupServer:
             self._process.kill()
             self._process.wait()
             self._process = None
+
+    def _command(self) -> tuple[str | Path, ...]:
+        address = f"--addr={self.host}:{self.port}"
+        options = (*self._options(), *(self._tls_options() if self.has_tls else ()))
+        return (program("rclone"), "serve", *options, address, "--config=", self.folder)
 
     def _options(self) -> list[str]:
         """Caches are off, because tests change the server's files."""
@@ -143,6 +146,14 @@ class BackupServer:
     def _is_listening(self) -> bool:
         with socket.socket() as client:
             return client.connect_ex((self.host, self.port)) == 0
+
+
+class RestServer(BackupServer):
+    """The restic project's own server, without logins or TLS. It is stricter about paths."""
+
+    def _command(self) -> tuple[str | Path, ...]:
+        options = (f"--listen={self.host}:{self.port}", f"--path={self.folder}", "--no-auth")
+        return (program("rest-server"), *options, f"--append-only={self.is_append_only}")
 
 
 def _htpasswd_line(user: str, password: str) -> str:

@@ -237,29 +237,41 @@ def reboot(opts: GlobalOptions, names: tuple[str, ...], *, now: bool) -> None:
     is_flag=True,
     help="First delete Tutti's containers, volumes, images and secrets from the online devices.",
 )
+@click.option(
+    "--backup",
+    is_flag=True,
+    help="First back up the workloads that have a `backup` table; change nothing if that fails.",
+)
 @yes_option
 @global_options
-def revoke(opts: GlobalOptions, names: tuple[str, ...], *, wipe: bool, yes: bool) -> None:
+def revoke(
+    opts: GlobalOptions, names: tuple[str, ...], *, wipe: bool, backup: bool, yes: bool
+) -> None:
     """Permanently revoke devices that were lost, stolen or sold.
 
     A revoked device keeps its data, which Tutti can no longer reach. It can still read the secrets
     that it received, so rotate those secrets.
 
-    With --wipe, the devices are revoked only when all of them have confirmed the wipe.
+    With --wipe, the devices are revoked only when all of them have confirmed the wipe. On a
+    terminal, it offers a final backup unless you pass --yes.
     """
-    from edge.ctl.actions import wipes
+    from edge.ctl.actions import backups, wipes
 
     with open_fleet(opts.context) as fleet:
         devices = _device_ids(fleet, names)
         if wipe:
             wipes.check_can_wipe(fleet, devices)
         has_data = print_data_loss(fleet, devices.values())
-        if has_data and wipe:
+        can_ask = wipe and not yes and terminal.is_interactive()
+        replicas = backups.choose_final_backups(
+            fleet, devices, is_requested=backup, can_ask=can_ask
+        )
+        if has_data and wipe and not replicas:
             terminal.print_message(
-                "warning: a wipe makes no final backup; to keep the latest writes, first run"
-                " `edgectl volumes backup`"
+                "warning: a wipe makes no final backup; to keep the latest writes, add --backup,"
+                " or run `edgectl volumes backup NAME FILE` for a volume without a `backup` table"
             )
-        elif has_data:
+        elif has_data and not wipe:
             terminal.print_message(
                 "warning: this data and the images stay on the disk, and edgectl cannot delete"
                 " them after the revocation; --wipe deletes them first"
@@ -274,6 +286,8 @@ def revoke(opts: GlobalOptions, names: tuple[str, ...], *, wipe: bool, yes: bool
             listed = ", ".join(f"{name} ({device})" for name, device in devices.items())
             action = "delete all data from, and revoke," if wipe else "revoke"
             click.confirm(f"Permanently {action} {listed}?", abort=True, err=True)
+        if replicas:
+            backups.require_success(backups.back_up(fleet, replicas), "; nothing was changed")
         if wipe:
             wipes.wipe_devices(fleet, devices)
             fleet.snapshot.refresh()

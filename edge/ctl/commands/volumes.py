@@ -136,21 +136,41 @@ def _remove_files(opts: GlobalOptions, name: str, pattern: str, *, yes: bool) ->
 
 @manage_volumes.command()
 @click.argument("name", metavar="DEPLOYMENT/VOLUME[@NODE]")
-@click.argument("file")
+@click.argument("file", required=False)
 @FROM_OPTION
 @global_options
-def backup(opts: GlobalOptions, name: str, file: str, version: str | None) -> None:
-    """Save a consistent snapshot of a volume as a tar file, with owners, modes and links.
+def backup(opts: GlobalOptions, name: str, file: str | None, version: str | None) -> None:
+    """Back up a volume now, to its workload's repository or to a tar file.
 
-    Containers that use the volume are paused briefly. The archive has what a power cut would have
-    left at that moment. FILE appears, or replaces an older file, only once it is complete.
+    Containers that use the volume are paused briefly. The backup has what a power cut would have
+    left at that moment, with owners, modes and links.
 
-    If FILE is -, the archive goes to stdout, and is complete only if the command exits with 0.
+    Without FILE, this runs the workload's `backup` on every device that has the volume, and waits
+    for the results. Write only DEPLOYMENT or DEPLOYMENT@NODE for all of its volumes. Exits with 1
+    if a backup fails. After Ctrl-C, the backups that have started continue.
+
+    FILE appears, or replaces an older file, only once it is complete. If FILE is -, the archive
+    goes to stdout, and is complete only if the command exits with 0.
     """
+    if file is None:
+        if version is not None:
+            raise click.UsageError("--from needs FILE; only the current data goes to a repository")
+        _back_up_to_repository(opts, name)
+        return
     if file == "-" and sys.stdout.isatty():
         raise click.UsageError("cannot write an archive to a terminal; redirect stdout")
     with open_fleet(opts.context) as fleet:
         backups.back_up_volume(fleet, name, None if file == "-" else Path(file), version)
+
+
+def _back_up_to_repository(opts: GlobalOptions, selector: str) -> None:
+    from edge.ctl.actions import backups as actions
+
+    with open_fleet(opts.context) as fleet:
+        results = actions.back_up(fleet, actions.select_replicas(fleet, selector))
+    if opts.is_json:
+        opts.print_json({"backups": results})
+    actions.require_success(results)
 
 
 @manage_volumes.command()

@@ -1,6 +1,6 @@
 """`volumes promote --from` and `volumes restore --replace`: replace a workload's current data."""
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from pathlib import Path
 
 from msgspec import Struct
@@ -230,4 +230,16 @@ def _describe_change(
     names = join_truncated(f"{row.deployment}/{e}" for e in sorted({row.version_of, *members}))
     if isinstance(row, VolumeRow) and row.is_partial:
         names += "; the workload's other volumes stay as they are"
-    return f"{versions.describe_version(row, fleet.now())} replaces {names}", loss
+    change = f"{versions.describe_version(row, fleet.now())} replaces {names}"
+    return change, loss, *_describe_exclusions(row, unit, members)
+
+
+def _describe_exclusions(row: VersionRow, unit: _Unit, members: Collection[str]) -> Iterator[str]:
+    """Yield what happens to the data that ``backup.exclude`` keeps out of a version."""
+    if isinstance(row, VolumeRow):
+        return
+    excluded = [entry for each in unit.workloads for entry in each.excluded_from_backup]
+    if kept := sorted(unit.volumes.intersection(excluded).difference(members)):
+        yield f"the excluded volume {', '.join(kept)} stays as it is"
+    if paths := [each for each in excluded if each.find("/") > 0]:
+        yield f"the version may lack the excluded {', '.join(paths)}; those files are set aside too"

@@ -8,6 +8,7 @@ from itertools import chain
 import msgspec
 
 from edge.ctl.compose import (
+    backup_exclusions,
     diagnostics,
     extension,
     loading,
@@ -235,6 +236,7 @@ def _convert_services(project: ComposeProject, loaded: loading.LoadedProject) ->
     _check_split_secrets(outcomes, project)  # before a secret is renamed
     outcomes = passwords.disambiguate_secret_names(outcomes)
     outcomes = mounted_files.fit_folders(outcomes, project)
+    outcomes = backup_exclusions.with_volume_names(outcomes)
     outcomes = sealing.move_credentials_to_secrets(outcomes, project)
     _check_split_secrets(outcomes, project)
     outcomes = {name: [*mounted_files.choose_keys(own, project)] for name, own in outcomes.items()}

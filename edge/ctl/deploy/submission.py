@@ -158,4 +158,13 @@ def wait_for_deploy(  # noqa: PLR0913 - three are options of the steps
         explained=explained,
         changed_site=changed_site,
     )
-    return watch.wait_for_revision(fleet, steps, timeout, is_verbose=fleet.is_verbose)
+    status = watch.wait_for_revision(fleet, steps, timeout, is_verbose=fleet.is_verbose)
+    if draft.plan.is_new_version and any(each.backup for each in draft.deployment.workloads):
+        from edge.ctl.waiting import repository_check  # rarely needed
+
+        rows = status.replicas
+        for line in repository_check.check_repositories(
+            fleet, draft.deployment, draft.running, rows
+        ):
+            fleet.ui.print_message(line)
+    return status

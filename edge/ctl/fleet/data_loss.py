@@ -6,7 +6,7 @@ from edge.api.nodes import NodeRow
 from edge.documents import Deployment
 from edge.model import VolumeStatus
 from edge.model.replication import DataStatus
-from edge.names import deployment_of
+from edge.names import deployment_of, workload_of
 from edge.placement import data_moves
 from edge.util import units
 
@@ -22,15 +22,38 @@ def describe_data_loss(
     for volume in device.volumes or ():
         unit = next((each for each in device.data or () if _has_volume(each, volume)), None)
         outcome = _describe_original(unit, others) if unit else "LOST, it has no copy"
-        has_backup = data_moves.backup_names(deployments.get(volume.deployment), volume)
-        if has_backup and not (unit and _best_holder(unit, others)):
-            outcome = "a replacement restores its last backup, if any; later writes are LOST"
+        if not (unit and _best_holder(unit, others)):
+            outcome = _describe_backup(deployments.get(volume.deployment), volume) or outcome
         yield f"{volume.deployment}/{volume.volume}: {outcome}"
+    yield from _describe_host_folders(device, deployments)
     for unit in device.data or ():
         if unit.role == "copy":
             holder = _best_holder(unit, others)
             outcome = f"{_describe_holder(holder[0])} has the data" if holder else "the last copy"
             yield f"the copy and restore points of {', '.join(unit.slots)}: LOST; {outcome}"
+
+
+def _describe_backup(deployment: Deployment | None, volume: VolumeStatus) -> str:
+    """Return what the backups have of a volume that has no copy; "" without ``backup``."""
+    if data_moves.is_excluded_from_backup(deployment, volume.volume):
+        return "LOST, `backup.exclude` leaves it out of the backups"
+    if not (deployment and data_moves.backup_names(deployment, volume)):
+        return ""
+    text = "a replacement restores its last backup, if any; later writes are LOST"
+    excluded = (entry for each in deployment.workloads for entry in each.excluded_from_backup)
+    if paths := [each for each in excluded if each.startswith(f"{volume.volume}/")]:
+        text += f", and so is what `backup.exclude` leaves out: {', '.join(paths)}"
+    return text
+
+
+def _describe_host_folders(device: NodeRow, deployments: Mapping[str, Deployment]) -> Iterator[str]:
+    """Yield a line for each host folder that the backups of a device's replicas leave out."""
+    for slot in (each for unit in device.data or () for each in unit.slots):
+        deployment = deployments.get(deployment_of(slot))
+        workload = deployment.workloads_by_name.get(workload_of(slot)) if deployment else None
+        excluded = workload.excluded_from_backup if workload else ()
+        for folder in (each for each in excluded if each.startswith("/")):
+            yield f"the host folder {folder} of {slot}: not backed up, so LOST with its disk"
 
 
 def _has_volume(unit: DataStatus, volume: VolumeStatus) -> bool:

@@ -217,6 +217,8 @@ class SimDriver(OptionalService):
             self.coordinator.finish(unit, OrderResult(created=created))
             return
         local = {k: v for k, v in local.items() if k in order.offer.snapshot.unit.all_volumes}
+        if order.local:
+            local = {name: each for name, each in local.items() if name not in order.local.exclude}
         if not local and order.offer.mode == "snapshot":
             self.finish(unit, standbys.NO_VOLUMES)
             return
@@ -257,7 +259,7 @@ class SimDriver(OptionalService):
         snapshot = order.offer.snapshot
         unit = snapshot.unit
         volumes = storage.find_volumes(unit.deployment, unit.all_volumes)
-        files = {name: volume.files for name, volume in volumes.items()}
+        files = {name: each.files for name, each in volumes.items() if name not in options.exclude}
         folder = local_copy.folder_name(unit, storage.local_copies)
         if order.marker:
             storage.write_marker(order.marker, unit, snapshot.position)

@@ -1,4 +1,4 @@
-"""Handles ``volume-promote`` and ``volume-remove``, and finds the users of a volume."""
+"""Handles the calls that promote, upload and remove volumes, and finds a volume's users."""
 
 import msgspec
 
@@ -28,6 +28,18 @@ async def promote_volume(call: RemoteCall, stream: CallStream) -> None:
             raise TrustError("out-of-scope", problem)
     outcome = await context.copies().promote(request)
     await stream.send(outcome.encode())
+
+
+async def upload_backup(call: RemoteCall, stream: CallStream) -> None:
+    """Back up a volume's unit to its repository, and respond with the snapshot's ID."""
+    snapshot_id = await call.context.copies().back_up(call.decode_body(VolumeRequest))
+    await stream.send(snapshot_id.encode())
+
+
+async def test_repository(call: RemoteCall, stream: CallStream) -> None:
+    """Respond with the reason why a volume's backup repository cannot be used, or with nothing."""
+    if problem := await call.context.copies().test_repository(call.decode_body(VolumeRequest)):
+        await stream.send(problem.encode())
 
 
 async def remove_volume(call: RemoteCall, _stream: CallStream) -> None:

@@ -7,9 +7,9 @@ import os
 import shutil
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from fnmatch import fnmatchcase
 
 from node.replication.engine.jobs import JobResult, RemoveFilesJob
+from node.replication.engine.path_patterns import matches_name
 
 LISTED_MAX = 20
 FOLDER_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
@@ -42,15 +42,10 @@ def _find(
     folder = os.open(name, FOLDER_FLAGS, dir_fd=parent)
     try:
         with os.scandir(folder) as entries:
-            for entry in (each for each in entries if _matches(each.name, steps[0])):
+            for entry in (each for each in entries if matches_name(each.name, steps[0])):
                 if len(steps) == 1:
                     yield folder, entry, prefix + entry.name
                 elif entry.is_dir(follow_symlinks=False):
                     yield from _find(folder, entry.name, steps[1:], f"{prefix}{entry.name}/")
     finally:
         os.close(folder)
-
-
-def _matches(name: str, pattern: str) -> bool:
-    """Return whether a name matches. As in a shell, a wildcard does not match a leading dot."""
-    return fnmatchcase(name, pattern) and name.startswith(".") == pattern.startswith(".")

@@ -46,6 +46,8 @@ class SendJob(Struct, frozen=True, kw_only=True, tag=True):
     marker: str = ""
     """The sync marker that gets ``position`` before the neighbour may commit, or ""."""
     position: Position = Position()
+    exclude: tuple[str, ...] = ()
+    """The patterns of the paths to leave out. Each begins with a volume's name."""
 
 
 class ReceiveJob(Struct, frozen=True, kw_only=True, tag=True):
@@ -60,8 +62,10 @@ class ReceiveJob(Struct, frozen=True, kw_only=True, tag=True):
     freezes_points: bool = False
     """Whether to give the restore points their own base now, so that a promotion is quick."""
     takes_points: bool = True
-    sources: tuple[str, ...] = ()
-    """For a local copy: the volumes' folders, so that a first sync that cannot fit never begins."""
+    sources: dict[str, str] = {}
+    """For a local copy: `SendJob.volumes`, so that a first sync that cannot fit never begins."""
+    exclude: tuple[str, ...] = ()
+    """For a local copy: `SendJob.exclude`."""
 
 
 class CheckJob(Struct, frozen=True, kw_only=True, tag=True):

@@ -7,14 +7,14 @@ is compared by its digests as soon as it has settled, or its containers have sto
 import os
 import stat
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 import msgspec
 
 from edge.errors import StoreError, TemporaryError
 from node.replication.engine import index as copy_index
-from node.replication.engine import operations, reading
+from node.replication.engine import operations, path_patterns, reading
 from node.replication.engine.index import CopyIndex, IndexEntry
 from node.replication.engine.operations import (
     CHUNK_BYTES,
@@ -81,6 +81,7 @@ class ScanPass:
         self._frozen_at = _wait_for_next_tick() if is_frozen else None
         self._settler = settler
         self._quick_hashes: QuickHashes | None = None
+        self._exclude: Sequence[str] = ()
         self._unsettled_bytes = 0
         self._tmpfs = _tmpfs_devices()
         self.read_files = self.read_bytes = self.changed_bytes = 0
@@ -90,9 +91,16 @@ class ScanPass:
         """What is not copied, such as "device files" → the path of one example."""
 
     def changes(
-        self, volumes: Mapping[str, str], quick_hashes: QuickHashes | None = None
+        self,
+        volumes: Mapping[str, str],
+        quick_hashes: QuickHashes | None = None,
+        exclude: Sequence[str] = (),
     ) -> Iterator[Operation]:
-        """Yield the changes of the volumes, given as name → folder."""
+        """Yield the changes of the volumes, given as name → folder.
+
+        A path that matches a pattern of ``exclude`` is treated as if it did not exist.
+        """
+        self._exclude = exclude
         self._quick_hashes = quick_hashes
         known = self._index.stamps(b"")
         for name, folder in sorted(volumes.items()):
@@ -108,6 +116,8 @@ class ScanPass:
         resumed_at = time.monotonic()
         known = self._index.stamps(path)
         for name, status in reading.list_folder(descriptor, path):
+            if self._exclude and path_patterns.is_excluded(path + b"/" + name, self._exclude):
+                continue
             is_unchanged = known.get(name) == _stamp(status) and status.st_dev not in self._tmpfs
             if is_unchanged and not stat.S_ISDIR(status.st_mode):
                 del known[name]

@@ -68,6 +68,8 @@ class SnapshotTaker(Struct, kw_only=True):
     notes: Path
     """The folder in which paused containers are noted."""
     keeps_set_id: bool = False
+    exclude: Sequence[str] = ()
+    """As in `SendJob`."""
     has_changes: bool = False
     taken_at: float = 0.0
     _quick_hashes: QuickHashes | None = None
@@ -142,7 +144,7 @@ class SnapshotTaker(Struct, kw_only=True):
         changes = []
         size = 0
         scan = self._frozen_pass(check)
-        for operation in scan.changes(self.volumes, self._quick_hashes):
+        for operation in scan.changes(self.volumes, self._quick_hashes, self.exclude):
             changes.append(operation)
             if (size := size + operations.encoded_size(operation)) > PAUSE_MAX_BYTES:
                 raise TemporaryError(f"{TOO_FAST}: over {PAUSE_MAX_BYTES // MIB} MiB in each pass")
@@ -157,7 +159,7 @@ class SnapshotTaker(Struct, kw_only=True):
         return ScanPass(self.index, self.check, keeps_set_id=self.keeps_set_id, settler=settler)
 
     def _run(self, scan: ScanPass, quick_hashes: QuickHashes | None = None) -> ScanPass:
-        self._emit_all(scan.changes(self.volumes, quick_hashes))
+        self._emit_all(scan.changes(self.volumes, quick_hashes, self.exclude))
         self._omitted |= scan.omitted
         return scan
 

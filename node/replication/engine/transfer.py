@@ -124,6 +124,7 @@ class Sender(Struct, kw_only=True):
             check=self.check,
             on_pause=self.on_pause,
             notes=self.notes,
+            exclude=self.job.exclude,
         )
         mode = self.job.mode
         is_unchanged = False

@@ -1,6 +1,7 @@
 """Moving a fleet to PostgreSQL and back with `edge-hub` commands."""
 
 import os
+import sqlite3
 from contextlib import closing
 from pathlib import Path
 
@@ -152,3 +153,14 @@ def test_reports_a_move_to_the_same_database_and_a_bad_listen_address(
     edge_hub(hub, "move-database", url)
     assert "edit" in edge_hub(hub, "move-database", f"{url}?sslmode=prefer", code=1)
     assert "cannot listen on 'a..b'" in edge_hub(hub, "run", "--listen=a..b", code=1)
+
+
+def test_a_restore_says_whether_it_restored_metrics(hub, edge_hub):
+    file = hub / "backup"
+    edge_hub(hub, "backup", file)
+    history = hub / "backup.metrics"
+    history.unlink(missing_ok=True)
+    assert "no metrics were restored" in edge_hub(hub / "without", "restore", file)
+    with closing(sqlite3.connect(history)) as connection:
+        connection.execute("CREATE TABLE series (sensor)")
+    assert f"restored the metrics from {history}" in edge_hub(hub / "with", "restore", file)

@@ -111,6 +111,7 @@ def test_another_repository_counts_only_with_the_recorded_history():
         ("unreachable", False, StartEmpty),
         ("unreachable", True, WaitForBackup),
         ("local", False, WaitForBackup),
+        ("wrong-password", False, WaitForBackup),
     ],
 )
 def test_a_new_site_starts_empty_only_if_the_server_was_asked_in_vain(code, was_opened, expected):

@@ -25,7 +25,7 @@ LOCAL_SPACE = (
 def add_backups(plan: DeployPlan, inputs: ImpactInput) -> DeployPlan:
     """Return the deploy preview with the effects of ``backup`` and of ``copies = 0``."""
     lines: list[Prediction] = []
-    warnings = [*_ended_backups(inputs)]
+    warnings = [*_ended_backups(inputs), *_ended_exclusions(inputs)]
     for workload in inputs.after.workloads:
         settings = workload.replication
         if settings is None or (settings.copies and not workload.backup):
@@ -35,6 +35,7 @@ def add_backups(plan: DeployPlan, inputs: ImpactInput) -> DeployPlan:
         lines += (Prediction(f"{workload.name}: {e}") for e in _describe(inputs, workload, hosts))
         if backup := workload.backup:
             texts = (
+                *_exclusion_warnings(inputs.after, workload),
                 *_device_warnings(workload, backup, hosts),
                 *_repository_warnings(inputs, workload, backup),
             )
@@ -45,18 +46,30 @@ def add_backups(plan: DeployPlan, inputs: ImpactInput) -> DeployPlan:
 def _describe(inputs: ImpactInput, workload: Workload, hosts: Sequence[NodeView]) -> Iterator[str]:
     if not hosts:
         return
-    names = join_truncated(sorted(_unit_volumes(inputs.after, workload)))
+    names = join_truncated(sorted(data_moves.backed_up_volumes(inputs.after, workload)))
     if backup := workload.backup:
         kept = f"for {revision_diff.format_retention(backup.keep)}" if backup.keep else "for ever"
         schedule = f'"{backup.at}" {backup.zone}'
         yield f"backs up {names} to {backup.repository} at {schedule}, and keeps backups {kept}"
         command = f"edgectl secret export {inputs.after.name}/{backup.password_secret} FOLDER"
         yield f"no backup can be read without its password; save that with `{command}`"
+        if backup.repository.startswith("s3:"):
+            yield "restic creates a mistyped bucket if it may; use a key without s3:CreateBucket"
     else:
         yield f"keeps restore points of {names} on its own device, so a failed disk loses them too"
     free = [(inputs.free_disk[e.name], e.name) for e in hosts if e.name in inputs.free_disk]
     size, fullest = min(free, default=(0, ""))
     yield f"{LOCAL_SPACE}; {fullest} has {size // MIB} MiB free" if fullest else LOCAL_SPACE
+
+
+def _exclusion_warnings(deployment: Deployment, owner: Workload) -> Iterator[str]:
+    if not owner.excluded_from_backup:
+        return
+    settings = data_moves.replication_settings(deployment, owner)
+    effect = "a replacement device starts without that data, and restore points lack it"
+    if settings and settings.copies:
+        effect = "only a standby's copy protects that data"
+    yield f"backups leave out {', '.join(owner.excluded_from_backup)}; {effect}"
 
 
 def _device_warnings(owner: Workload, backup: Backup, hosts: Sequence[NodeView]) -> Iterator[str]:
@@ -80,10 +93,7 @@ def _repository_warnings(inputs: ImpactInput, owner: Workload, backup: Backup) -
         yield f"all sites share one backup password, so a stolen device exposes them all; {advice}"
     previous = [each.backup for each in inputs.old_workloads.values() if each.backup]
     if previous and _access(backup) not in map(_access, previous):
-        yield (
-            "its backup repository or login changes, which the deploy does not test; check the next"
-            " backup with `edgectl status`. A new address gets a new, empty repository"
-        )
+        yield "its backup repository or login changes; a new address gets a new, empty repository"
     if any(e.repository == backup.repository and _password(e) != (name, per) for e in previous):
         yield f"its backup password changes, {backups.OLD_PASSWORD_WARNING}"
     for slot, held in sorted(inputs.others.items()):
@@ -119,8 +129,15 @@ def _ended_backups(inputs: ImpactInput) -> Iterator[str]:
 
 def _backed_up_volumes(deployment: Deployment) -> set[str]:
     owners = (each for each in deployment.workloads if each.backup and slot_kinds.is_active(each))
-    return {name for owner in owners for name in _unit_volumes(deployment, owner)}
+    return {name for owner in owners for name in data_moves.backed_up_volumes(deployment, owner)}
 
 
-def _unit_volumes(deployment: Deployment, owner: Workload) -> frozenset[str]:
-    return volumes.all_named_volumes(data_moves.replicated_workloads(deployment, owner))
+def _ended_exclusions(inputs: ImpactInput) -> Iterator[str]:
+    """Warn of excluded volumes that are unmounted, because a unit keeps those for a rollback."""
+    if not any(each.backup for each in inputs.after.workloads):
+        return
+    entries = (entry for e in inputs.old_workloads.values() for entry in e.excluded_from_backup)
+    names = {each.partition("/")[0] for each in entries if not each.startswith("/")}
+    for name in sorted(names - volumes.all_named_volumes(inputs.after.workloads)):
+        command = f"edgectl volumes remove {inputs.after.name}/{name}"
+        yield f"the unmounted volume {name} is backed up in full until you run `{command}`"

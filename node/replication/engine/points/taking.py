@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from edge.errors import StoreError
 from edge.util.units import MIB
 from node.replication import restore_points
-from node.replication.engine import copy_store, snapshots
+from node.replication.engine import copy_store, path_patterns, snapshots
 from node.replication.engine.copy_store import CopyStore, Growth, NoSpaceError
 from node.replication.engine.jobs import ReceiveJob
 from node.replication.engine.operations import Operation
@@ -52,7 +52,7 @@ class PointTaker:
         copy = self._copy
         if copy.snapshot or not self._job.sources:
             return
-        size = sum(trees.volume_size(e.parent, e.name) for e in map(Path, self._job.sources))
+        size = sum(self._source_size(name, Path(each)) for name, each in self._job.sources.items())
         growth = Growth(max(0, size - trees.volume_size(copy.folder, copy.data.name)))
         self._points.make_room(growth)
         try:
@@ -60,6 +60,15 @@ class PointTaker:
         except NoSpaceError as error:
             copy.delete()
             raise NoSpaceError(f"{error}; the volumes have {size // MIB} MiB") from error
+
+    def _source_size(self, volume: str, folder: Path) -> int:
+        """Return the bytes that a volume's local copy needs."""
+        size = 0
+        for entry in trees.entries(folder.parent, folder.name):
+            path = volume.encode() + b"/" + entry.path.partition(b"/")[2]
+            if not path_patterns.is_excluded(path, self._job.exclude):
+                size += entry.size
+        return size
 
     def receive(self, encoded: bytes, batch: list[Operation]) -> None:
         """Store a batch of changes; on a full disk, at the expense of restore points."""

@@ -1,0 +1,105 @@
+"""A recorder saves only its configuration to rest-server, and gets it back on new hardware.
+
+The tests build on each other.
+"""
+
+import json
+
+import pytest
+
+from tests.integration.test_backup_replacements import backup_lab, set_secret
+from tests.integration.test_node_replace import install_new_hardware
+from tests.support import restic
+from tests.support.labs import wait
+
+pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
+PASSWORD = "for-the-recorder"
+REPOSITORY = "home/camera-n1"
+MANIFEST = """
+name = "camera"
+
+[workload.recorder]
+image = "REGISTRY/web:1"
+every = "*"
+volumes = ["config:/config", "clips:/media", "/srv/usb:/usb:create"]
+
+[workload.recorder.backup]
+repository = "SERVER"
+password_secret = "backup-password"
+at = "0 0 29 2 *"
+exclude = ["clips", "config/cache", "/srv/usb"]
+"""
+FILL = (
+    "mkdir /config/cache; echo one > /config/settings;"
+    " for folder in /config/cache /media /usb; do echo clip > $folder/left-out; done"
+)
+
+
+@pytest.fixture(scope="module")
+def lab(tmp_path_factory):
+    with backup_lab(tmp_path_factory.mktemp("recorder"), "home:1") as lab:
+        set_secret(lab, "camera/backup-password", PASSWORD)
+        yield lab
+
+
+@pytest.fixture(scope="module")
+def server(lab):
+    with restic.RestServer(lab.folder / "rest", lab.layout.host_address) as server:
+        yield server
+
+
+def deploy(lab, repository):
+    manifest = lab.manifest("camera", MANIFEST.replace("SERVER", repository))
+    return lab.edgectl("deploy", "--yes", manifest).stderr
+
+
+def shell(lab, command, code=0):
+    return lab.edgectl("exec", "camera/recorder", "--", "sh", "-c", command, code=code).stdout
+
+
+def back_up(lab):
+    output = lab.edgectl("volumes", "backup", "camera", "-o", "json").stdout
+    return json.loads(output)["backups"][0]["id"]
+
+
+def test_a_deploy_warns_of_a_repository_that_the_server_refuses(lab, server):
+    assert "is not backed up" in deploy(lab, server.url("@{site}/camera/@{node}"))
+    lab.edgectl("volumes", "backup", "camera", code=1)
+    assert "is not backed up" not in deploy(lab, server.url("@{site}/camera-@{node}"))
+
+
+def test_excluded_files_are_neither_copied_nor_uploaded(lab, server):
+    shell(lab, FILL)
+    saved = restic.run(server.folder / REPOSITORY, PASSWORD, "ls", "--no-lock", back_up(lab)).stdout
+    store = "$(podman info --format '{{.Store.VolumePath}}')/.tutti-replication"
+    for listing in (saved, lab.run("n1", f"find {store} -type f")):
+        assert "/data/config/settings" in listing
+        assert "left-out" not in listing
+
+
+def test_a_promoted_backup_leaves_the_excluded_volume_in_place(lab):
+    backup = back_up(lab)
+    shell(lab, "echo two > /config/settings")
+    lab.edgectl("volumes", "promote", "camera/config", "--from", backup, "--yes")
+    assert shell(lab, "cat /config/settings /media/left-out /usb/left-out") == "one\nclip\nclip\n"
+
+
+def test_a_replacement_gets_the_configuration_and_reports_the_rest_as_lost(lab):
+    shell(lab, "echo three > /config/settings")
+    back_up(lab)
+    lab.lab("kill", "n1")
+    finish, listed = install_new_hardware(lab, "n1")
+    assert all(each in listed for each in ("camera/clips: LOST", "config/cache", "/srv/usb"))
+    lab.edgectl(*finish)
+    wait(lambda: shell(lab, "cat /config/settings", None) == "three\n", "the restore", within=180)
+    assert not shell(lab, "ls /media")
+    status = lab.edgectl("status", code=None).stdout
+    assert "accept-loss camera/clips@n1" in status
+    assert "camera/config@n1" not in status
+
+
+def test_a_final_backup_has_the_writes_from_before_a_wipe(lab, server):
+    shell(lab, "echo four > /config/settings")
+    lab.edgectl("node", "revoke", "n1", "--wipe", "--backup", "--yes")
+    dump = ("dump", "--no-lock", "latest", "/data/config/settings")
+    assert restic.run(server.folder / REPOSITORY, PASSWORD, *dump).stdout == "four\n"
