@@ -153,6 +153,8 @@ class FleetRows(Struct, frozen=True, kw_only=True, dict=True):
     silent_sensors: Sequence[SilentSensor] = ()
     series_problems: Sequence[Problem] = ()
     """What the hub has found while it stores and exports application metrics."""
+    time_zones: Mapping[str, str] = {}
+    """Site → the name of its time zone, unless that is UTC."""
 
     @property
     def trusted_now(self) -> float:

@@ -2,12 +2,14 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime
+from functools import partial
 
-from edge.api.series import SeriesRow
+from edge.api.series import DEFAULT_ZONE, SeriesRow
 from edge.health.problems import Kind, Problem, deployment_subject
 from edge.health.rows import FleetRows, SeriesExcursion
 from edge.model.metrics import AlertRule
 from edge.names import workload_of
+from edge.rollout.windows import load_zone
 from edge.telemetry.excursions import REPEAT_INTERVAL, Excursion, format_series, matches_sensor
 from edge.telemetry.metric_units import with_unit
 from edge.util.text_utils import join_truncated
@@ -22,7 +24,7 @@ FIRST_READING_TIME = 10 * MINUTE
 def check_limits(rows: FleetRows) -> Iterator[Problem]:
     for row in rows.excursions:
         if is_current(row, rows.now):
-            yield limit_problem(row, rows.now)
+            yield limit_problem(row, rows)
 
 
 def is_current(row: SeriesExcursion, now: float) -> bool:
@@ -48,8 +50,10 @@ def _is_firing(row: SeriesExcursion, now: float) -> bool:
     return not excursion.ended_at or (has_returned and not has_recovered(excursion, now))
 
 
-def limit_problem(row: SeriesExcursion, now: float) -> Problem:
+def limit_problem(row: SeriesExcursion, rows: FleetRows) -> Problem:
     """Describe an active or finished excursion."""
+    now = rows.now
+    format_time = partial(_format_time, rows, row.site)
     excursion = row.excursion
     limit = excursion.limit
     ended_at = min(excursion.ended_at, now)  # its last window may still be open
@@ -58,12 +62,13 @@ def limit_problem(row: SeriesExcursion, now: float) -> Problem:
     threshold = with_unit(f"{limit.value:g}", row.key.name)
     peak = with_unit(f"{excursion.peak:g}", row.key.name)
     state = f"{limit.side} {threshold}{' repeatedly' if is_repeated else ''}"
-    period = f"has been {state} since {_format_time(began_at)}"
+    period = f"has been {state} since {format_time(began_at)}"
     if ended_at:
-        period = f"was {state} from {_format_time(began_at)} to {_format_time(ended_at)}"
+        period = f"was {state} from {format_time(began_at)} to {format_time(ended_at)}"
     elif is_repeated:
-        period += f", this time since {_format_time(excursion.repeated_at)}"
-    period += " UTC (approximate times)" if excursion.is_approximate else " UTC"
+        period += f", this time since {format_time(excursion.repeated_at)}"
+    if excursion.is_approximate:
+        period += " (approximate times)"
     if excursion.is_interrupted:
         period += ", when its workload stopped"
     extreme = "lowest" if limit.side == "below" else "peak"
@@ -89,7 +94,7 @@ def check_silence(rows: FleetRows) -> Iterator[Problem]:
         summary = f"{format_heading([row.site], [row.rule])}: {subject.name} has no readings"
         remedy = "check the sensor, and the names in the alert rule"
         if row.last_at:
-            summary += f" since {_format_time(row.last_at)} UTC"
+            summary += f" since {_format_time(rows, row.site, row.last_at)}"
             remedy = "check the sensor, or forget a removed sensor"
         is_offline = bool(row.site) and row.site not in online
         if is_offline:
@@ -146,5 +151,7 @@ def check_storage(rows: FleetRows) -> Iterator[Problem]:
     yield from rows.series_problems
 
 
-def _format_time(at: float) -> str:
-    return f"{datetime.fromtimestamp(at, UTC):%Y-%m-%d %H:%M}"
+def _format_time(rows: FleetRows, site: str, at: float) -> str:
+    """Format a time in a site's zone. Each time names its zone, which changes in the summer."""
+    zone = load_zone(rows.time_zones.get(site, DEFAULT_ZONE)) or UTC
+    return f"{datetime.fromtimestamp(at, zone):%Y-%m-%d %H:%M %Z}"

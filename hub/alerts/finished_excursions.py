@@ -28,7 +28,7 @@ def report_excursions(
     finished = []
     for row in rows.excursions:
         excursion = row.excursion
-        problem = sensors.limit_problem(row, rows.now)
+        problem = sensors.limit_problem(row, rows)
         ended_at = 0.0 if row.is_incomplete else excursion.ended_at
         if problem.subject.name in firing and sensors.is_current(row, rows.now):
             until = max(row.notified_until, ended_at or excursion.began_at)

@@ -7,6 +7,9 @@ import msgspec
 
 from edge.api.alerts import ALERT_SUBJECTS_MAX, RESOLVING_SUFFIX, AlertKind, AlertRow
 
+RESOLVING_ADVICE = "no action is needed unless the problem returns"
+"""The former advice may be a command for a device or volume that has since been removed."""
+
 
 class DetectedProblem(msgspec.Struct, frozen=True, kw_only=True):
     """A problem of `edge.health`, with the identity and the delay of its alert."""
@@ -88,7 +91,7 @@ class Alert(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
             id=self.id,
             kind=self.kind,
             text=self.text + RESOLVING_SUFFIX if self.is_resolving else self.text,
-            advice=self.advice,
+            advice=RESOLVING_ADVICE if self.is_resolving else self.advice,
             began_at=self.problem_began_at or self.began_at,
             ended_at=self.ended_at and (self.problem_ended_at or self.ended_at),
             reported_at=self.reported_at,

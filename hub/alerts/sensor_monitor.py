@@ -1,7 +1,7 @@
 """Collects the input of `edge.health.sensors` from the history of application metrics."""
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 
@@ -19,7 +19,7 @@ from edge.telemetry.series import SeriesKey, hold_time
 from hub.alerts.models import AlertList
 from hub.alerts.silent_sensors import SilenceDetector, SilenceInput
 from hub.intake.writer import StateWriter
-from hub.readings import excursion_tables
+from hub.readings import excursion_tables, time_zones
 from hub.readings.alert_rules import RuleLookup, SeriesAlerts
 from hub.readings.excursion_tables import ExcursionReview
 from hub.readings.excursion_watch import DELIVERY_TIME
@@ -78,9 +78,11 @@ class SensorMonitor:
         rules = lookup.observe(nodes, rows.now)
         await service.save()
         workloads = {source: last for source, each in rules.items() if (last := each[-1][1])}
+        running = dict.fromkeys(_awaited_sources(rows, database.series.values(), lookup), "")
+        running |= {source: row.node for source, row in replicas.items()}
         review = ExcursionReview(
             rules=rules,
-            running={source: row.node for source, row in replicas.items()},
+            running=running,
             uploads=dict(service.uploads),
             receiving_since=max(writer.state.subscribed_since, self._failed_at),
             now=rows.now,
@@ -105,7 +107,8 @@ class SensorMonitor:
         active = {each.key: each.excursion for each in excursions if not each.excursion.ended_at}
         missing = _missing_series(silent, alerts)
         service.set_alerts(SeriesAlerts(workloads, active, missing, frozenset(replicas)))
-        return replace(rows, excursions=excursions, silent_sensors=silent)
+        zones = time_zones.decode_zones(writer.get_db_metadata(time_zones.TIME_ZONES_DB_KEY))
+        return replace(rows, excursions=excursions, silent_sensors=silent, time_zones=zones)
 
 
 async def mark_notified(writer: StateWriter, rows: Sequence[SeriesExcursion]) -> None:
@@ -158,6 +161,20 @@ def _replicas_with_rules(rows: FleetRows, lookup: RuleLookup) -> Iterator[tuple[
             is_watched = workload.alerts or source in lookup.history
             if is_watched and (row.node or source == row.slot):
                 yield source, replace(row, site=row.site or names.site_and_number(source)[0])
+
+
+def _awaited_sources(
+    rows: FleetRows, series: Iterable[StoredSeries], lookup: RuleLookup
+) -> Iterator[str]:
+    """Yield the sources that lack a replica only until their site's device has been replaced."""
+    sites = set(rows.awaited_replacements)
+    for site, devices in rows.devices_by_site.items():
+        if not any(rows.reported_at.get(each.name) for each in devices):  # it has only just joined
+            sites.add(site)
+    for source in {each.key.source for each in series if each.site in sites}:
+        owner = sources.split_source(source)
+        if lookup.workload(*owner, 0) and not lookup.is_stopped(*owner):
+            yield source
 
 
 def _should_record(row: ReplicaRow) -> bool:

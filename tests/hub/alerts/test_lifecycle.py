@@ -217,3 +217,13 @@ def test_an_outage_that_ended_unannounced_notifies_only_if_it_lasts_again(ticks,
     for number, tick in enumerate(ticks):
         state = lifecycle.update_alerts(state, [outage] if tick == "x" else [], 1000 + 10 * number)
     assert [each.is_told for each in state.alerts.open] == [notifies]
+
+
+def test_a_resolving_alert_suggests_no_command_until_its_problem_returns():
+    problem = DetectedProblem(kind="device-gone", subject="n1", text="down", advice="replace n1")
+    state = AlertState()
+    advice = []
+    for step, problems in enumerate(([problem], [], [problem])):
+        state = lifecycle.update_alerts(state, problems, 1000.0 + 10 * step)
+        advice.append(state.alerts.open[0].row.advice)
+    assert [each == problem.advice for each in advice] == [True, False, True]

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack
 from datetime import datetime
 from pathlib import Path
+from zoneinfo import ZoneInfo
 
 import msgspec
 import pytest
@@ -18,6 +19,7 @@ from edge.health import FleetRows, Kind, Problem, Subject, sensors
 from edge.health.rows import SilentSensor
 from edge.model import DeviceProblem
 from edge.model.metrics import AlertRule, Collect
+from edge.mqtt.events import MqttMessage
 from edge.telemetry.series import BatchSeries, SeriesBatch, SeriesKey
 from hub.alerts import detection, finished_excursions, lifecycle, storage
 from hub.alerts.loop import AlertEvaluator
@@ -28,6 +30,8 @@ from hub.dashboard.pages import metrics
 from hub.dashboard.pages.filters import PageFilters
 from hub.dashboard.parts.times import TimeFormatter
 from hub.fleet.devices import DevicePresence
+from hub.readings import time_zones
+from hub.store.records import WriteBatch
 from node.readings.recorder import Reading
 from tests.edge.health.test_views import api_rows, dashboard, doctor_findings
 from tests.hub.alerts.notifications.test_delivery import deliver_all, load_notifier, write_config
@@ -794,3 +798,36 @@ async def test_a_site_that_awaits_its_only_device_keeps_its_alerts(room, is_repl
     assert kinds & {"device-gone", "metric-missing"} == (
         {"device-gone", "metric-missing"} if is_replaced else set()
     )
+
+
+async def test_a_limit_alert_outlasts_the_replacement_of_a_sites_only_device(room):
+    await room.live(curve(0, 4, range(4)))
+    revocation = builders.revocation(devices=tuple(sorted((N1.id, N2.id))))
+    await offline_hub.post(room.writer, signed(revocation))
+    await offline_hub.post(room.writer, signed(builders.voucher("v2", replaces="n1")))
+    await room.wait(15)
+    assert room.periods() == [(at(0), 0)]
+    replacement = Device("spare")
+    await offline_hub.post(room.writer, builders.successor(replacement, "n1", "v2"))
+    assert room.writer.state.ledger.names["n1"] == replacement.id
+    await room.wait(17)
+    assert room.periods() == [(at(0), 0)]
+    report = builders.report(replacement, node="n1", replicas=(builders.status(SOURCE, 1),))
+    topic = f"edge/v1/{builders.FLEET}/nodes/n1/report"
+    payload = signed(report, replacement.sign)
+    room.writer.handle_message(MqttMessage(topic=topic, payload=payload, retain=False))
+    await room.writer.flush()
+    await room.live(curve(17, 25))
+    assert room.periods() == [(at(0), 0), (at(0), at(17))]
+
+
+async def test_sensor_alerts_have_the_times_of_their_site(room):
+    zones = time_zones.set_zone("", "home", "Asia/Kolkata")
+    await room.writer.database.commit(WriteBatch(meta={time_zones.TIME_ZONES_DB_KEY: zones}))
+    await room.restart()
+    await room.deploy(above=-15.0, missing_for=180.0)
+    await room.live(curve(0, 3, range(3)))
+    await room.wait(30)
+    local = [f"{datetime.fromtimestamp(at(m), ZoneInfo('Asia/Kolkata')):%H:%M} IST" for m in (0, 3)]
+    assert local[0] in room.notified()[0].text
+    assert local[1] in room.notified("metric-missing")[0].text
