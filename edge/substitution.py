@@ -4,7 +4,8 @@ For ``@{key}`` in env and files, the first of these applies: the device's value,
 its label, the default. Operators sign all of them, so a hub cannot change the result. ``@{site}``
 and ``@{node}`` are always defined. ``@@{`` is the escape for a literal ``@{``.
 
-Alert limits and hours use only the site's value and the default, so that a failover keeps them.
+Alert limits, hours and the zones of ``collect`` use only the site's value and the default, so that
+a failover keeps them.
 """
 
 import re
@@ -14,13 +15,14 @@ from typing import Protocol, TypeVar
 from msgspec.structs import replace
 
 from edge.model import AlertRule, Hours, ValueTable, Workload
+from edge.model.metrics import Collect
 from edge.util import units
 
 SITE_LABEL = "site"
 NODE_LABEL = "node"
 HOST_NAME_MAX = 64  # gethostname(2)
 LABEL_PLACEHOLDER_PATTERN = re.compile(r"@(@?)\{([^{}\n]*)\}")
-SettingsT = TypeVar("SettingsT", AlertRule, Hours)
+SettingsT = TypeVar("SettingsT", AlertRule, Collect, Hours)
 SETTING_PARSERS: Mapping[str, Callable[[str], object]] = {
     "above": float,
     "below": float,
@@ -113,7 +115,7 @@ def setting_values(workload: Workload, site: str) -> dict[str, str]:
 
 
 def workload_at_site(workload: Workload, site: str) -> Workload:
-    """Return a workload with a site's program, alert limits and hours."""
+    """Return a workload with a site's program, alert limits, hours and time zones."""
     workload = with_site_program(workload, site)
     if not workload.site_values:
         return workload
@@ -121,6 +123,7 @@ def workload_at_site(workload: Workload, site: str) -> Workload:
     return replace(
         workload,
         alerts={name: _fill_in_settings(rule, texts) for name, rule in workload.alerts.items()},
+        collect=tuple(_fill_in_settings(entry, texts) for entry in workload.collect),
         hours=workload.hours and _fill_in_settings(workload.hours, texts),
         site_values={},
     )

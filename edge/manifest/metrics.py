@@ -14,7 +14,7 @@ from edge.manifest.declarations import (
 )
 from edge.manifest.fields import TomlTable
 from edge.model import Workload
-from edge.model.metrics import DEFAULT_STALE_AFTER, AlertRule, Collect
+from edge.model.metrics import DEFAULT_STALE_AFTER, IGNORED_VALUES_MAX, AlertRule, Collect
 from edge.util.notices import warning_line
 from edge.util.text_utils import join_truncated
 from edge.util.units import DAY, MINUTE, format_exact_duration
@@ -50,10 +50,17 @@ COLLECT = {
         list_of(TEXT), 'The sensors to record, such as "freezer-*". Default: all.', bundle="value"
     ),
     "time": Field(TEXT, "The field with the time of the reading.", bundle="value"),
-    "zone": Field(TEXT, 'The time zone of times without one: "Europe/Berlin".', bundle="value"),
+    "zone": Field(
+        TEXT, 'The time zone of times without one: "Europe/Berlin", or "@{KEY}".', bundle="value"
+    ),
     "words": Field(
         map_of({"type": "number"}),
         "The numbers for words: { clear = 0, heavy = 2 }.",
+        bundle={"*": "value"},
+    ),
+    "ignore": Field(
+        map_of(list_of({"type": "number"})),
+        "The values that are no readings, by metric: { energy_kwh_total = [0, 65535] }.",
         bundle={"*": "value"},
     ),
     **{key: subtables.RUN[key] for key in ("username", "password_secret", "ca_file")},
@@ -118,7 +125,13 @@ def _read_subscription(table: TomlTable) -> Collect:
         time=table.read("time", _parse_field_path, ""),
         zone=table.read("zone", lambda value: rollout.parse_time_zone(_parse_literal(value)), ""),
         words=_read_words(table),
+        ignore=table.read_map("ignore", _parse_metric, _parse_ignored_values, MAX_VALUES),
     )
+    if unknown := sorted(entry.ignore.keys() - entry.values.keys()):
+        problem = f"cannot find the metric {unknown[0]}: `values` has only"
+        raise table.place.at("ignore", unknown[0]).error(
+            f"{problem} {join_truncated(entry.values)}"
+        )
     sections.check_broker_options(table)
     if "only" in table and not entry.only:
         raise table.error("only", "cannot use an empty list: leave it out for all sensors")
@@ -255,6 +268,13 @@ def _parse_metric(value: object) -> str:
     if name.endswith((keys.MIN_SUFFIX, keys.MAX_SUFFIX)):
         raise scalars.invalid_value_error(name, "a metric's name cannot end in _min or _max")
     return name
+
+
+def _parse_ignored_values(value: object) -> tuple[float, ...]:
+    if not (isinstance(value, list) and 0 < len(value) <= IGNORED_VALUES_MAX):
+        advice = f"write a list of 1 to {IGNORED_VALUES_MAX} numbers, such as [0, 65535]"
+        raise scalars.invalid_value_error(value, advice)
+    return tuple(map(scalars.number_parser(-MAX_LIMIT, MAX_LIMIT), value))
 
 
 def _parse_sensor(value: object) -> str:

@@ -1,4 +1,4 @@
-"""Parses ``@{key}`` in alert limits and ``hours``, and validates the result for every site.
+"""Parses ``@{key}`` in alert limits, ``hours`` and ``collect``, and validates it for every site.
 
 Each key needs a default, so that a site which joins later has valid settings too. The signed fields
 hold the defaults, and `edge.substitution.workload_at_site` fills in the templates beside them.
@@ -17,12 +17,13 @@ from edge.errors import ManifestError
 from edge.manifest import cron, metrics, scalars, sections
 from edge.manifest.drafts import Draft
 from edge.manifest.fields import TomlTable, convert_or_raise_at, format_path
+from edge.manifest.line_numbers import KeyPath
 from edge.manifest.values import PLACEHOLDERS_MAX
 from edge.model import ValueTable, Workload
 
 LIMIT_KEYS = ("above", "below")
 HOURS_KEYS = ("opens", "lasts", "zone")
-Templates = Mapping[tuple[str, ...], str]
+Templates = Mapping[KeyPath, str]
 """A setting's path in its workload, such as ``("hours", "zone")`` → its text with placeholders."""
 
 
@@ -46,7 +47,9 @@ def with_templates(draft: Draft, table: TomlTable, values: Mapping[str, ValueTab
         return draft
     used = {key: values[key] for key in substitution.referenced_labels(templates.values())}
     if len(used) > PLACEHOLDERS_MAX:
-        problem = f"cannot use {len(used)} different placeholders in `alerts` and `hours`"
+        problem = (
+            f"cannot use {len(used)} different placeholders in `alerts`, `collect` and `hours`"
+        )
         raise table.place.error(f"{problem}: the limit is {PLACEHOLDERS_MAX}; combine some")
     _check_numeric_cron(_fill_in(table, templates, _site_texts(used, "")), templates)
     for site in sorted({site for each in used.values() for site in each.site}):
@@ -54,15 +57,20 @@ def with_templates(draft: Draft, table: TomlTable, values: Mapping[str, ValueTab
     return dataclasses.replace(draft, template=_attach(draft.template, templates, used))
 
 
-def _find_templates(table: TomlTable) -> Iterator[tuple[tuple[str, ...], str]]:
+def _find_templates(table: TomlTable) -> Iterator[tuple[KeyPath, str]]:
     """Yield the settings with a placeholder. Malformed tables are left to their own readers."""
     rules = table.content.get("alerts")
     parents = [("alerts", name) for name in rules] if isinstance(rules, dict) else []
-    paths = [(*parent, key) for parent in parents for key in LIMIT_KEYS]
+    paths: list[KeyPath] = [(*parent, key) for parent in parents for key in LIMIT_KEYS]
+    if isinstance(entries := table.content.get("collect"), list):
+        paths += [("collect", index, "zone") for index in range(len(entries))]
     for path in (*paths, *(("hours", key) for key in HOURS_KEYS)):
         value: object = table.content
         for step in path:
-            value = value.get(step) if isinstance(value, dict) else None
+            if isinstance(value, list) and isinstance(step, int):
+                value = value[step]
+            else:
+                value = value.get(step) if isinstance(value, dict) else None
         if isinstance(value, str) and substitution.LABEL_PLACEHOLDER_PATTERN.search(value):
             yield path, value
 
@@ -73,12 +81,12 @@ def _parse_template(value: object) -> str:
 
 def _key_problem(key: str, table: ValueTable) -> str:
     if key in {substitution.SITE_LABEL, substitution.NODE_LABEL}:
-        return "limits and hours take only keys of [values]"
+        return "this setting takes only keys of [values]"
     if table.default is None:
         return f"it needs a default for the sites without a value; add {key} to [values]"
     if table.node:
         advice = f"move {key} from [values.node.{min(table.node)}] to its site"
-        return f"limits and hours are the same on all devices of a site; {advice}"
+        return f"this setting is the same on all devices of a site; {advice}"
     return ""
 
 
@@ -87,7 +95,7 @@ def _site_texts(values: Mapping[str, ValueTable], site: str) -> dict[str, str]:
 
 
 def _fill_in(table: TomlTable, templates: Templates, texts: Mapping[str, str]) -> TomlTable:
-    changed: dict[str, Any] = {path[0]: table.content[path[0]] for path in templates}
+    changed: dict[Any, Any] = {path[0]: table.content[str(path[0])] for path in templates}
     changed = deepcopy(changed)
     for (*parents, key), template in templates.items():
         parent = changed
@@ -103,10 +111,10 @@ def _fill_in(table: TomlTable, templates: Templates, texts: Mapping[str, str]) -
 def _check_site(
     table: TomlTable, templates: Templates, values: Mapping[str, ValueTable], site: str
 ) -> None:
-    """Raise, at the site's values, if they make a limit or the hours invalid."""
+    """Raise, at the site's values, if they make a setting invalid."""
     filled = _fill_in(table, templates, _site_texts(values, site))
     try:
-        metrics.read_alerts(filled)
+        metrics.read_alerts(filled)  # it reads `collect` too
         sections.read_operating_hours(filled)
         _check_numeric_cron(filled, templates)
     except ManifestError as error:
@@ -130,13 +138,15 @@ def _check_numeric_cron(filled: TomlTable, templates: Templates) -> None:
 
 
 def _attach(workload: Workload, templates: Templates, values: dict[str, ValueTable]) -> Workload:
-    def under(*parent: str) -> dict[Any, str]:
+    def under(*parent: str | int) -> dict[Any, str]:
         return {path[-1]: text for path, text in templates.items() if path[:-1] == parent}
 
     rules = workload.alerts.items()
+    entries = enumerate(workload.collect)
     return replace(
         workload,
         alerts={name: replace(rule, templates=under("alerts", name)) for name, rule in rules},
+        collect=tuple(replace(e, templates=under("collect", index)) for index, e in entries),
         hours=workload.hours and replace(workload.hours, templates=under("hours")),
         site_values=values,
     )

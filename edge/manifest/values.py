@@ -26,6 +26,8 @@ from edge.util.text_utils import closest_match, join_truncated
 PLACEHOLDERS_MAX = 64  # `edge.model.Workload.values`
 SIZE_ADVICE = "move common text into defaults or `env`, or split the sites between deployments"
 COMMAND_ADVICE = "placeholders work only in `env` and `files`, so pass the value in a variable"
+SITE_SETTING_KEYS = frozenset({("alerts", "above"), ("alerts", "below"), ("collect", "zone")})
+"""The keys that take placeholders in each entry of a table or list."""
 TEMPLATE_PATHS = {("env",), ("hostname",), ("hours",), ("backup", "env"), ("backup", "repository")}
 TemplateT = TypeVar("TemplateT", Workload, Backup)
 Overrides = dict[str, dict[str, str]]
@@ -144,7 +146,7 @@ def find_literal_placeholders(value: object, place: Place) -> Iterator[tuple[str
     """Yield the key of each placeholder that no device replaces, with a warning at its place."""
     if place.path[:1] == ("workload",) and place.path[2:] in TEMPLATE_PATHS:
         return
-    if place.path[2:3] == ("alerts",) and place.path[4:] in {("above",), ("below",)}:
+    if (*place.path[2:3], *place.path[4:]) in SITE_SETTING_KEYS:
         return
     if isinstance(value, dict):
         for name, item in value.items():

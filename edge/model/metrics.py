@@ -8,6 +8,7 @@ from edge.model.value import Since, Value
 from edge.names import Seconds, Short, Text
 
 DEFAULT_STALE_AFTER = 900.0
+IGNORED_VALUES_MAX = 16
 _PAYLOAD_KEY = Since(13, called="each, sensor, only, time or words in collect")
 
 
@@ -29,6 +30,14 @@ class Collect(Value, frozen=True):
     time: Annotated[Short, _PAYLOAD_KEY] = ""
     zone: Annotated[Short, _PAYLOAD_KEY] = ""
     words: Annotated[dict[Short, float], Meta(max_length=64), _PAYLOAD_KEY] = {}
+    ignore: Annotated[
+        dict[Short, Annotated[tuple[float, ...], Meta(max_length=IGNORED_VALUES_MAX)]],
+        Meta(max_length=32),
+        Since(14, called="ignore in collect"),
+    ] = {}
+    """Metric name → the placeholder values that are no readings."""
+    templates: Annotated[dict[Literal["zone"], Short], Since(14, called="values in collect")] = {}
+    """Key → its text with placeholders. The key itself is filled in with the defaults."""
 
     def __post_init__(self) -> None:
         """Reject a malformed URL while decoding, so that no daemon fails on it later."""

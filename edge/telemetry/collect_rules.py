@@ -149,6 +149,16 @@ def _read_item(
             return
         else:
             at = stated_at
+    yield from _read_fields(entry, sensor, fields, at, stated_at)
+
+
+def _read_fields(
+    entry: Collect,
+    sensor: str,
+    fields: dict[str, object],
+    at: float | None,
+    stated_at: float | None,
+) -> Iterator[CollectedValue | CollectFault]:
     for metric, content in fields.items():
         value = collect_payloads.to_number(content, entry.words)
         if value is None:
@@ -157,6 +167,9 @@ def _read_item(
             word = f", and `words` lacks {content}" if is_word else ""
             reason = f"the value for {metric}{owner} is not a number{word}"
             yield CollectFault("value", reason, (metric,))
+        elif value in entry.ignore.get(metric, ()):
+            reason = f"`ignore` leaves out the value {value:g} for {metric}"
+            yield CollectFault("unselected", reason, (metric,))
         else:
             yield CollectedValue(sensor, metric, value, at, stated_at)
 

@@ -226,7 +226,7 @@ def skip_leading_zeros(points: Iterable[SeriesPoint], earlier: float) -> Iterato
     This is for a calculation that cannot start at the reading before the zeros.
     """
     unread = iter(points)
-    zeros = []
+    zeros: list[SeriesPoint] = []
     for point in unread:
         if point.last > 0:
             if not (point.last >= earlier > 0 or _is_near(earlier, point.last)):

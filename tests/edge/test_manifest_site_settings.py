@@ -94,3 +94,50 @@ def test_manifest_holds_twenty_values_for_two_hundred_sites() -> None:
         text += "".join(f'{key} = "a value of 20 bytes."\n' for key in keys)
     assert len(text) > 64 * KIB
     assert a.signed(a.deployment(workloads=(meter(text),)))
+
+
+COLLECTING = (
+    MANIFEST.replace(
+        'hours = { opens = "0 @{from} * * 1-5", lasts = "@{for}", zone = "@{zone}" }',
+        """[[workload.meter.collect]]
+topic = "mqtt://10.0.0.9/meter"
+values = { energy_total = "e" }
+ignore = { energy_total = [0, 65535] }
+time = "t"
+zone = "@{zone}"
+""",
+    )
+    .replace('from = "8"\nfor = "10h"\n', "")
+    .replace('from = "6"\nfor = "90m"\n', "")
+)
+
+
+def test_site_gets_its_own_zone_for_the_times_of_its_sensors() -> None:
+    workload = meter(COLLECTING)
+    local = [substitution.workload_at_site(workload, site) for site in ("hotel", "bakery")]
+    assert [each.collect[0].zone for each in local] == ["Europe/Berlin", "UTC"]
+    assert meter(export.export_manifest(a.deployment(workloads=(workload,))).text) == workload
+
+
+@pytest.mark.parametrize(
+    ("old", "new"), [("@{zone}", "UTC"), ("ignore = { energy_total = [0, 65535] }", "")]
+)
+def test_release_0_5_is_not_sent_the_new_keys_of_collect(old: str, new: str) -> None:
+    workload = manifest.parse(COLLECTING.replace(old, new)).workloads[0].template
+    assert schemas.required_schema(a.deployment(workloads=(workload,)))[0] == 14
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "path"),
+    [
+        ("Europe/Berlin", "Europe/Bonn", "values.site.hotel.zone"),
+        ('zone = "UTC"', "", "workload.meter.collect[0].zone"),
+        ("energy_total = [0, 65535]", "energy = [0]", "workload.meter.collect[0].ignore.energy"),
+        ("[0, 65535]", "0", "workload.meter.collect[0].ignore.energy_total"),
+        ("[0, 65535]", '["off"]', "workload.meter.collect[0].ignore.energy_total"),
+    ],
+)
+def test_invalid_collect_is_refused_at_its_place(old: str, new: str, path: str) -> None:
+    with pytest.raises(ManifestError) as raised:
+        manifest.parse(COLLECTING.replace(old, new))
+    assert raised.value.path == path

@@ -12,12 +12,14 @@ sysctls groups hostname hosts aliases networks network_from calls accepts reload
 deploy_keys logs_from logs_to health.tcp busy.tcp hours.opens hours.zone
 run.at run.zone run.methods run.username run.password_secret run.ca_file
 collect.values collect.username collect.password_secret collect.ca_file collect.each collect.sensor
-collect.only collect.time collect.zone collect.words alerts alerts.metric alerts.sensors
+collect.only collect.time collect.zone collect.words collect.ignore
+alerts alerts.metric alerts.sensors
 backup.password_secret backup.at backup.zone backup.secrets backup.calls backup.exclude
 """
 """Names and paths. They are searched only for the values of known secrets."""
 DERIVED = """
 image disk held values value_tables site_values site_needs secrets_per hours.templates
+collect.templates
 alerts.templates backup.image backup.fleet_id backup.values backup.value_tables backup.secrets_per
 """
 """These come from a registry, from other fields, or from the top-level ``values``."""

@@ -138,6 +138,7 @@ def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
         "serves": [revision_diff.format_served_port(each) for each in workload.serves],
         "files": dict(names),
         "alerts": {k: revision_diff.alert_rule_table(v) for k, v in workload.alerts.items()},
+        "collect": [_with_templates(entry) for entry in table.get("collect", ())],
         "hours": _with_templates(table.get("hours", {})),
         "needs": [*workload.needs, *table.pop("site_needs", ())],
         "replicate": _replicate(workload.replicate) if workload.replicate else None,

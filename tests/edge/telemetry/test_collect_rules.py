@@ -166,3 +166,10 @@ def test_any_json_gives_readings_or_a_reason(document):
     for topic in ("iotgateway", "loggers/a"):
         result = collect_dry_run.run_rules(WORKLOADS, topic, json.dumps(document).encode(), NOW)
         assert result.readings or result.notes
+
+
+def test_an_ignored_value_is_no_reading_and_no_fault_of_the_sensor():
+    document = [{"v": 65535}, {"v": "0"}, {"v": 7}]
+    expected = ["unselected", "unselected", ("top/2", 7, None)]
+    assert apply(document, each="*", ignore={"m": (0.0, 65535.0)}) == expected
+    assert apply({"v": 0}, ignore={"other": (0.0,)}) == [("top", 0, None)]

@@ -244,3 +244,21 @@ def test_a_series_without_any_reading_left_is_gone(meter):
     meter.forget(0, END)
     assert not meter.database.series
     assert not meter.rows(3 * DAY)
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_stored_days_equal_a_new_calculation_after_long_zeros_and_a_deletion(meter, seed):
+    chance = random.Random(seed)
+    points = random_curve(chance)
+    for start in chance.sample(range(len(points)), 5):
+        for index in range(start, min(start + chance.choice([3, 30, 120]), len(points))):
+            points[index] = points[index]._replace(low=0, last=0, high=0)
+    for start in range(0, len(points), 17):
+        meter.store(points[start : start + 17])
+        meter.maintain()
+    assert meter.rows(12 * DAY) == list_rows(points, "day", until=12 * DAY)
+    since = chance.randrange(DAY, 10 * DAY)
+    until = since + chance.choice([HOUR, DAY, 3 * DAY])
+    meter.forget(since, until)
+    expected = list_rows([e for e in points if not since <= e.at < until], "day", until=12 * DAY)
+    assert [each.value for each in meter.rows(12 * DAY)] == [each.value for each in expected]
