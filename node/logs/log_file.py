@@ -7,14 +7,19 @@ first line, so it stays valid after a restart of either side.
 """
 
 import os
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 
+from node.containers import log_config
+from node.containers.log_config import LogLocations
 from node.containers.log_rotation import CURRENT_SUFFIX, PREVIOUS_SUFFIX
+from node.logs import records
 from node.logs.open_file import READ_SIZE, OpenLogFile
 
 OPEN_FILES_MAX = 8
 """The most rotated log files that a reader keeps open. Deleted ones still use disk space."""
+TAIL_MAX_BYTES = 64 * 1024
+"""The most text that `read_last_lines` keeps of a line, which may never end."""
 
 
 class RotatingLogReader:
@@ -90,3 +95,26 @@ class RotatingLogReader:
         for file in self._files[:count]:
             os.close(file.fd)
         del self._files[:count]
+
+
+def find_path(folders: LogLocations, container: str) -> Path | None:
+    """Return a container's log file. One that is recreated under its name appends to that file."""
+    pattern = log_config.log_file_glob(container)
+    return next((path for folder in folders for path in Path(folder).glob(pattern)), None)
+
+
+def read_last_lines(path: Path, count: int) -> bytes:
+    """Return the text of a log's last lines, each with its parts joined, and any unfinished one."""
+    lines = []
+    unfinished: dict[bool, bytes] = {}  # by stream
+    with closing(RotatingLogReader(path)) as reader:
+        reader.stop_at_current_end()
+        reader.skip_to_last(count)
+        while content := reader.read():
+            for record in filter(None, map(records.parse_record, content.split(b"\n"))):
+                text = (unfinished.pop(record.is_error, b"") + record.text)[-TAIL_MAX_BYTES:]
+                if record.is_end:
+                    lines.append(text)
+                else:
+                    unfinished[record.is_error] = text
+    return b"".join(each + b"\n" for each in (*lines, *unfinished.values()))

@@ -10,12 +10,13 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from node.containers import log_config
 from node.containers.log_config import LogLocations
+from node.containers.podman_api import run_in_thread
 from node.containers.replica import Container
+from node.containers.runtime import Runtime
 from node.device.event import Event
 from node.device.journal import Journal
-from node.logs import records
+from node.logs import log_file, records
 from node.logs.log_file import RotatingLogReader
 from node.logs.messages import DEVICE_LOG_NAME
 from node.logs.records import NANOS_PER_SECOND
@@ -111,14 +112,24 @@ class LogCatalog(Struct, frozen=True, kw_only=True):
         return (own, *filter(None, map(self._source, self.containers())))
 
     def _source(self, container: Container) -> LogSource | None:
-        # A container recreated under the same name appends to the same file.
-        for folder in map(Path, self.folders):
-            for path in folder.glob(log_config.log_file_glob(container.name)):
-                return _file_source(container, container.name, path)
+        if path := log_file.find_path(self.folders, container.name):
+            return _file_source(container, container.name, path)
         # An earlier release left the log where Podman keeps the container.
         for path in self.store.glob(f"*-containers/{container.id}/{PODMAN_LOG_PATH}"):
             return _file_source(container, container.id[:SHORT_CONTAINER_ID_LENGTH], path)
         return None
+
+
+async def read_tail(
+    runtime: Runtime, folders: LogLocations, container: Container, lines: int
+) -> bytes:
+    """Return the text of a container's last lines.
+
+    Podman reverses the parts of a line, so it is asked only for the log of an earlier release.
+    """
+    if path := log_file.find_path(folders, container.name):
+        return await run_in_thread(log_file.read_last_lines, path, lines)
+    return await runtime.log(container.id, lines=lines)
 
 
 def _file_source(container: Container, name: str, path: Path) -> LogSource:

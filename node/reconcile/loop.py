@@ -285,10 +285,13 @@ class Reconciler(Struct, kw_only=True):
         )
 
     async def _last_lines(self, replica: Replica) -> str:
+        from node.logs import sources  # noqa: PLC0415 - saves memory
+
         if container := self._current_container(replica):
-            with suppress(EdgeError, TimeoutError):  # report the failure without a log
+            with suppress(EdgeError, OSError):  # report the failure without a log
                 async with asyncio.timeout(FAILURE_LOG_READ_TIMEOUT):
-                    log = await self.runtime.log(container.id, lines=failures.MAX_LOG_LINES)
+                    lines = failures.MAX_LOG_LINES
+                    log = await sources.read_tail(self.runtime, self.host.logs, container, lines)
                     return failures.sanitized_log_tail(log)
         return ""
 

@@ -12,7 +12,7 @@ import pytest
 from edge.errors import RuntimeFailure, TrustError, Unreachable
 from edge.lab.podman import find_oci_runtime
 from edge.model import Health, Image, PlatformImage, Run, Volume, Workload
-from node.containers import container_spec, exec_signals
+from node.containers import container_spec, exec_signals, log_config
 from node.containers.actions import Create, Pull
 from node.containers.container_spec import HostSettings
 from node.containers.log_config import LogLocations
@@ -21,6 +21,7 @@ from node.containers.podman_runtime import PodmanRuntime
 from node.containers.private_folders import PrivateFolders
 from node.containers.probes import Prober
 from node.device import facts
+from node.logs import sources
 from node.reconcile import perform
 from node.telemetry.endpoint import SOCKET_NAME, CustomMetricsServer
 from node.telemetry.workloads import ReplicaHealthStats, WorkloadSampler
@@ -150,6 +151,19 @@ async def test_the_last_lines_of_both_streams_are_read(device, web):
         time.sleep(0.05)
     log = await device.runtime.log(container.id, lines=3)
     assert set(log.decode().splitlines()) == {"line 49", "line 50", "boom"}
+
+
+async def test_the_parts_of_a_line_are_read_in_their_order(device, web):
+    wanted = replica(web)
+    await device.runtime.create(wanted)
+    container = await device.one(wanted)
+    folders = device.host.logs
+    path = Path(log_config.build_log_config(None, container.name, folders)["path"])
+    path.parent.mkdir(exist_ok=True)
+    parts = ("stdout F old", "stdout F 1", "stdout P a ", "stdout P b ", "stdout F c", "stderr P d")
+    path.write_text("".join(f"2027-01-02T03:04:05.123456789+00:00 {each}\n" for each in parts))
+    log = await sources.read_tail(device.runtime, folders, container, 2)
+    assert log.splitlines() == [b"1", b"a b c", b"d"]
 
 
 @pytest.mark.parametrize(
