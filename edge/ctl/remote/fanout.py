@@ -29,6 +29,8 @@ class FanoutResult(Struct, frozen=True, kw_only=True):
 
     responses: Mapping[str, object]
     errors: Mapping[str, str]
+    received_at: Mapping[str, float] = {}
+    """When each response arrived, which may be long before the slowest device's."""
 
 
 def devices_in_query_order(rows: Iterable[NodeRow]) -> tuple[str, ...]:
@@ -59,7 +61,8 @@ def query_devices_in_parallel(
     # Threads must not prompt for a passphrase or fetch device keys from the hub.
     _ = fleet.operator_key
     pool = ThreadPoolExecutor(CONCURRENCY, "inquiry")
-    futures: dict[Future[object], str] = {}
+    received_at: dict[str, float] = {}
+    futures: dict[Future[tuple[object, float]], str] = {}
     for name in names:
         try:
             call_client.verify_enrolment(fleet, name)
@@ -73,16 +76,18 @@ def query_devices_in_parallel(
     for future in done:
         name = futures[future]
         try:
-            responses[name] = future.result()
+            responses[name], received_at[name] = future.result()
         except EdgeError as error:
             errors[name] = str(error)
-    return FanoutResult(responses=dict(sorted(responses.items())), errors=errors)
+    responses = dict(sorted(responses.items()))
+    return FanoutResult(responses=responses, errors=errors, received_at=received_at)
 
 
-def _call_device(fleet: Fleet, name: str, call: str, body: Value) -> object:
+def _call_device(fleet: Fleet, name: str, call: str, body: Value) -> tuple[object, float]:
+    """Return a device's response, and the time of its arrival."""
     try:
         with call_client.open_call(fleet, name, call, body) as stream:
             response = stream.read_all(MAX_RESPONSE_BYTES, RESPONSE_TIMEOUT)
     except TimeoutError as error:
         raise WireError(f"the response stalled for {RESPONSE_TIMEOUT:g} s") from error
-    return decoding.decode(response, object, "cannot parse the response")
+    return decoding.decode(response, object, "cannot parse the response"), fleet.now()

@@ -197,8 +197,9 @@ def merge_device_volume_lists(
         except msgspec.ValidationError as error:
             errors[node] = f"cannot parse the response: {error}"
         else:
-            rows += volume_rows(listed, node, ledger, now)
-            points += point_rows(listed, node, now)
+            received_at = result.received_at.get(node, now)
+            rows += volume_rows(listed, node, ledger, received_at)
+            points += point_rows(listed, node, received_at)
             backups += backup_rows(listed, node)
     rows.sort(key=lambda each: (each.name, each.is_copy))
     return FleetVolumes(

@@ -1,6 +1,7 @@
 """Choosing a version of a volume, and the report of a failed update, against a real hub."""
 
 import json
+import time
 from functools import partial
 
 import pytest
@@ -9,6 +10,7 @@ from msgspec.structs import replace
 from edge import conditions
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.hub.api import HubClient
+from edge.ctl.remote import call_client, fanout
 from edge.model import Volume
 from edge.model.replication import VERSIONS_FEATURE, CopyStatus, Replicate
 from tests.support import builders, scripted_site
@@ -223,3 +225,20 @@ def test_a_failed_update_waits_for_the_restore_point_of_a_single_device(site):
     site.report("n1", DB, data=[status], replicas=(failed,))
     site.steps += [lambda: site.points.update(n1=[POINT])]
     assert (site.run("rollout watch shop"), site.err.count(command)) == (6, 1)
+
+
+def test_a_slow_device_does_not_shift_the_times_of_the_others(site, monkeypatch):
+    now = time.time()
+    delay = []
+    monkeypatch.setattr(Fleet, "now", lambda _: now + sum(delay))
+    monkeypatch.setattr(fanout, "CONCURRENCY", 1)
+
+    def open_call(fleet, node, *request):
+        if node == "n3":
+            delay.append(40)
+            raise TimeoutError
+        return site.open_call(fleet, node, *request)
+
+    monkeypatch.setattr(call_client, "open_call", open_call)
+    site.run("volumes -o json")
+    assert json.loads(site.out)["restore_points"][0]["time"] == now - POINT["age"]
