@@ -96,6 +96,7 @@ class AlertRow(Struct, frozen=True, kw_only=True):
     duplicate_of: Annotated[
         str, doc("the kind of another alert that reports the same problem; otherwise empty")
     ] = ""
+    joined_at: Annotated[Timestamp, doc("when a subject last joined after the start, or 0")] = 0.0
 
     @property
     def is_critical(self) -> bool:

@@ -166,10 +166,18 @@ def _alerts(alerts: Iterable[AlertRow]) -> Iterator[Finding]:
     for alert in active[:MAX_LISTED]:
         text = alert.text
         if alert.kind not in {"metric-limit", "metric-missing"}:  # these state their own times
-            text += f", since {tables.format_time(alert.began_at)}"
+            text += f", since {_format_start(alert)}"
         yield warning_finding("alerts", text, alert.advice)
     if len(active) > MAX_LISTED:
         yield warning_finding("alerts", f"and {len(active) - MAX_LISTED} more", "edgectl alerts")
+
+
+def _format_start(alert: AlertRow) -> str:
+    """Return when an alert's problems began. Those that started it may have ended since."""
+    first = tables.format_time(alert.began_at)
+    if not alert.joined_at:
+        return first
+    return f"a time between {first} and {tables.format_time(alert.joined_at)}"
 
 
 def _maintenance(rows: FleetRows) -> Iterator[Finding]:

@@ -101,6 +101,7 @@ class Alert(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
             is_resolving=self.is_resolving,
             is_advisory=self.is_advisory,
             duplicate_of=self.duplicate_of,
+            joined_at=self.joined_at if self.joined_at > self.began_at else 0.0,
         )
 
 

@@ -366,6 +366,13 @@ def test_reports_the_hubs_storage(free, error, levels):
     assert [each.level for each in issues(hub_storage=storage)] == levels
 
 
+def test_dates_an_outage_that_joined_an_older_alert():
+    times = {"began_at": a.NOW, "joined_at": a.NOW + 300}
+    alert = Alert(id="a", kind="workload-down", text="web/web is down", **times)
+    (result,) = issues(alerts=(alert.row,))
+    assert "08:05:00" in result.text
+
+
 def test_is_quiet_about_an_outage_alert_that_outlasts_its_cause():
     alert = Alert(id="a", kind="workload-down", text="down", began_at=1, joined_at=1)
     assert issues(alerts=(alert.row,))
