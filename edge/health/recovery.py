@@ -63,6 +63,15 @@ def recovery_time(rows: FleetRows, row: ReplicaRow) -> float:
     return own_wait + TAKEOVER_TIME + (START_TIME if is_starting else 0.0)
 
 
+def failover_delay(rows: FleetRows, row: ReplicaRow) -> float:
+    """Return the seconds from the loss of a replica's device to its takeover; 0 for none."""
+    device = rows.devices.get(row.node)
+    is_lost = device is not None and device.state in GONE_STATES
+    if is_lost and row.deployment in rows.ledger.deployments and _can_recover(rows, row):
+        return _wait(rows, row)
+    return 0.0
+
+
 def is_original_lost(rows: FleetRows, row: ReplicaRow) -> bool:
     """Return whether a connected standby confirms that an offline replica's data is out of reach.
 

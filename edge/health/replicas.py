@@ -84,6 +84,7 @@ def _check_healthy(row: ReplicaRow, now: float) -> Iterator[Problem]:
         yield Problem(Kind.CRASH_LOOP, subject, "error", summary, advice, replicas=(row,))
     if 0 < row.revision < row.wanted:
         summary = f"{row.slot} on {row.node} runs revision {row.revision} instead of {row.wanted}"
+        summary += f": {row.reason}" if row.reason else ""
         advice = f"edgectl why {row.slot}"
         yield Problem(
             Kind.REPLICA_OUTDATED, replica_subject(row), "notice", summary, advice, replicas=(row,)

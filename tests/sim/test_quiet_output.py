@@ -117,11 +117,39 @@ def test_failures_of_a_stateless_service_give_no_warning_about_data(world, setti
 
 
 @TWO_SITES
-def test_ps_explains_the_restore_of_an_offline_site_only_in_wide_output(world):
+def test_only_a_wide_ps_explains_the_restore_of_an_offline_site(world):
     assert deploy(world, {"db": DB}) == ExitCode.OK
     world.run_for(20).nodes["n3"].cut_power()
     assert "promote" not in output_of(world.run_for(60), "ps")
     assert "promote" in output_of(world, "ps -o wide")
+    assert "promote" not in output_of(world, "status", ExitCode.FAILURE)
+
+
+@TWO_SITES
+def test_an_offline_site_hides_no_other_fault_in_status(world):
+    assert deploy(world, {"db": DB}) == ExitCode.OK
+    for name in ("n1", "n2"):
+        world.nodes[name].cut_power()
+    world.nodes["n3"].containers.find_fault = lambda _: "unhealthy"
+    status = json.loads(output_of(world.run_for(120), "status -o json", ExitCode.FAILURE))
+    assert "db~b" in status["deployments"][0]["detail"]
+
+
+@pytest.mark.parametrize(("failover", "is_due"), [("available", True), ("none", False)])
+def test_status_says_when_a_failover_is_due(world, failover, is_due):
+    settings = {"failover": failover, "replicate": {"every": "10s", "failover_after": "77s"}}
+    assert deploy(world, {"db": REPLICATED | settings}) == ExitCode.OK
+    world.nodes[world.run_for(30).container_runs[-1].node].cut_power()
+    assert ("77 s" in output_of(world.run_for(10), "status", ExitCode.FAILURE)) == is_due
+
+
+def test_stop_and_start_name_the_workload_that_they_affect(world):
+    web = SERVICE | {"every": "site"}
+    assert deploy(world, {"web": web, "debug": web}) == ExitCode.OK
+    for target in ("shop/debug", "shop"):
+        for command in ("stop", "start"):
+            result = output_of(world, f"{command} {target} --site a --yes").splitlines()[-1]
+            assert result.partition(":")[0] == target
 
 
 def test_ps_lists_one_workload_or_replica(world):

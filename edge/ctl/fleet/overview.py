@@ -19,10 +19,12 @@ from edge.health.addresses import SiteAddress, format_holders, list_addresses
 from edge.health.deployments import is_stopped
 from edge.health.devices import DOWN_STATES, INTENDED_STATES
 from edge.health.expiry import is_reminder
-from edge.health.recovery import is_original_lost
+from edge.health.recovery import failover_delay, is_original_lost
+from edge.health.sites import check_reachability
 from edge.status import rollout_status
 from edge.status.rollout_status import format_health
 from edge.util.text_utils import join_truncated, pluralise, truncate
+from edge.util.units import format_duration
 
 SECTION_LINES_MAX = 4
 """The most lines under one heading, so that the whole summary fits a terminal of 24 lines."""
@@ -295,7 +297,7 @@ def _deployment(
         detail += f", {len(stopped)} stopped"
     if not problems:
         return Item(name=name, state="healthy", ok=True, detail=detail)
-    detail += f"; {problems[0].summary.removeprefix(f'{name}/')}"
+    detail += f"; {_describe_cause(rows, problems).removeprefix(f'{name}/')}"
     if any(row.job is None for row in replicas):
         healthy -= {row.slot for row in replicas if row.state == "done"}  # jobs serve nobody
     if healthy:
@@ -303,6 +305,20 @@ def _deployment(
     services = (row for row in replicas if row.wanted and row.state != "done")
     may_serve = any(rows.may_be_running(e) and not is_original_lost(rows, e) for e in services)
     return Item(name=name, state="down", ok=False, detail=detail, may_serve=may_serve)
+
+
+def _describe_cause(rows: FleetRows, problems: Sequence[Problem]) -> str:
+    """Describe a deployment's first problem. Those of offline sites come last, and only briefly."""
+    offline = {each.subject.site for each in check_reachability(rows)}
+    problem = next((each for each in problems if not each.sites <= offline), None)
+    if problem is None:
+        sites = sorted({site for each in problems for site in each.sites})
+        return f"no contact with site {join_truncated(sites)}"
+    for row in problem.replicas:
+        if delay := failover_delay(rows, row):
+            due = f"a failover is due within about {format_duration(delay)} of its loss"
+            return f"{row.replica} was on {row.node}; {due}; {row.reason}"
+    return problem.summary
 
 
 def _rollout(
@@ -320,8 +336,10 @@ def _rollout(
         if signed and (jobs := rollout_status.failed_run_once_jobs(signed, replicas)):
             detail += f"; {jobs[0].replica}: {jobs[0].reason}"
             return Item(name=row.name, state="failed", ok=False, detail=detail)
-        outdated = sum(1 for each in replicas if each.wanted and each.revision != each.wanted)
-        detail += f", {pluralise(outdated, 'replica')} to update"
+        outdated = [each for each in replicas if each.wanted and each.revision != each.wanted]
+        detail += f", {pluralise(len(outdated), 'replica')} to update"
+        online = (each for each in outdated if each.state != "unknown")
+        detail += next((f"; {each.replica}: {each.reason}" for each in online if each.reason), "")
         return Item(name=row.name, state="rolling", ok=True, detail=detail) if outdated else None
     if row.wave:
         detail += f", wave {row.wave}/{row.waves}"

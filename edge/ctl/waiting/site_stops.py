@@ -14,6 +14,7 @@ from edge.ctl.waiting.deploy import DeploymentRows, RevisionStep
 from edge.ctl.waiting.moves import FleetRows
 from edge.ctl.waiting.operation import Operation, Progress
 from edge.documents import SiteStop, schemas
+from edge.names import matches_site
 from edge.util.text_utils import join_truncated
 
 RUNNING_STATES = frozenset({"starting", "running", "stopping"})
@@ -35,7 +36,17 @@ class _SiteStep(RevisionStep, kw_only=True):
             problem = f"cannot confirm that {join_truncated(offline)} {verb}: the device is offline"
             effect = f"{self.subject} is accepted, and applies when it reconnects"
             return Progress("failed", f"{problem}; {effect}", exit_code=ExitCode.TIMED_OUT)
-        return Progress("done", f"{self.deployment.name}: {verb} at site {self.site}")
+        return Progress("done", f"{self._target}: {verb} at site {self.site}")
+
+    @property
+    def _target(self) -> str:
+        """Return the deployment's name, or the workloads if the command affects only some."""
+        name = self.deployment.name
+        workloads = self.deployment.workloads
+        local = {e.name for e in workloads if e.every and matches_site(e.sites, self.site)}
+        if not self.workloads or local.issubset(self.workloads):
+            return name
+        return join_truncated(f"{name}/{each}" for each in sorted(self.workloads))
 
 
 def _is_reported(row: ReplicaRow) -> bool:
@@ -77,7 +88,7 @@ class SiteStopped(_SiteStep, kw_only=True):
 
     @property
     def subject(self) -> str:
-        return f"the stop of {self.deployment.name} at site {self.site}"
+        return f"the stop of {self._target} at site {self.site}"
 
 
 class StartReceived(Operation[FleetRows], kw_only=True):
@@ -170,7 +181,7 @@ class SiteStarted(_SiteStep, kw_only=True):
 
     @property
     def subject(self) -> str:
-        return f"the start of {self.deployment.name} at site {self.site}"
+        return f"the start of {self._target} at site {self.site}"
 
     @property
     def default_timeout(self) -> float:

@@ -56,6 +56,12 @@ def with_workloads(*workloads, **changes):
     return summarise(verified={"web": a.deployment(workloads=workloads)}, **changes)
 
 
+def test_status_and_doctor_say_why_a_replica_is_outdated():
+    rows = [replace(REPLICA, wanted=2, reason="host port 8081/tcp is in use")]
+    assert "8081" in summarise(replicas=rows).rollouts[0].detail
+    assert any("8081" in each.text for each in findings(replicas=rows))
+
+
 def test_a_healthy_fleet_is_ok():
     result = summarise()
     assert (result.ok, result.deployments[0].state, result.rollouts) == (True, "healthy", ())
