@@ -58,8 +58,9 @@ class CopyCommands:
             rules = machine.state if machine else None
             if record.role != "copy" or not isinstance(rules, StandbyRules) or rules.is_deleted:
                 continue
-            names = [e.name for e in rules.copy.volumes] if rules.copy else record.unit.volumes
-            for volume in names:
+            stored = [each.name for each in rules.copy.volumes] if rules.copy else []
+            # A copy from before its volumes were created has none, but can take over too.
+            for volume in stored or record.unit.volumes:
                 yield ListedVolume(
                     deployment=record.unit.deployment,
                     volume=volume,

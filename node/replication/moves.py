@@ -100,12 +100,13 @@ class Move(Struct, kw_only=True):
             self._deadline = min(self._deadline, now + PREPARATION_TIMEOUT)
 
     def _may_start_again(self, now: float) -> bool:
-        """Return whether a drain may restart the replicas and try again, which it may do once.
+        """Return whether the replicas may restart here for another attempt.
 
-        Its target may have restarted, or been drained too.
+        A drain or an operator's move may do that once. Its target may have restarted, or been
+        drained too.
         """
-        is_drain = self.goal.cause == "request" and not self.goal.target
-        return is_drain and not (self._has_started_again or self.is_overdue(now))
+        is_requested = self.goal.cause == "request"
+        return is_requested and not (self._has_started_again or self.is_overdue(now))
 
     def _choose_target(self, inputs: UnitInput, targets: tuple[str, ...]) -> None:
         untried = [each for each in targets if each not in self._errors]

@@ -1,7 +1,9 @@
 """Drains and moves that are disturbed by restarts, failovers, updates and further moves."""
 
 from collections.abc import Callable
+from itertools import pairwise
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -10,6 +12,8 @@ from edge.ctl.output.exits import ExitCode
 from edge.sim import network
 from edge.sim.results import runner
 from edge.sim.simulation import Simulation
+from node.replication.calls import CopyCommands
+from node.replication.orders import ReceiveOrder
 from tests.sim import test_commands
 from tests.sim.data_helpers import running
 from tests.sim.test_commands import CRASH, SERVICE, deploy, run
@@ -38,6 +42,12 @@ def begin_deploy(world: Simulation, workloads: dict, **settings: object) -> None
 def roles(world: Simulation, node: str) -> set[str]:
     data = world.nodes[node].daemon.site.data
     return {each.role for each in data.records.values()} if data else set()
+
+
+def receives_last_sync(world: Simulation, node: str) -> bool:
+    data = world.nodes[node].daemon.site.data
+    orders = [each.order for each in data.machines.values()] if data else []
+    return any(isinstance(each, ReceiveOrder) and each.offer.mode == "final" for each in orders)
 
 
 def starts(world: Simulation, revision: int) -> list[str]:
@@ -269,3 +279,32 @@ def test_drain_moves_a_takeover_that_the_hub_has_not_heard_of(world) -> None:
     assert run(world, f"node drain {taken.node} --wait --timeout 60s") == ExitCode.OK
     (last,) = (each for each in world.container_runs if each.volumes and each.is_running)
     assert last.node != taken.node
+
+
+@pytest.mark.parametrize("command", COMMANDS)
+@pytest.mark.parametrize("db", [PLAIN, REPLICATED], ids=["plain", "replicated"])
+def test_handover_is_retried_if_the_target_restarts_during_the_last_sync(world, command, db):
+    assert run(world, "node cordon n3") == ExitCode.OK
+    assert deploy(world, {"db": db}) == ExitCode.OK
+    when(
+        world.run_for(5), lambda: receives_last_sync(world, "n2"), world.nodes["n2"].restart_daemon
+    )
+    assert run(world, command) == ExitCode.OK
+    assert [each.node for each in world.container_runs] == ["n1", "n1", "n2"]
+    assert all(old.ended_at <= new.began_at for old, new in pairwise(world.container_runs))
+    assert has_all_rows(world, "n2")
+
+
+@pytest.mark.parametrize("world", [{"a": 2}], indirect=True, ids=[""])
+def test_copy_from_before_a_volume_was_created_is_listed(world) -> None:
+    """Such a copy is empty, and can take over like any other."""
+    assert run(world, "node label n1 role=front") == ExitCode.OK
+    assert run(world, "node label n2 role=back") == ExitCode.OK
+    assert deploy(world, {"db": SERVICE | {"require": {"role": "front"}}}) == ExitCode.OK
+    run(world, "node drain n1")
+    db = REPLICATED | {"failover": "available", "require": {"role": "back"}}
+    assert deploy(world, {"db": db}) == ExitCode.OK
+    (copy,) = world.run_for(30).nodes["n1"].storage.copies.values()
+    assert not copy.files
+    commands = CopyCommands(SimpleNamespace(coordinator=world.nodes["n1"].daemon.site.data))
+    assert [(each.deployment, each.volume) for each in commands.list_copies()] == [("shop", "data")]
