@@ -157,7 +157,14 @@ def test_support_bundles_hide_values_also_in_messages():
 @pytest.mark.parametrize(
     "values",
     [
-        *("k = [-18]", 'K = "1"', '"fact.arch" = "1"', r'k = "\u0000"', 'site = "1"', 'site.k = "1"'),
+        *(
+            "k = [-18]",
+            'K = "1"',
+            '"fact.arch" = "1"',
+            r'k = "\u0000"',
+            'site = "1"',
+            'site.k = "1"',
+        ),
         *('sites.s1.k = "1"', 'site."s*".k = "1"', 'node.N1.k = "1"', 'site.s1.node = "1"'),
     ],
 )

@@ -15,7 +15,7 @@ CONVERTER_KEYS = (readings.KEY, secret_rules.PUBLIC_KEY, secret_rules.SECRET_KEY
 def read_manifest_keys(top: YamlCursor) -> dict[str, object]:
     """Return the top-level keys of the manifest."""
     table = {
-        key: each.to_python(_value_text) if key == "values" else each.to_python()
+        key: each.to_python(value_text) if key == "values" else each.to_python()
         for key, each in top.get_or_empty(KEY).mapping_entries().items()
         if key not in {*CONVERTER_KEYS, EVERY_KEY}
     }
@@ -24,7 +24,7 @@ def read_manifest_keys(top: YamlCursor) -> dict[str, object]:
     return table
 
 
-def _value_text(at: YamlCursor) -> str:
+def value_text(at: YamlCursor) -> str:
     """Return a scalar as written, so that ``1.10``, ``007`` and ``no`` keep their spelling."""
     text = at.text()
     if isinstance(at.node, ScalarNode) and at.node.variables:

@@ -14,6 +14,7 @@ from edge.ctl.compose import diagnostics, mounted_files, plain_words, project, s
 from edge.ctl.compose.loading import ConversionRequest
 from edge.ctl.compose.models import ProjectFiles, SecretSource
 from edge.ctl.compose.project import ConversionResult
+from edge.ctl.compose.script_types import DeployedState
 from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.output import toml
 from edge.envelope import PAYLOAD_MAX
@@ -91,7 +92,7 @@ def _load_project(
         if not result.scripts:
             raise
         return load_encrypting(each.source for each in result.scripts)
-    state = plain_words.DeployedState()
+    state = DeployedState()
     if result.scripts and options.deployed_words:
         state = options.deployed_words(plain, result.scripts)
     kept = {each.source for each in result.scripts if each.target in state.encrypted}

@@ -13,6 +13,7 @@ import msgspec
 
 from edge.ctl.compose import readings
 from edge.ctl.compose.document.nodes import YamlCursor
+from edge.ctl.compose.script_types import PlainWordScript
 from edge.ctl.compose.secret_rules import SecretRules
 from edge.ctl.compose.selection import ReadingLookup
 from edge.ctl.compose.sources import SourceFiles
@@ -124,16 +125,6 @@ class ReadingDifference(msgspec.Struct, frozen=True):
     """What Tutti 0.2.0 does with a setting that later releases read differently."""
 
     text: str
-
-
-class PlainWordScript(msgspec.Struct, frozen=True, kw_only=True):
-    """An unencrypted web script that `edge.ctl.compose.plain_words` may choose to encrypt."""
-
-    source: str
-    """The local file, or the name of an inline config."""
-    target: str
-    """The target that its secret would have."""
-    words: frozenset[tuple[str, str]]
 
 
 Translation = (

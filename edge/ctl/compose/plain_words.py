@@ -6,26 +6,13 @@ Such a guess must not change a running deployment, fail a deploy or approve a de
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
 
-from msgspec import Struct
-
 from edge.ctl.compose import credentials
 from edge.ctl.compose.credentials import Setting
-from edge.ctl.compose.models import PlainWordScript
+from edge.ctl.compose.script_types import DeployedState, PlainWordScript
 from edge.ctl.compose.sealing import SECRETS_MAX
 from edge.manifest import Manifest
 from edge.model import Workload
 from edge.model.folders import Folder
-
-
-class DeployedState(Struct, frozen=True, kw_only=True):
-    """What the fleet adds to the decision. The defaults are for a command without a fleet."""
-
-    encrypted: frozenset[str] = frozenset()
-    """The targets of the running revision's secrets."""
-    exposed: frozenset[Setting] = frozenset()
-    """The plain words that the running revision sends unencrypted."""
-    blocked: frozenset[str] = frozenset()
-    """The workloads that may run on a device that cannot receive a secret yet."""
 
 
 def choose_new_secrets(

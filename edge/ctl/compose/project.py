@@ -29,7 +29,6 @@ from edge.ctl.compose.models import (
     ComposeService,
     InlineConfig,
     ManifestField,
-    PlainWordScript,
     ProjectFiles,
     SecretHint,
     SecretSource,
@@ -38,6 +37,7 @@ from edge.ctl.compose.models import (
     build_workload_table,
     manifest_fields,
 )
+from edge.ctl.compose.script_types import PlainWordScript
 from edge.ctl.compose.secret_rules import SecretRules
 from edge.ctl.compose.selection import NODE_LABEL
 from edge.ctl.compose.service import (
@@ -58,6 +58,7 @@ from edge.ctl.compose.service import (
 )
 from edge.ctl.compose.swarm import stack
 from edge.errors import ManifestError
+from edge.manifest import user_texts
 from edge.manifest.line_numbers import KeyPath
 from edge.manifest.swarm import SwarmPlacement
 
@@ -362,10 +363,15 @@ def _translate_extension(service: ComposeService) -> Iterator[Translation]:
 def _extension_fields(path: KeyPath, at: YamlCursor) -> Iterator[ManifestField]:
     """Yield a setting. A backup's variables and files are separate, so that each can be sealed."""
     if path not in BACKUP_TABLES:
-        yield ManifestField(path, at.to_python(), at)
+        yield _extension_field(path, at)
         return
     for name, entry in at.mapping_entries().items():
-        yield ManifestField((*path, name), entry.to_python(), entry)
+        yield _extension_field((*path, name), entry)
+
+
+def _extension_field(path: KeyPath, at: YamlCursor) -> ManifestField:
+    is_variable = user_texts.text_kind(path) == "variable"
+    return ManifestField(path, at.to_python(extension.value_text if is_variable else None), at)
 
 
 def _parse_path(path: str) -> KeyPath:

@@ -21,13 +21,13 @@ from edge.ctl.compose.models import (
     InlineConfig,
     ManifestField,
     Notice,
-    PlainWordScript,
     SecretSource,
     Translation,
     WarningNotice,
     build_workload_table,
     manifest_fields,
 )
+from edge.ctl.compose.script_types import PlainWordScript
 from edge.ctl.compose.service import passwords, syntax
 from edge.errors import ManifestError
 from edge.manifest import user_texts, workloads

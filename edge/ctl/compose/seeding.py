@@ -19,9 +19,10 @@ from msgspec.structs import replace
 from edge import folders
 from edge.ctl.compose import credentials
 from edge.ctl.compose.document.nodes import YamlCursor
-from edge.ctl.compose.models import PlainWordScript, ProjectFiles, SecretSource
+from edge.ctl.compose.models import ProjectFiles, SecretSource
 from edge.ctl.compose.mounted_files import RESERVED_BYTES_PER_WORKLOAD
 from edge.ctl.compose.project import ConversionResult
+from edge.ctl.compose.script_types import PlainWordScript
 from edge.ctl.compose.sealing import SECRETS_MAX, describe_possible_keys
 from edge.ctl.compose.secret_rules import SecretRules
 from edge.ctl.compose.service import syntax

@@ -6,8 +6,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 if TYPE_CHECKING:
-    from edge.ctl.compose.models import PlainWordScript
-    from edge.ctl.compose.plain_words import DeployedState
+    from edge.ctl.compose.script_types import DeployedState, PlainWordScript
     from edge.manifest import Manifest
 
 ReadingLookup = Callable[[str], str]

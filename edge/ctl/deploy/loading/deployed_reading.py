@@ -12,8 +12,7 @@ from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.fleet.fleet import Fleet
 
 if TYPE_CHECKING:
-    from edge.ctl.compose.models import PlainWordScript
-    from edge.ctl.compose.plain_words import DeployedState
+    from edge.ctl.compose.script_types import DeployedState, PlainWordScript
     from edge.manifest import Manifest
 
 

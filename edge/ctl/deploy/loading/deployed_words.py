@@ -8,8 +8,7 @@ from contextlib import closing
 from edge import placement
 from edge.blobs import packs
 from edge.ctl.compose import plain_words
-from edge.ctl.compose.models import PlainWordScript
-from edge.ctl.compose.plain_words import DeployedState
+from edge.ctl.compose.script_types import DeployedState, PlainWordScript
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES

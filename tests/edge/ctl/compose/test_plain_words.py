@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from edge.ctl.compose.plain_words import DeployedState
+from edge.ctl.compose.script_types import DeployedState
 from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.deploy.loading import manifests
 

@@ -1,0 +1,25 @@
+"""The inputs of `edge.ctl.compose.plain_words`, which the conversion and the fleet supply."""
+
+from msgspec import Struct
+
+
+class PlainWordScript(Struct, frozen=True, kw_only=True):
+    """An unencrypted web script that sets a key to a plain word."""
+
+    source: str
+    """The local file, or the name of an inline config."""
+    target: str
+    """The target that its secret would have."""
+    words: frozenset[tuple[str, str]]
+    """The name and value of each such key."""
+
+
+class DeployedState(Struct, frozen=True, kw_only=True):
+    """What the fleet adds to the decision. The defaults are for a command without a fleet."""
+
+    encrypted: frozenset[str] = frozenset()
+    """The targets of the running revision's secrets."""
+    exposed: frozenset[tuple[str, str]] = frozenset()
+    """The plain words that the running revision sends unencrypted."""
+    blocked: frozenset[str] = frozenset()
+    """The workloads that may run on a device that cannot receive a secret yet."""
