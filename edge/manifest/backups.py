@@ -60,7 +60,12 @@ RESERVED_VARIABLES = {
 """A variable of restic → the key that replaces it."""
 
 _DEFAULTS = Backup(repository="", password_secret="", image=UNRESOLVED_IMAGE)
-_URL_PASSWORD = re.compile(r"//[^/]*:[^/]*@")
+_URL_PASSWORD = re.compile(r"//[^/]*:[^/]*@|//[^/:@\[]*:(?!\d+/).*@")
+"""A password may have a slash. Only digits before that make it a port, and the rest a path."""
+PASSWORD_IN_ADDRESS = (
+    "cannot keep a password in the address, which is not encrypted:"  # noqa: S105
+    ' write secrets = { backup-login = "$RESTIC_REST_PASSWORD" }'
+)
 
 
 def read_backup(workload: WorkloadTable) -> Backup | None:
@@ -121,9 +126,8 @@ def _parse_repository(value: object) -> str:
     text = scalars.parse_text(value)
     plain = substitution.LABEL_PLACEHOLDER_PATTERN.sub("x", text)
     backend, _, location = plain.partition(":")
-    if _URL_PASSWORD.search(plain):
-        advice = 'write secrets = { backup-login = "$RESTIC_REST_PASSWORD" }'
-        raise ValueError(f"cannot keep a password in the address, which is not encrypted: {advice}")
+    if _has_password(text):
+        raise ValueError(PASSWORD_IN_ADDRESS)
     if backend not in BACKENDS:
         backends = ", ".join(f"{each}:" for each in BACKENDS)
         advice = f'start it with one of {backends}, as in "{EXAMPLE_REPOSITORY}"'
@@ -132,6 +136,22 @@ def _parse_repository(value: object) -> str:
         advice = f'write "{EXAMPLE_REPOSITORY}" or "s3:https://s3.example/bucket/shop"'
         raise ValueError(f"cannot read this address: {advice}")
     return text
+
+
+def _has_password(address: str) -> bool:
+    """Return whether an address has a password. A placeholder may stand for the port."""
+    return (
+        _URL_PASSWORD.search(substitution.LABEL_PLACEHOLDER_PATTERN.sub("0", address)) is not None
+    )
+
+
+def _password_in_values_problem(backup: Backup) -> str:
+    """Return the error if a default or an override puts a password into the address, or ""."""
+    for key, table in backup.value_tables.items():
+        for text in {table.default or "", *table.site.values(), *table.node.values()}:
+            if _has_password(substitution.substitute_labels(backup.repository, {key: text})):
+                return f"with a value of @{{{key}}}, {PASSWORD_IN_ADDRESS}"
+    return ""
 
 
 def _parse_secret_name(value: object) -> str:
@@ -187,7 +207,8 @@ def check_repositories(workloads: Sequence[Workload], top: Place, *, is_together
         if is_together and owners:
             why = f"that of {min(owners.values())} covers the whole `together` group"
             raise place.error(f"cannot have a second `backup` table: {why}; remove one")
-        if problem := _placeholder_problem(workload, address):
+        problem = _password_in_values_problem(workload.backup)
+        if problem := problem or _placeholder_problem(workload, address):
             raise place.at("repository").error(problem)
         if address in owners:
             problem = f"cannot share a repository with {owners[address]}"

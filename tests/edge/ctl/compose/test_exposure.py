@@ -125,7 +125,10 @@ def test_a_backups_template_is_reported_or_refused(load):
         ({"hostname": "${AWS_SECRET_ACCESS_KEY}"}, "hostname"),
         ({"mounts": {"/etc/app.ini": "conf/app.ini"}}, "/etc/app.ini"),
         ({"mounts": {"/etc/app": "conf"}}, "/etc/app/app.ini"),
-        (with_backup(repository=f"rclone::sftp,pass={KEY},host=a:b")["x-edge"], "repository"),
+        (
+            with_backup(repository=f"rclone::sftp,pass={KEY}:b", image="a.b/r")["x-edge"],
+            "repository",
+        ),
     ],
 )
 def test_a_credential_in_any_other_place_is_reported(load, extension, named):
@@ -165,3 +168,39 @@ def test_a_credential_in_values_is_reported_until_it_is_listed(load, values):
     (warning,) = warnings(load(web, values=values))
     assert "db" in warning
     assert not warnings(load(web, values=values, public=["db"]))
+
+
+@pytest.mark.parametrize(
+    ("repository", "values"),
+    [
+        ("rest:https://shop:Zk3/9aB@host/x", {}),
+        ("rest:https://shop:/9aB@host/x", {}),
+        ("rest:https://@{server}/x", {"server": "shop:9aB@host"}),
+        ("rest:https://@{login}@host/x", {"login": "shop", "site": {"a": {"login": "a:Zk3/9aB"}}}),
+    ],
+)
+def test_a_password_in_the_repository_is_refused(load, repository, values):
+    with pytest.raises(ManifestError) as caught:
+        load(with_backup(repository=repository), values=values)
+    assert caught.value.path.endswith("repository")
+    assert "9aB" not in str(caught.value)
+
+
+@pytest.mark.parametrize(
+    "repository",
+    [
+        "rest:https://host:8000/me@shop",
+        "rest:https://host:@{port}/me@shop",
+        "rest:https://[fd00::1]:8000/me@shop",
+        "sftp://me@host:22//backups/me@shop",
+    ],
+)
+def test_a_port_before_an_at_sign_is_no_password(load, repository):
+    parsed = load(with_backup(repository=repository), values={"port": 8000})
+    assert parsed.workloads[0].template.backup.repository == repository
+
+
+def test_a_backups_variables_may_be_numbers(load):
+    parsed = load(with_backup(env={"RESTIC_PACK_SIZE": 16, "RESTIC_REST_PASSWORD": 47114711}))
+    assert parsed.workloads[0].template.backup.env == {"RESTIC_PACK_SIZE": "16"}
+    assert backup_secrets(parsed) == {"$RESTIC_REST_PASSWORD": "47114711"}
