@@ -112,23 +112,48 @@ def share_registry_login(
 ) -> SecretChanges:
     """Encrypt a registry's login for the devices that may need it and have no copy."""
     fleet = distributor.holders.fleet
-    name = access.login_secret_name(registry)
-    box = fleet.snapshot.boxes.get(name)
-    if box is None or fleet.local_operator.scope.name not in {"", box.scope}:
-        return SecretChanges()
     devices = _devices(distributor, registry, deployments)
-    heads = sealed.secret_versions_by_recipient(fleet.ledger, name, box.scope)
-    keys = distributor.recipient_keys(devices, box.scope)
-    if not sealed.recipients_missing_version(heads, box.version, keys):
+    login = _undelivered_login(distributor, registry, devices)
+    if login is None:
         return SecretChanges()
-    login = _decrypt(fleet, name)
-    if login is None or login.is_logged_out:
-        return SecretChanges()
+    name = access.login_secret_name(registry)
+    box = fleet.snapshot.boxes[name]
     data = sharing.decrypt_own_copy(fleet, box)
     scope = box.scope
     value = PlainSecret(fleet=box.fleet, name=name, version=box.version, content=data, scope=scope)
     eligible = distributor.holders.devices_eligible_for_secrets(devices, box.scope)
     return distributor.share_with_missing_recipients(value, eligible, _title(login))
+
+
+def preview_login(
+    distributor: SecretDistributor, registry: str, deployments: Iterable[Deployment]
+) -> dict[str, list[str]]:
+    """Return the entry of `SecretChanges.to_send` for a login that some device lacks."""
+    holders = distributor.holders
+    devices = _devices(distributor, registry, deployments)
+    if _undelivered_login(distributor, registry, devices) is None:
+        return {}
+    scope = holders.fleet.snapshot.boxes[access.login_secret_name(registry)].scope
+    eligible = {each.name for each in devices if holders.denial_reason(each, scope) is None}
+    lacking = eligible.difference(devices_with_login(holders.fleet, registry))
+    return {f"{LOGIN_SECRET_PREFIX}/{registry}": sorted(lacking)} if lacking else {}
+
+
+def _undelivered_login(
+    distributor: SecretDistributor, registry: str, devices: Iterable[EnrolledDevice]
+) -> RegistryAccess | None:
+    """Return a login that this operator can send, if one of the devices or an operator lacks it."""
+    fleet = distributor.holders.fleet
+    name = access.login_secret_name(registry)
+    box = fleet.snapshot.boxes.get(name)
+    if box is None or fleet.local_operator.scope.name not in {"", box.scope}:
+        return None
+    heads = sealed.secret_versions_by_recipient(fleet.ledger, name, box.scope)
+    keys = distributor.recipient_keys(devices, box.scope)
+    if not sealed.recipients_missing_version(heads, box.version, keys):
+        return None
+    login = _decrypt(fleet, name)
+    return None if login is None or login.is_logged_out else login
 
 
 def replace_registry_login(

@@ -31,7 +31,8 @@ def seal_secrets(fleet: Fleet, request: DeployRequest, deployment: Deployment) -
     A dry run only predicts them.
     """
     is_dry = request.is_dry
-    logins = () if is_dry else registry_logins.logins_for_deployment(fleet, deployment)
+    can_decrypt = not is_dry or fleet.is_key_unlocked  # only its content shows a logout
+    logins = registry_logins.logins_for_deployment(fleet, deployment) if can_decrypt else ()
     if is_handover := handover.is_handover(fleet, deployment):
         fleet.snapshot.secrets(f"{deployment.name}/")  # they may exist even if it uses none
     elif logins:
@@ -54,7 +55,10 @@ def seal_secrets(fleet: Fleet, request: DeployRequest, deployment: Deployment) -
     _require_values_for_running(holders, deployment, set(changes.missing))
     _require_backup_values(fleet, deployment, changes.missing)
     for login in logins:
-        changes.extend(registry_logins.share_registry_login(distributor, login, [deployment]))
+        if is_dry:
+            changes.to_send |= registry_logins.preview_login(distributor, login, [deployment])
+        else:
+            changes.extend(registry_logins.share_registry_login(distributor, login, [deployment]))
     return changes
 
 
