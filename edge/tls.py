@@ -7,6 +7,7 @@
   every connection before they send any data.
 * A device stores an Ed25519 seed, never a key file. The PEM is passed to OpenSSL
   through an anonymous in-memory file.
+* Clients name their protocol by ALPN, so that the API and the broker can share a port.
 
 This module does not import ``cryptography``, which costs a device 10 MiB. `validity`
 parses the dates of the device's own certificate from the DER by hand.
@@ -27,6 +28,9 @@ import msgspec
 
 from edge.errors import ConfigError, TrustError, Unreachable, WireError
 
+ALPN_HTTP = "http/1.1"
+ALPN_MQTT = "mqtt"
+"""The protocols' names in IANA's ALPN registry."""
 SEED_BYTES = 32
 # RFC 8410 section 7: PKCS#8 version 0, algorithm 1.3.101.112 (Ed25519), 32 bytes.
 ED25519_PKCS8 = bytes.fromhex("302e020100300506032b657004220420")
@@ -61,7 +65,11 @@ def ed25519_private_pem(seed: bytes) -> bytes:
 
 
 def client_context(
-    ca_pem: bytes, cert_file: Path | str | None = None, key_file: Path | None = None
+    ca_pem: bytes,
+    cert_file: Path | str | None = None,
+    key_file: Path | None = None,
+    *,
+    protocol: str = ALPN_HTTP,
 ) -> ssl.SSLContext:
     """Return a client context that trusts only ``ca_pem`` and ignores dates.
 
@@ -70,6 +78,7 @@ def client_context(
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.verify_flags |= NO_CHECK_TIME | ssl.VERIFY_X509_STRICT
+    context.set_alpn_protocols([protocol])
     try:
         context.load_verify_locations(cadata=ca_pem.decode("ascii"))
         if cert_file is not None:
@@ -80,13 +89,13 @@ def client_context(
 
 
 def identified_context(ca_pem: bytes, certificate: bytes, key: bytes) -> ssl.SSLContext:
-    """Return a `client_context` for mutual TLS, from an in-memory PEM and key."""
+    """Return a `client_context` for mutual TLS with the broker, from an in-memory PEM and key."""
     with in_memory_file(certificate + b"\n" + key) as path:
-        return client_context(ca_pem, path)
+        return client_context(ca_pem, path, protocol=ALPN_MQTT)
 
 
 def device_context(ca_pem: bytes, certificate: bytes, seed: bytes) -> ssl.SSLContext:
-    """Return a mutual TLS client context for the Ed25519 key with this 32-byte seed."""
+    """Return an `identified_context` for the Ed25519 key with this 32-byte seed."""
     return identified_context(ca_pem, certificate, ed25519_private_pem(seed))
 
 
@@ -109,6 +118,7 @@ def unverified_context() -> ssl.SSLContext:
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
+    context.set_alpn_protocols([ALPN_HTTP])
     return context
 
 

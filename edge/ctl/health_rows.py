@@ -143,7 +143,7 @@ def _broker_problem(fleet: Fleet) -> str:
         return "the fleet's signed configuration lists no broker"
     try:
         address = http_client.parse_address(f"https://{url.partition('://')[2]}", port=MQTT_PORT)
-        context = tls.client_context(fleet.trusted_keys.ca.encode())
+        context = tls.client_context(fleet.trusted_keys.ca.encode(), protocol=tls.ALPN_MQTT)
         with http_client.HubConnection(address, context) as connection:
             connection.open()
     except EdgeError as error:

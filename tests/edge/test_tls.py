@@ -255,3 +255,19 @@ def test_the_unverified_context_accepts_any_server():
     theirs.verify_mode = ssl.CERT_NONE
     client, _ = shake_hands(tls.unverified_context(), theirs, "anything")
     assert client.version() == "TLSv1.3"
+
+
+@pytest.mark.parametrize(
+    ("ours", "expected"),
+    [
+        (tls.client_context(CA_PEM), "http/1.1"),
+        (tls.unverified_context(), "http/1.1"),
+        (tls.device_context(CA_PEM, DEVICE, SEED), "mqtt"),
+    ],
+)
+def test_a_client_names_its_protocol_by_alpn(ours: ssl.SSLContext, expected: str) -> None:
+    theirs = server()
+    theirs.verify_mode = ssl.CERT_OPTIONAL
+    theirs.set_alpn_protocols(["mqtt", "http/1.1"])
+    _, peer = shake_hands(ours, theirs, "10.1.2.3")
+    assert peer.selected_alpn_protocol() == expected

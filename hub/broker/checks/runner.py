@@ -89,7 +89,7 @@ class CheckRunner(Struct):
     def _login(self, name: str) -> MqttSettings:
         hub_keys = self.writer.identity
         if name == ANONYMOUS_TEST_CLIENT:
-            context = tls.client_context(hub_keys.ca_pem)
+            context = tls.client_context(hub_keys.ca_pem, protocol=tls.ALPN_MQTT)
         else:
             login = authority.issue_broker_test_certificate(hub_keys.ca, name, self.writer.clock())
             context = tls.identified_context(hub_keys.ca_pem, login.certificate, login.key)
