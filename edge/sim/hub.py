@@ -171,10 +171,11 @@ class SimHub:
 
     def _on_connection(self, is_up: bool) -> None:
         self._log("hub", "connected to the broker" if is_up else "lost the broker")
+        self.state.broker_problem = "" if is_up else "the hub is not connected to the broker"
+        self.writer.queue.decision_due.set()
         if is_up:
             if math.isinf(self.state.subscribed_since):
                 self.state.subscribed_since = self.now
-                self.writer.queue.decision_due.set()
             self._publisher.republish_all()
 
     def _receive(self, topic: str, payload: bytes, is_retained: bool) -> None:

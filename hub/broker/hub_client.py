@@ -149,6 +149,7 @@ class HubMqttClient:
                 self.is_connected = False
                 problem = f"not connected to the broker: {event.reason}"
                 self.writer.state.broker_problem = f"the hub is {problem}"
+                self.writer.queue.decision_due.set()  # stops the deadlines of rollouts
                 self.log(problem)
                 cause = NO_MQTT5_CAUSE if event.lacks_mqtt5 else ""
                 self.writer.emit_event("disconnected", "broker", event.reason, cause=cause)
@@ -170,7 +171,7 @@ class HubMqttClient:
             state.broker_since = now
         if is_restarted or math.isinf(state.subscribed_since):
             state.subscribed_since = now
-            self.writer.queue.decision_due.set()
+        self.writer.queue.decision_due.set()
 
     async def _forward_calls(self, broker: MqttClient) -> None:
         """Forward frames of remote calls (exec, logs) to devices; a lost frame ends its call."""

@@ -6,6 +6,7 @@ decided unless the fleet's signed key list names this hub, and only deployments 
 operator are scheduled.
 """
 
+import math
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TypeVar
 
@@ -104,8 +105,9 @@ def compute_scheduling_decision(
     targets = manager.deployments_to_schedule(state.ledger.deployments, specs, records)
     placed, inputs, desired = _schedule(state, snapshot, targets, now)
     known_at = devices.liveness_known_at(state.ledger, state.device_liveness_data)
+    reports_known_at = math.inf if state.broker_problem else known_at
     for _ in range(MAX_ROLLOUT_PASSES if specs else 0):
-        fleet = units.take_fleet_snapshot(inputs, known_at, placed.unplaced)
+        fleet = units.take_fleet_snapshot(inputs, reports_known_at, placed.unplaced)
         states = manager.advance_all_rollouts(specs, records, fleet, desired.places, now)
         records = manager.to_rollout_records(states)
         before = targets

@@ -142,7 +142,10 @@ class RolloutScope(Struct, frozen=True, kw_only=True):
     revoked: frozenset[str] = frozenset()
     """The devices named in a wave that were revoked, and not replaced under the same name."""
     presence_known_at: float = 0.0
-    """When a restarted hub will know which devices are online. No update starts before then."""
+    """When the hub will know which devices are online. No update starts before then.
+
+    It is infinite while the hub has no broker.
+    """
 
     def has_new_revision(self, unit: RolloutReplica) -> bool:
         """Return whether a replica runs, or is assigned, the new revision."""
@@ -195,7 +198,7 @@ class RolloutProgress(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=T
     is_timed: bool = False
     """Whether the progress deadline was running when the rollout was last evaluated."""
     is_rested: bool = False
-    """Whether the hub has restarted and does not yet know which devices are online.
+    """Whether the hub has restarted or lost its broker, and does not know which devices are online.
 
     The rollout's timers are reset for as long as this is true.
     """
@@ -204,7 +207,7 @@ class RolloutProgress(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=T
     paused: str = ""
     """Why the hub paused the rollout automatically, or "" if it did not."""
     is_wave_empty: bool = False
-    """Whether the hub paused the rollout because the wave has no replica to test."""
+    """Whether the hub paused the rollout because the wave has no replica that it can test."""
     accused: tuple[str, ...] = ()
     """The replicas whose failure made the hub pause the rollout."""
     began_healthy: bool = False

@@ -13,6 +13,7 @@ from collections.abc import Iterable, Mapping
 
 from msgspec.structs import replace
 
+from edge.conditions import UNVERIFIED_STOPPED
 from edge.names import workload_of
 from edge.rollout import strategies
 from edge.trust import evidence
@@ -157,9 +158,17 @@ def stall_reason(inputs: RolloutInput, windows: WindowStartTimes) -> str:
 def resume_refilled_wave(inputs: RolloutInput) -> RolloutProgress:
     """End a pause that an empty wave caused, once the wave has a replica to test again."""
     memory = inputs.memory
-    if memory.is_wave_empty and (awaits_health_checks(inputs) or offline_pending_replicas(inputs)):
+    if not memory.is_wave_empty or awaits_start(inputs):
+        return memory
+    if awaits_health_checks(inputs) or offline_pending_replicas(inputs):
         return replace(memory, paused="", is_wave_empty=False, is_timed=False)
     return memory
+
+
+def awaits_start(inputs: RolloutInput) -> bool:
+    """Return whether a replica cannot be tested, because a dependency is stopped at its site."""
+    stopped = {e.slot for e in inputs.scope.units if e.unverified == UNVERIFIED_STOPPED}
+    return any(stopped.intersection(e.needs) for e in _awaited(inputs, inputs.memory.wave))
 
 
 def _empty_wave_reason(inputs: RolloutInput) -> str:

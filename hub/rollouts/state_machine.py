@@ -11,7 +11,7 @@ Rules (docs/adr/0011-rollouts.md):
   rollback has begun, no replica gets the new revision any more.
 - A blue-green rollout whose new replicas are healthy waits for the operator's promote.
 - If no replica passes its health checks within the deadline, the rollout pauses. A later resume or
-  promote continues it.
+  promote continues it. The deadline does not run while the hub has no broker.
 - A newer revision starts its own rollout, which ends this one.
 
 This is a pure function of the signed documents, the reports and the stored progress. Repeating a
@@ -63,10 +63,10 @@ def step(
 
 
 def _restart_timers(inputs: RolloutInput) -> RolloutProgress:
-    """Restart a rollout's running timers if the hub was down."""
+    """Restart a rollout's running timers if the hub was down, or cannot receive reports."""
     memory = inputs.memory
     now = inputs.now
-    if not memory.is_rested:
+    if not (memory.is_rested or math.isinf(inputs.scope.presence_known_at)):
         return memory
     return replace(
         memory,
@@ -215,7 +215,7 @@ def _step_forward(inputs: RolloutInput) -> RolloutStep:
     if deadline is not None and deadline <= inputs.now:
         halted = progress.stall_reason(inputs, windows)
         deadline = None
-        is_empty = not progress.active_units(inputs, windows)
+        is_empty = not progress.active_units(inputs, windows) or progress.awaits_start(inputs)
         updated = replace(updated, paused=halted, is_wave_empty=is_empty)
     inputs = replace(inputs, memory=updated)
     is_held = bool(halted or inputs.memory.doubted) and updated.verdict != "done"
