@@ -6,6 +6,7 @@ is waiting, so it would never move the replica back.
 
 from collections.abc import Sequence
 
+from edge import conditions
 from edge.placement.ports import any_conflict
 from node.containers.replica import Replica
 from node.desired.decide import FailoverDecision
@@ -36,9 +37,12 @@ def _has_lost_port(replica: Replica, replicas: Sequence[Replica], observed: Obse
     """Return whether a replica waits for a host port that another one keeps here.
 
     A replica at an older revision of the same deployment gives its port up in the update.
+    A replica whose update adds the port waits with its old container still running.
     """
     running = {each.slot for each in observed.containers if each.is_running}
-    return replica.slot not in running and any(
+    statuses = (each for each in observed.statuses if each.slot == replica.slot)
+    is_blocked = any(conditions.find(each, conditions.PORT_IN_USE) for each in statuses)
+    return (is_blocked or replica.slot not in running) and any(
         any_conflict(replica.workload.ports, each.workload.ports)
         for each in replicas
         if each.slot in running
