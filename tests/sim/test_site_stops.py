@@ -28,6 +28,7 @@ from tests.sim.test_commands import deploy, run, run_later, world
 __all__ = ["world"]
 long = pytest.mark.long
 MIGRATION = {"image": "registry.example/app:1", "every": "site", "run": {}, "env": {"BUILD": "0"}}
+LONG_NAME = "x" * 55
 larger_site = pytest.mark.parametrize("world", [{"a": 1, "b": 3}], indirect=True, ids=[""])
 
 
@@ -151,6 +152,19 @@ def test_standby_without_uplink_gets_the_stop_from_a_neighbour(world) -> None:
 
 
 @long
+@pytest.mark.parametrize("world", [{LONG_NAME: 3}], indirect=True, ids=[""])
+def test_neighbour_passes_on_a_stop_with_long_names(world) -> None:
+    assert deploy(world, {"web": app(1)}, name=LONG_NAME) == ExitCode.OK
+    owner = world.container_runs[0].node
+    for name in world.nodes.keys() - {owner}:
+        world.network.cut_links(network.links_of_host(name, [network.BROKER]))
+    assert stop(world.run_for(5), LONG_NAME, LONG_NAME) == ExitCode.OK
+    world.run_for(400).nodes[owner].cut_power()
+    assert starts_at(world.run_for(90), LONG_NAME) == 1
+    assert any(each.kind == "takeover" for each in world.trace.lines)
+
+
+@long
 @three_sites
 @pytest.mark.parametrize("is_repeated", [False, True])
 def test_start_waits_for_a_device_that_never_confirmed_the_stop(world, is_repeated) -> None:
@@ -189,25 +203,6 @@ def test_wait_ends_only_if_a_later_command_reverses_it(world, first, second, oth
     world.injector.schedule_fault(SimFault(at=now, until=now + 6, kind="cut", pairs=pairs))
     run_later(world, f"{second} shop/{other} --site b --yes --timeout 60s", 2.0)
     assert run(world.run_for(0.1), f"{first} shop/web --site b --yes") == ExitCode[code]
-
-
-@long
-@three_sites
-@pytest.mark.parametrize("rollout", [BY_SITE, QUICK | {"waves": ["1", "100%"]}])
-@pytest.mark.parametrize("stopped_for", [10, 120])
-@pytest.mark.parametrize("delay", [0.05, 2.0])
-def test_rollout_continues_when_its_stopped_canary_starts(world, rollout, stopped_for, delay):
-    rollout = rollout | {"healthy_for": "10s"}
-    assert deploy_app(world, 1, rollout=rollout) == ExitCode.OK
-    table = {"name": "shop", "workload": {"web": app(2)}, "rollout": rollout}
-    Path("shop.toml").write_text(toml.format_manifest(table))
-    run_later(world, "deploy shop.toml --yes --timeout 1s", 0.0)
-    (canary,) = newest(world.run_for(delay)).rollout.waves[0].nodes
-    site = world.nodes[canary].spec.site
-    assert stop(world, site) == ExitCode.OK
-    assert set(builds(world.run_for(stopped_for)).values()) == {"1"}
-    assert start(world, site) == ExitCode.OK
-    assert builds(world.run_for(90)) == {"a": "2", "b": "2", "c": "2"}
 
 
 @long

@@ -50,7 +50,7 @@ class DocumentSync:
     def __post_init__(self) -> None:
         self._client = SyncClient(rng=self.rng, held=self._stored_versions)
         self._retrier = RequestRetrier(
-            send=self.mesh.send_message, call_later=self.call_later, on_timeout=self._client.give_up
+            send=self.mesh.send_message, call_later=self.call_later, on_timeout=self._on_timeout
         )
 
     def start_sync_if_due(self, *, has_hub: bool) -> None:
@@ -107,6 +107,10 @@ class DocumentSync:
             self.on_bundle(bundle)
             if not self._client.is_busy:
                 self.start_sync_if_due(has_hub=False)
+
+    def _on_timeout(self) -> None:
+        self._client.handle_timeout()
+        self._send(self._client.next_request_to_send(self.clock()), is_first=False)
 
     def _send(self, outgoing: OutgoingRequest | None, *, is_first: bool) -> None:
         if outgoing is not None:

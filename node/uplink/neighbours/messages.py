@@ -4,7 +4,7 @@ A device asks which signed documents a neighbour has newer versions of, then fet
 because a mesh message holds 600 bytes. Each reply echoes its request number.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from typing import Annotated
 
 import msgspec
@@ -19,7 +19,9 @@ CHUNK_BYTES = 512  # bytes of a bundle in one message
 VERSION_LIST_PAGE_BYTES = 540  # for the streams of one request
 MAX_DOCUMENTS_PER_REQUEST = 64
 DOCUMENT_BATCH_DIGEST_BYTES = 8
-DOCUMENT_NAME_MAX = 100
+DOCUMENT_NAME_MAX = 132  # ``stop/DEPLOYMENT/SITE`` with the longest names
+LEGACY_NAME_MAX = 100
+"""Releases up to 0.5.0 ignore a request that has a longer name."""
 DocumentName = Annotated[str, Meta(max_length=DOCUMENT_NAME_MAX)]
 DocumentVersionCounter = Annotated[tuple[Counter, ...], Meta(max_length=4)]
 """A document's version counter; empty if none is stored."""
@@ -73,13 +75,22 @@ def decode(body: bytes) -> SyncMessage | None:
     return message
 
 
-def paginate_document_versions(
-    versions: Iterable[tuple[str, DocumentVersionCounter]],
-) -> Iterator[DocumentVersions]:
-    """Split a list of document versions into pages that each fit into one request."""
-    return units.batch_by_size(
-        versions,
-        lambda entry: len(msgspec.msgpack.encode(entry)),
-        VERSION_LIST_PAGE_BYTES,
-        MAX_DOCUMENTS_PER_REQUEST,
-    )
+def paginate_document_versions(versions: DocumentVersions) -> Iterator[DocumentVersions]:
+    """Split a list of document versions into pages that each fit into one request.
+
+    Names that an older release cannot read come last, on pages of their own.
+    """
+    readable = [each for each in versions if len(each[0]) <= LEGACY_NAME_MAX]
+    long = [each for each in versions if len(each[0]) > LEGACY_NAME_MAX]
+    for entries in (readable, long):
+        yield from units.batch_by_size(
+            entries,
+            lambda entry: len(msgspec.msgpack.encode(entry)),
+            VERSION_LIST_PAGE_BYTES,
+            MAX_DOCUMENTS_PER_REQUEST,
+        )
+
+
+def has_long_names(request: VersionsRequest) -> bool:
+    """Return whether a neighbour with an older release would ignore a request."""
+    return any(len(name) > LEGACY_NAME_MAX for name, _ in request.held)

@@ -85,6 +85,14 @@ class SyncClient(Struct, kw_only=True):
             self.give_up()
         return (self._peer, self.request) if self.request else None
 
+    def handle_timeout(self) -> None:
+        """End the sync, unless only the neighbour's release may keep it from answering."""
+        if isinstance(self.request, VersionsRequest) and messages.has_long_names(self.request):
+            self._pages.clear()
+            self._ask_next()
+        else:
+            self.give_up()
+
     def give_up(self) -> None:
         """End the sync, so that the next one starts soon and with another neighbour."""
         self._silent.add(self._peer)

@@ -39,9 +39,7 @@ def documents_to_sync(ledger: Ledger, missing: AbstractSet[str]) -> DocumentVers
         streams |= {f"deployment/{each}" for each in _planned(plan)}
         outdated = (e for e in plan.members if not inventory.has_enrolment_records(e, ledger))
         streams |= {f"member/{each.device}" for each in outdated}
-    # A stop's name can be too long for a request. Only the hub then delivers that stop.
-    with_stops = kinds.with_site_stops(streams, site)
-    streams = {each for each in with_stops if len(each) <= messages.DOCUMENT_NAME_MAX}
+    streams = set(kinds.with_site_stops(streams, site))
     return tuple((each, _stored_counter(each, ledger, missing)) for each in sorted(streams))
 
 
