@@ -41,6 +41,8 @@ class RolloutReplica(Struct, frozen=True, kw_only=True, gc=False):
     """Whether the revision changes the values of the replica's placeholders on its device."""
     has_moved: bool = False
     """Whether the replica came to its device by a failover or a move."""
+    leaves_failed_device: bool = False
+    """Whether the replica is moving away from a device on which the new revision has failed."""
     reports_for: str = ""
     """The lost device of its wave for which this replica's result counts."""
     needs: tuple[str, ...] = ()

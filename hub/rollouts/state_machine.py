@@ -224,7 +224,7 @@ def _step_forward(inputs: RolloutInput) -> RolloutStep:
     budget = select_replicas_to_update(inputs, ready)
     phase = _phase(inputs, halted, is_moving=bool(ready or budget.changing), windows=windows)
     reason = halted if phase == "paused" else _wait_reason(inputs)
-    versions = {u.slot: _forward_revision(inputs.scope, u, budget) for u in inputs.scope.units}
+    versions = {u.slot: _forward_revision(inputs, u, budget) for u in inputs.scope.units}
     updated = replace(inputs.memory, reason=reason, new=_new_slots(inputs, versions))
     inputs = replace(inputs, memory=updated)
     result = _result(inputs, phase, versions, budget)
@@ -320,8 +320,12 @@ def _new_slots(inputs: RolloutInput, versions: Mapping[str, int]) -> tuple[str, 
     return tuple(dict.fromkeys((*inputs.memory.new, *new)))
 
 
-def _forward_revision(scope: RolloutScope, unit: RolloutReplica, budget: UpdateSelection) -> int:
+def _forward_revision(inputs: RolloutInput, unit: RolloutReplica, budget: UpdateSelection) -> int:
     """Return the revision that a replica should run while its rollout is moving forward."""
+    scope = inputs.scope
+    is_reverted = unit.leaves_failed_device and unit.running != scope.version
+    if is_reverted and unit.can_roll_back and inputs.memory.accused:
+        return scope.fallback  # its next device must not retry what has paused the rollout
     is_given = scope.has_new_revision(unit) and unit.slot not in budget.withdrawn
     if is_given or unit.slot in budget.starting:
         return scope.version

@@ -252,6 +252,7 @@ def _unit(
         wave=wave,
         has_new_values=_has_new_values(spec, workload_of(slot), device),
         has_moved=source == name and place is not None and place.term > 1 and "@" not in slot,
+        leaves_failed_device=source != name and _has_failed(newest, reported),
         running=running,
         assigned=assigned,
         is_report_current=not (holder and last) or fencing.device_has_document(holder, last),
@@ -275,6 +276,11 @@ def _unit(
         reason=failure.reason if failure else status.reason if status else "",
         log=failure.sealed_log if failure else None,
     )
+
+
+def _has_failed(revision: Deployment, reported: _Reported) -> bool:
+    key = (revision.name, revision.version)
+    return any((each.deployment, each.version) == key for each in reported.failures.values())
 
 
 def _with_canary_exemption(spec: RolloutSpec, unit: RolloutReplica) -> RolloutReplica:

@@ -61,10 +61,10 @@ def test_stored_script_passes(name: str) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.xfail(raises=AssertionError, reason="a known issue; once fixed, move it to scripts/")
-@pytest.mark.parametrize("path", sorted(script.UNFIXED_SCRIPTS.iterdir()), ids=lambda e: e.stem)
-def test_unfixed_script_passes(path: Path) -> None:
-    assert not scenario.play(script.load(path)).problems
+def test_unfixed_scripts_still_fail() -> None:
+    """Once its known issue is fixed, move a script to scripts/. The folder may be absent."""
+    paths = sorted(script.UNFIXED_SCRIPTS.glob("*.jsonl"))
+    assert not [each.stem for each in paths if not scenario.play(script.load(each)).problems]
 
 
 @pytest.mark.long
