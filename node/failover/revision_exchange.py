@@ -109,8 +109,9 @@ class RevisionExchange(Struct):
             if slot in first:
                 announced.append(revision_records.confirmed(RevisionRecord(0, first[slot]), entry))
             stored = [self.records[slot]] if slot in self.records else []
-            newest = revision_records.newest_record([*stored, *announced], entry)
-            pinned = max((each.pinned for each in (*stored, *announced)), default=0)
+            seen = [*stored, *announced]
+            newest = revision_records.newest_record(seen, entry)
+            pinned = max((each.pinned for each in seen), default=0)
             known = agent.ledger.deployments.get(deployment_of(slot))
             if is_relied_on and known and known.version < pinned:
                 self.pinned[slot] = pinned
@@ -123,8 +124,8 @@ class RevisionExchange(Struct):
                     records[slot] = revision_records.confirmed(own[slot], entry)
             elif record := self._owners_record(view, heard, entry):
                 records[slot] = revision_records.confirmed(record, entry)
-            elif newest:
-                records[slot] = relayed[slot] = newest
+            elif record := newest or revision_records.rolled_back_record(seen, entry, known):
+                records[slot] = relayed[slot] = record
         self.records = records
         others = {s: e.revision for s, e in records.items() if e.term and s not in agent.assigned}
         self.revisions = others | missed if is_relied_on else {}

@@ -33,7 +33,7 @@ import msgspec
 from msgspec import Meta, Struct
 from msgspec.structs import replace
 
-from edge.documents import PlanSlot
+from edge.documents import Deployment, PlanSlot
 from edge.names import Counter
 from edge.trust.versions import VERSION_JUMP_MAX
 from edge.util import decoding
@@ -69,6 +69,21 @@ def newest_record(records: Iterable[RevisionRecord], entry: PlanSlot) -> Revisio
     """Return the record that applies while the owner announces none."""
     plausible = (each for each in records if each.term <= entry.term + VERSION_JUMP_MAX)
     return max((each for each in plausible if each.matches(entry)), default=None)
+
+
+def rolled_back_record(
+    records: Iterable[RevisionRecord], entry: PlanSlot, newest: Deployment | None
+) -> RevisionRecord | None:
+    """Return the record of a replica that a rollback has moved to an owner that is still silent.
+
+    The rollback target may require other devices than the revision that has failed.
+    """
+    last = max(records, default=None)
+    if last is None or newest is None or last.term >= entry.term:
+        return None
+    if (last.revision, entry.version) != (newest.version, newest.fallback):
+        return None
+    return RevisionRecord(entry.term, entry.version, failed=last.failed)
 
 
 def confirmed(record: RevisionRecord, entry: PlanSlot) -> RevisionRecord:
