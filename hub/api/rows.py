@@ -456,7 +456,8 @@ def _may_have_process(status: ReplicaStatus) -> bool:
 
 def _with_sickness(row: ReplicaRow, device: DeviceStatus, status: ReplicaStatus) -> ReplicaRow:
     assert device.sickness  # noqa: S101 - the caller has checked it
-    if row.slot in device.kept_slots and not _is_in_doubt(device, status):
+    is_kept = row.slot in device.kept_slots and not _is_in_doubt(device, status)
+    if is_kept and row.wanted in {0, row.revision}:
         return row
     note = f"{row.node} is sick: {device.sickness.summary}"
     cause = conditions.create(conditions.SICK, sickness.cause_of(device.sickness))

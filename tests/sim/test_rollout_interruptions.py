@@ -1,4 +1,4 @@
-"""A rollout finishes by itself after an interruption that is not the revision's fault."""
+"""Deploys and rollouts that meet a stopped site, a lost broker or a sick device."""
 
 from pathlib import Path
 
@@ -7,6 +7,7 @@ import pytest
 from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
 from edge.sim import network
+from edge.sim.device.node import SimDevice
 from edge.sim.scenario.faults import SimFault
 from edge.sim.simulation import Simulation
 from tests.sim.combined.manifests import Table
@@ -32,6 +33,15 @@ def begin_rollout(world: Simulation, workloads: Table, rollout: Table) -> None:
     Path("shop.toml").write_text(toml.format_manifest(table))
     run_later(world, "deploy shop.toml --yes --timeout 1s", 0.0)
     world.run_for(0.05)
+
+
+def make_sick(world: Simulation, workload: str, kind: str, seconds: float = 100) -> SimDevice:
+    """Begin a fault on a workload's device, and let time pass. Its containers keep running."""
+    device = world.nodes[next(e.node for e in world.container_runs if e.workload.name == workload)]
+    device.sickness.begin(kind)
+    device.daemon.wakeup.request_container_refresh()
+    world.run_for(seconds)
+    return device
 
 
 def phase(world: Simulation) -> str:
@@ -69,3 +79,40 @@ def test_deadline_rests_while_the_hub_has_no_broker(world, rollout, outage) -> N
     world.injector.schedule_fault(SimFault(at=now, until=now + outage, kind="cut", pairs=links))
     assert phase(world.run_for(outage + 120)) == "done"
     assert set(builds(world).values()) == {"2"}
+
+
+@pytest.mark.parametrize("kind", ["read-only", "hung-podman"])
+@pytest.mark.parametrize(
+    ("world", "workloads"),
+    [
+        ({"a": 1}, lambda build: {"web": numbered(build)}),
+        ({"a": 3}, lambda build: {"web": app(build) | {"every": "*"}}),
+        ({"a": 3}, lambda build: {"web": numbered(build) | {"failover": "none"}}),
+    ],
+    indirect=["world"],
+    ids=["alone", "per-device", "no-failover"],
+)
+def test_deploy_stops_waiting_for_a_sick_device(world, workloads, kind) -> None:
+    assert deploy(world, workloads(1)) == ExitCode.OK
+    device = make_sick(world, "web", kind)
+    began_at = world.kernel.now
+    assert deploy(world, workloads(2)) == ExitCode.TIMED_OUT
+    assert world.kernel.now < began_at + 45
+    device.sickness.end(kind)
+    assert {e.started_in for e in world.run_for(60).container_runs if e.is_running} == {2}
+
+
+def test_scale_stops_waiting_for_the_dependants_of_a_sick_device(world) -> None:
+    workloads = {"db": app(1), "web": app(1) | {"needs": ["db"], "replicas": 2}}
+    assert deploy(world, workloads) == ExitCode.OK
+    make_sick(world, "db", "hung-podman")
+    began_at = world.kernel.now
+    assert run(world, "scale shop/web 3 --yes") == ExitCode.TIMED_OUT
+    assert world.kernel.now < began_at + 45
+
+
+def test_deploy_waits_for_the_failover_from_a_sick_device(world) -> None:
+    data = {"volumes": ["data:/data"], "replicate": {"every": "10s", "failover_after": "60s"}}
+    assert deploy(world, {"db": numbered(1) | data}) == ExitCode.OK
+    make_sick(world.run_for(30), "db", "read-only", seconds=45)
+    assert deploy(world, {"db": numbered(2) | data}) == ExitCode.OK

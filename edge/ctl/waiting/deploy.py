@@ -3,7 +3,7 @@
 import math
 from collections.abc import Collection
 
-from msgspec import Struct
+from msgspec import Struct, field
 from msgspec.structs import replace
 
 from edge import conditions, secret_rotation
@@ -15,6 +15,7 @@ from edge.ctl.output.exits import ExitCode
 from edge.ctl.rollout import all_at_once, drain_status, outcome, rollout_text
 from edge.ctl.waiting import stability
 from edge.ctl.waiting.operation import DEFAULT_TIMEOUT, Operation, Progress
+from edge.ctl.waiting.sick_devices import SickDeviceWait
 from edge.ctl.waiting.stability import StabilityTracker
 from edge.documents import Deployment, schemas
 from edge.model import Workload
@@ -70,6 +71,7 @@ class Update(RevisionStep, kw_only=True):
     """The only site that the revision changes, if any. Offline devices elsewhere do not count."""
     was_healthy: bool = False
     """Whether all services were seen to work before the revision reached any of them."""
+    _sick_wait: SickDeviceWait = field(default_factory=SickDeviceWait)
     _started: frozenset[str] = frozenset()
     """The workloads that have been seen to run the revision, or to fail with it."""
 
@@ -95,13 +97,21 @@ class Update(RevisionStep, kw_only=True):
                     notices.append(f"  {result.remark}")
                 end = self._check_finished(view, rows.status, elapsed)
                 return end if end.state == "running" else replace(end, notices=notices)
-        interval = SETTLE_POLL_INTERVAL if self.tracker and self.tracker.is_timing else None
+        return self._check_unfinished(view, rows.status, elapsed)
+
+    def _check_unfinished(self, view: RolloutView, status: Status, elapsed: float) -> Progress:
+        if problem := self._sick_wait.find_problem(self.deployment, view, status, elapsed):
+            summary = f"cannot finish {self.subject}: {problem}; see `edgectl doctor`"
+            return Progress("failed", f"{summary}; {self.advice}", exit_code=ExitCode.TIMED_OUT)
+        interval = self._sick_wait.time_left(elapsed)
+        if self.tracker and self.tracker.is_timing:
+            interval = SETTLE_POLL_INTERVAL
         return Progress(
             "running",
             lines=rollout_text.progress_log_lines(view),
             recheck_in=interval,
             is_active=any(
-                e.state == "waiting" and conditions.is_restoring(e) for e in rows.status.replicas
+                e.state == "waiting" and conditions.is_restoring(e) for e in status.replicas
             ),
         )
 
