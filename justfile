@@ -4,7 +4,7 @@ set shell := ["sh", "-eu", "-c"]
 # A lab consists of network namespaces and containers, so it needs root.
 # Under sudo no bytecode is written, because root would own those files.
 root := if `id -u` == "0" { "" } else {
-    "sudo env PATH=\"$PATH\" ${CI+CI=\"$CI\"} ${TUTTI_SEED+TUTTI_SEED=\"$TUTTI_SEED\"} PYTHONDONTWRITEBYTECODE=1"
+    "sudo env PATH=\"$PATH\" ${CI+CI=\"$CI\"} ${TUTTI_SEED+TUTTI_SEED=\"$TUTTI_SEED\"} ${TUTTI_COMPARE+TUTTI_COMPARE=\"$TUTTI_COMPARE\"} PYTHONDONTWRITEBYTECODE=1"
 }
 
 # The folders of tests/ that need root or have a recipe of their own.

@@ -93,7 +93,7 @@ EVENT_KINDS: Mapping[str, EventKind] = {
         "device",
         "After a blue-green update, the time for keeping the old revision (`keep_for`) has ended.",
     ),
-    "link": EventKind("hub", "A dashboard link was created or revoked."),
+    "link": EventKind("hub", "A dashboard link was created, changed or revoked."),
     "lost": EventKind(
         "hub", "A restored hub could not recover the changes made since its backup from any device."
     ),

@@ -532,10 +532,15 @@ EXHAUSTIVE_PARTS = {
         ("edge/documents", "edge/model", "edge/api", "edge/install", "node/device", "hub/store"),
     ),
     "compatibility": Part(
-        25,
-        "scripts, files and a fleet of 0.3.0, under both releases",
-        integration("released_fleet released_inputs released_projects released_script"),
-        ("edge/ctl/commands", "edge/ctl/compose", "edge/manifest", "edge/api", "hub/telemetry"),
+        30,
+        "stories of the last release; scripts, files and a fleet of 0.3.0",
+        integration(
+            "released_stories released_fleet released_inputs released_projects released_script"
+        ),
+        (
+            *("edge/ctl/commands", "edge/ctl/compose", "edge/manifest", "edge/api"),
+            *("edge/events", "edge/health", "hub/alerts", "hub/telemetry"),
+        ),
     ),
     "image-bridge": Part(
         30,
