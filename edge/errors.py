@@ -17,6 +17,7 @@
     ├── ImageError           an image cannot be built, changed, written or booted
     └── TemporaryError       transient failure; a retry may succeed
         ├── Unreachable      no response from the server
+        │   └── ProxyError   a device's HTTP proxy is in the way
         └── RuntimeFailure   a Podman operation failed
 
 Messages begin with "cannot", name the thing and the place, and say what to do.
@@ -115,6 +116,17 @@ class TemporaryError(EdgeError):
 
 class Unreachable(TemporaryError):  # noqa: N818 - reads as the state it names
     """A server cannot be reached or did not respond."""
+
+
+class ProxyError(Unreachable):
+    """A device's HTTP proxy does not pass a connection on; ``kind`` is the device problem's."""
+
+    def __init__(self, kind: str, summary: str, advice: str) -> None:
+        """Store the parts of the message separately, for the status report."""
+        super().__init__(f"{summary}; {advice}")
+        self.kind = kind
+        self.summary = summary
+        self.advice = advice
 
 
 class RuntimeFailure(TemporaryError):  # noqa: N818 - Podman's failure, not ours

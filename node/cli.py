@@ -21,6 +21,7 @@ from edge import __version__, joinfile
 from edge.errors import (
     ConfigError,
     EdgeError,
+    ProxyError,
     RequestError,
     StoreError,
     TemporaryError,
@@ -30,7 +31,7 @@ from edge.errors import (
 from edge.joinfile import JoinFile
 from edge.util import debug_log, text_utils
 from node import settings, status
-from node.device import systemd
+from node.device import proxy_store, systemd
 from node.device.device import Device, is_bound_to_fleet, lock_state_folder, open_device_state
 from node.device.store import WIPE_FILE_NAME
 from node.settings import Settings
@@ -112,6 +113,8 @@ def parser() -> argparse.ArgumentParser:
     run.add_argument("--unattended", action="store_true", help=text)
     events.add_argument("-n", type=int, default=50, help="number of events to show (default 50)")
     leave.add_argument("--within", type=float, default=60.0, help="timeout in seconds (default 60)")
+    text = "file with the HTTP proxy (default /etc/tutti/proxy.toml)"
+    commands.choices["renew"].add_argument("--proxy-file", type=Path, metavar="FILE", help=text)
     promote = commands.choices["promote"]
     promote.add_argument("volume", metavar="DEPLOYMENT/VOLUME", help="a volume of the workload")
     promote.add_argument("--empty", action="store_true", help="start even without a copy")
@@ -275,24 +278,29 @@ def _enrol(device: Device, join: JoinFile, config: Settings) -> None:
     pause = MIN_RETRY_DELAY
     while True:
         known = hub_discovery.configured_urls(config.hub, join.hubs, device.ledger)
+        device.proxy = proxy_store.load(config.proxy_file)
         try:
             url = enrol.enrol(device, join, name, hub_discovery.candidate_urls(join.fleet, known))
         except TemporaryError as error:
             wait = pause * random.uniform(0.5, 1.0)  # noqa: S311 - only spreads load
             _log(f"{error}; retrying in {wait:.1f} s")
             systemd.notify("WATCHDOG=1", f"STATUS={error}")
+            if device.proxy:
+                status.write_enrolment_error(config.run, str(error))
             time.sleep(wait)
             pause = min(2 * pause, MAX_RETRY_DELAY)
         else:
+            (config.run / status.ENROLMENT_FILE).unlink(missing_ok=True)
             print(f"edge-node: {device.name} is enrolled at {url}", file=sys.stderr)
             return
 
 
-def _renew(_: argparse.Namespace, config: Settings) -> int:
+def _renew(options: argparse.Namespace, config: Settings) -> int:
     """Renew the device's certificate, and pass any config fetched with it to the daemon."""
     device = open_device_state(config, None, os.urandom, time.time)
     if not device.is_enrolled:
         raise ConfigError(f"cannot renew the certificate: {config.state} has no enrolled device")
+    device.proxy = proxy_store.load(options.proxy_file or config.proxy_file)
     learned: list[bytes] = []
     known = hub_discovery.configured_urls(config.hub, (), device.ledger)
     last: EdgeError = Unreachable("cannot renew the certificate: no hub URL is known; pass --hub")
@@ -302,7 +310,7 @@ def _renew(_: argparse.Namespace, config: Settings) -> int:
                 enrol.renew_certificate(device, url, learned)
                 return 0
             except (Unreachable, TrustError) as error:
-                last = error
+                last = last if isinstance(last, ProxyError) else error
     finally:
         spool.write_documents(config.run, learned)
     raise last

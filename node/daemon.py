@@ -105,6 +105,7 @@ class _Daemon:
         self.custom_metrics.load_recorder = self.services.readings.load
         self.failover: FailoverService = self._build_failover()
         self.hub: HubConnection = self._build_hub_connection()
+        self.hub.load_proxy(settings.proxy_file)
         self.hub_proxy: HubProxy = HubProxy(
             agent=self.agent, port=settings.mesh_port, accept_non_tls=self.services.accept
         )

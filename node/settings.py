@@ -121,6 +121,8 @@ class Settings:
 
     By default, the device uses the URL in its join file, the fleet's known hub addresses or mDNS.
     """
+    proxy_file: Path = Path("/etc/tutti/proxy.toml")
+    """The file with the ``proxy`` setting. Without that file, the device connects directly."""
     uplink: UplinkType = "lan"
     """The bandwidth profile; ``metered`` sends telemetry only every six hours."""
     guard: LeaseGuardMode = "process"
@@ -197,7 +199,7 @@ def load(file: Path | None, environ: Mapping[str, str], flags: Mapping[str, obje
 
 
 def _parse_setting(key: str, value: object, source: str) -> object:
-    if key in {"state", "run", "hooks"}:
+    if key in {"state", "run", "hooks", "proxy_file"}:
         return Path(str(value))
     if key in {"telemetry_every", "resync_every"}:
         return _parse_amount(key, value, source, "seconds")

@@ -5,21 +5,23 @@ commands only read that file and the event log.
 """
 
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import msgspec
 
 from edge import conditions
-from edge.errors import ConfigError
+from edge.errors import ConfigError, StoreError
 from edge.model import ReplicaStatus
 from edge.services import firewalls
-from edge.util import files, text_utils
+from edge.util import decoding, files, text_utils
 from edge.util.units import MIB
 from node.desired.agent import Agent
 from node.device import journal
 
 STATUS_FILE = "status.json"
+ENROLMENT_FILE = "enrolment.json"
 MAX_STATUS_FILE_BYTES = 4 * MIB
 EVENTS_FILE = journal.EVENTS_FILE
 
@@ -65,10 +67,25 @@ def write(run: Path, status: dict[str, Any]) -> None:
 def read(run: Path) -> dict[str, Any]:
     """Read the daemon's status file; raise `ConfigError` if there is none."""
     content = files.read(run / STATUS_FILE, at_most=MAX_STATUS_FILE_BYTES)
+    if content is None and (failure := _read_enrolment_text(run)):
+        raise ConfigError(f"this device has not joined its fleet yet: {failure}")
     if content is None:
         problem = f"cannot read the status: edge-node has not written a status file in {run}"
         raise ConfigError(f"{problem}; start edge-node, or pass its runtime folder with --run")
     return dict(msgspec.json.decode(content, type=dict[str, Any]))
+
+
+def write_enrolment_error(run: Path, text: str) -> None:
+    """Save why the enrolment fails, for `read`. An unattended enrolment writes the file itself."""
+    with suppress(StoreError, OSError):
+        run.mkdir(mode=0o711, parents=True, exist_ok=True)
+        files.write(run / ENROLMENT_FILE, msgspec.json.encode({"state": "looking", "text": text}))
+
+
+def _read_enrolment_text(run: Path) -> str:
+    content = files.read(run / ENROLMENT_FILE, at_most=MAX_STATUS_FILE_BYTES)
+    enrolment = decoding.try_decode(content or b"", dict[str, Any]) or {}
+    return "" if enrolment.get("state") == "enrolled" else str(enrolment.get("text", ""))
 
 
 def status_with_age(status: dict[str, Any], now: float) -> dict[str, Any]:

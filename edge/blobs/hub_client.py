@@ -23,9 +23,10 @@ from edge.api.blobs import BlobQuery, BlobQueryResult, FollowerReport, LeaderIma
 from edge.blobs import image_index, packs
 from edge.blobs.image_index import ImageIndex
 from edge.blobs.packs import Stream
-from edge.errors import RequestError, TemporaryError, TrustError, Unreachable, WireError
+from edge.errors import ProxyError, RequestError, TemporaryError, TrustError, Unreachable, WireError
 from edge.util import decoding, text_utils
 from edge.web import addresses, client
+from edge.web.proxy_setting import ProxySetting
 
 DEFAULT_PORT = 8443
 QUERY_PATH = "/v1/blobs/query"
@@ -271,6 +272,7 @@ def connect_to_hub(
     endpoints: Sequence[tuple[str, str]],
     context: ssl.SSLContext,
     check_certificate: client.CertificateCheck | None = None,
+    proxy: ProxySetting | None = None,
 ) -> http.client.HTTPConnection:
     """Connect to the first endpoint that works; raise the first one's error if none does.
 
@@ -285,17 +287,31 @@ def connect_to_hub(
         connection = http.client.HTTPConnection(host, port)
         connection.auto_open = 0  # it would reconnect without TLS
         try:
-            connect = partial(_connect_tls, context, name or host, port)
-            secure = addresses.connect_to_first_reachable(addresses.resolve(host, port), connect)
+            if proxy and proxy.is_used_for(host, port):
+                secure = _connect_through(proxy, context, name or host, host, port)
+            else:
+                connect = partial(_connect_tls, context, name or host, port)
+                resolved = addresses.resolve(host, port)
+                secure = addresses.connect_to_first_reachable(resolved, connect)
             connection.sock = secure
             if check_certificate is not None and isinstance(secure, ssl.SSLSocket):
                 check_certificate(secure.getpeercert() or {})
-        except (OSError, TrustError) as error:
+        except (OSError, TrustError, ProxyError) as error:
             connection.close()
             errors.append(error)
         else:
             return connection
     raise errors[0] if errors else Unreachable("cannot reach the hub: its address is unknown")
+
+
+def _connect_through(
+    proxy: ProxySetting, context: ssl.SSLContext, name: str, host: str, port: int
+) -> socket.socket:
+    from edge.web import tunnel  # noqa: PLC0415 - saves memory on a device without a proxy
+
+    plain = tunnel.connect(proxy, host, port, CONNECT_TIMEOUT)
+    with plain, tunnel.detect_inspection(proxy, host):
+        return context.wrap_socket(plain, server_hostname=name)
 
 
 def _connect_tls(context: ssl.SSLContext, name: str, port: int, address: str) -> socket.socket:

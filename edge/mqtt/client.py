@@ -22,9 +22,15 @@ from collections.abc import Awaitable, Callable
 from random import Random
 from typing import Self
 
-from edge.errors import EdgeError, TrustError
+from edge.errors import EdgeError, ProxyError, TrustError
 from edge.mqtt import dial
-from edge.mqtt.connection import LastWill, MqttConnection, MqttSettings, ReceivedPacket
+from edge.mqtt.connection import (
+    CLOSED_BY_CLIENT,
+    LastWill,
+    MqttConnection,
+    MqttSettings,
+    ReceivedPacket,
+)
 from edge.mqtt.dial import DialTarget
 from edge.mqtt.events import Connected, Disconnected, MqttEvent, MqttMessage, PublishResult
 from edge.util.async_events import wait_for_event
@@ -204,10 +210,11 @@ class MqttClient:
     async def _session(self) -> Disconnected:
         """Connect, wait until the connection ends, and return the reason."""
         settings = self._settings
+        target = DialTarget(settings.host, settings.port, proxy=settings.proxy)
         try:
             opened = await dial.open_socket(
                 settings.host,
-                DialTarget(*(settings.through or (settings.host, settings.port))),
+                DialTarget(*settings.through) if settings.through else target,
                 tls=settings.tls,
                 check_certificate=settings.check_certificate,
                 within=settings.response_timeout,
@@ -216,14 +223,17 @@ class MqttClient:
             self.counters["failed"] += 1
             is_refusal = isinstance(error, TrustError)
             return Disconnected(
-                reason=str(error), is_refusal=is_refusal, is_unreachable=not is_refusal
+                reason=str(error),
+                is_refusal=is_refusal,
+                is_unreachable=not is_refusal,
+                proxy_error=error if isinstance(error, ProxyError) else None,
             )
         connection = MqttConnection(settings, opened, self._receive)
         try:
             return await self._serve(connection, settings)
         finally:
             self._connection = None
-            connection.close_and_wake_waiters("closed by this client")
+            connection.close_and_wake_waiters(CLOSED_BY_CLIENT)
 
     async def _serve(self, connection: MqttConnection, settings: MqttSettings) -> Disconnected:
         if await connection.connect() is None:

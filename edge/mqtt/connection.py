@@ -31,6 +31,7 @@ from edge.mqtt import dial
 from edge.mqtt.dial import CertificateCheck, DialTarget, ReadSizeLimitedSocket
 from edge.mqtt.events import MQTT5_REQUIRED_MESSAGE, Disconnected, MqttMessage, PublishResult
 from edge.util.debug_log import debug
+from edge.web.proxy_setting import ProxySetting
 
 if TYPE_CHECKING:
     from edge.mqtt.filtered_socket import FilteredSocket
@@ -49,6 +50,8 @@ RECEIVE_MAXIMUM_MAX = 65_535
 SEND_RETAINED, SKIP_RETAINED = 0, 2  # retain handling, MQTT 5.0 section 3.8.3.1
 ACCESS_DENIED_CODES = frozenset({0x85, 0x86, 0x87, 0x8A, 0x8C, 0x98})
 TLS_ALERT_ERROR_MARKER = "ALERT_"  # in OpenSSL's error when the peer rejects our certificate
+CLOSED_BY_CLIENT = "closed by this client"
+IDLE_MARGIN = 2.0  # seconds by which a silence must exceed the earlier ones to count as longer
 
 ResultT = TypeVar("ResultT")
 
@@ -128,6 +131,8 @@ class MqttSettings(Struct, frozen=True, kw_only=True):
     """Whether the broker is to discard larger messages. If not, `filter_socket` must."""
     filter_socket: "Callable[[socket.socket], FilteredSocket] | None" = None
     """Wraps the socket of a subscriber that must withstand floods."""
+    proxy: ProxySetting | None = None
+    """The HTTP proxy to connect through. It is not used together with ``through``."""
 
 
 class ReceivedPacket(Struct, frozen=True, kw_only=True):
@@ -162,6 +167,8 @@ class MqttConnection:
         self._receive = receive
         self._messages = 0
         self._is_answered = False
+        self._received_at = self._loop.time()
+        self._longest_silence = 0.0
         self._connack: asyncio.Future[bool | None] = self._loop.create_future()
         self._pending_acks: dict[int, asyncio.Future[int | None]] = {}
         self._slots = asyncio.Semaphore(settings.in_flight)
@@ -251,7 +258,7 @@ class MqttConnection:
         reason_code = ReasonCode(PacketTypes.DISCONNECT, identifier=code)
         self._perform(lambda: self._client.disconnect(reason_code))
         await asyncio.wait({self.ended}, timeout=DISCONNECT_TIMEOUT)
-        self.close_and_wake_waiters("closed by this client")
+        self.close_and_wake_waiters(CLOSED_BY_CLIENT)
 
     def close_and_wake_waiters(self, reason: str, code: int = 0) -> None:
         """Close the socket and wake all waiters; only the first call has an effect."""
@@ -265,6 +272,7 @@ class MqttConnection:
             lacks_mqtt5=code == UNSUPPORTED_VERSION_CODE,
             is_unanswered=not (self._is_answered or is_refusal),
             is_client_id_refused=code == INVALID_CLIENT_ID_CODE,
+            idle_for=0.0 if reason == CLOSED_BY_CLIENT else self._fatal_silence(),
         )
         self.ended.set_result(event)
         self._loop.remove_reader(self._descriptor)
@@ -277,6 +285,18 @@ class MqttConnection:
         for pending in self._pending_acks.values():
             if not pending.done():
                 pending.set_result(None)
+
+    def _record_activity(self) -> None:
+        now = self._loop.time()
+        self._longest_silence = max(self._longest_silence, now - self._received_at)
+        self._received_at = now
+
+    def _fatal_silence(self) -> float:
+        """Return `Disconnected.idle_for`."""
+        if self._settings.proxy is None or not self._is_answered:
+            return 0.0
+        silence = min(self._loop.time() - self._received_at, self._settings.keepalive)
+        return silence if silence > self._longest_silence + IDLE_MARGIN else 0.0
 
     def _listen(self) -> None:
         client = self._client
@@ -356,6 +376,8 @@ class MqttConnection:
             moved = self._socket.bytes_moved
             if not self._perform(self._client.loop_read):
                 return
+            if self._settings.proxy and moved != self._socket.bytes_moved:
+                self._record_activity()
             continues = remaining and self._messages < enough and moved != self._socket.bytes_moved
             if not (continues or self._socket.pending()):
                 return
@@ -402,7 +424,7 @@ class MqttConnection:
         if flags.is_disconnect_packet_from_server:
             reason = f"the broker closed the connection: {str(code).lower()}"
         elif not code.value:
-            reason = "closed by this client"
+            reason = CLOSED_BY_CLIENT
         else:
             reason = ": ".join(filter(None, ("connection lost", self._socket.failure)))
         self.close_and_wake_waiters(reason, code.value)

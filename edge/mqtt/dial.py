@@ -9,13 +9,14 @@ import asyncio
 import socket
 import ssl
 from collections.abc import Callable, Mapping
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from functools import partial
 from threading import Thread
 from typing import NamedTuple
 
-from edge.errors import EdgeError, TrustError, Unreachable
+from edge.errors import EdgeError, ProxyError, TrustError, Unreachable
 from edge.util.debug_log import debug
+from edge.web.proxy_setting import ProxySetting
 
 # Data that stays unacknowledged this long means that the path is dead; even at 20 %
 # loss, TCP gets through in well under ten seconds.
@@ -40,6 +41,8 @@ class DialTarget(NamedTuple):
 
     It raises `TrustError` to deny the connection.
     """
+    proxy: ProxySetting | None = None
+    """The HTTP proxy to connect through, unless the host is one of its exceptions."""
 
 
 class ReadSizeLimitedSocket:
@@ -108,6 +111,8 @@ async def open_socket(
     gets ``within`` seconds. Raises `Unreachable`, or `TrustError` for an untrusted
     server.
     """
+    if target.proxy and target.proxy.is_used_for(target.host, target.port):
+        return await _open_through_proxy(host, target, tls, check_certificate, within)
     endpoint = f"{target.host}:{target.port}"
     last_error: EdgeError = Unreachable(f"cannot resolve {target.host}: no address")
     for family, address in await resolve_broker_addresses(target, within):
@@ -125,6 +130,43 @@ async def open_socket(
             last_error = Unreachable(f"cannot connect to {endpoint}: {error}")
         debug("mqtt", "%s", last_error)
     raise last_error
+
+
+async def _open_through_proxy(
+    host: str,
+    target: DialTarget,
+    tls: ssl.SSLContext | None,
+    check_certificate: CertificateCheck | None,
+    within: float,
+) -> socket.socket:
+    from edge.web import tunnel  # noqa: PLC0415 - saves memory on a device without a proxy
+
+    proxy = target.proxy
+    assert proxy is not None  # noqa: S101
+    try:
+        first_hop = DialTarget(proxy.host, proxy.port, target.mark)
+        plain = await open_socket("", first_hop, tls=None, check_certificate=None, within=within)
+    except Unreachable as error:
+        raise tunnel.unreachable_error(proxy, error) from error
+    route = f"{target.host}:{target.port} through the proxy {proxy.address}"
+    try:
+        with ExitStack() as on_failure:
+            on_failure.callback(plain.close)
+            async with asyncio.timeout(within):
+                await tunnel.request_tunnel(plain, proxy, target.host, target.port)
+                with tunnel.detect_inspection(proxy, host):
+                    opened = await _start_tls(plain, host, tls, check_certificate)
+            on_failure.pop_all()
+    except TimeoutError as error:
+        problem = f"cannot connect to {route}: no response in {within:g} s"
+        advice = "check that the proxy can reach that server"
+        raise ProxyError("proxy-unreachable", problem, advice) from error
+    except ssl.SSLCertVerificationError as error:
+        problem = f"cannot trust {route}: {error.verify_message}"
+        raise TrustError("certificate-chain", problem) from error
+    except (OSError, ValueError) as error:
+        raise Unreachable(f"cannot connect to {route}: {error}") from error
+    return opened
 
 
 def local_address(sock: socket.socket) -> str:
@@ -213,25 +255,35 @@ async def _open(
     tls: ssl.SSLContext | None,
     check_certificate: CertificateCheck | None,
 ) -> socket.socket:
-    opened: socket.socket = plain
     try:
         plain.settimeout(0)  # never block: asyncio waits
         plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         limit = int(TCP_USER_TIMEOUT * MILLISECONDS_PER_SECOND)
         plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, limit)
         await asyncio.get_running_loop().sock_connect(plain, address)
-        if tls is not None:
-            opened = secured = tls.wrap_socket(
-                plain, server_hostname=host, do_handshake_on_connect=False
-            )
-            await _handshake(secured)
-            if check_certificate is not None:
-                check_certificate(secured.getpeercert() or {})
+        return await _start_tls(plain, host, tls, check_certificate)
     except BaseException:
-        opened.close()
         plain.close()
         raise
-    return opened
+
+
+async def _start_tls(
+    plain: socket.socket,
+    host: str,
+    tls: ssl.SSLContext | None,
+    check_certificate: CertificateCheck | None,
+) -> socket.socket:
+    if tls is None:
+        return plain
+    secured = tls.wrap_socket(plain, server_hostname=host, do_handshake_on_connect=False)
+    try:
+        await _handshake(secured)
+        if check_certificate is not None:
+            check_certificate(secured.getpeercert() or {})
+    except BaseException:
+        secured.close()
+        raise
+    return secured
 
 
 async def _handshake(secured: ssl.SSLSocket) -> None:

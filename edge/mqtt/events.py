@@ -8,6 +8,8 @@ from enum import Enum
 
 from msgspec import Struct
 
+from edge.errors import ProxyError
+
 MQTT5_REQUIRED_MESSAGE = (
     "the broker speaks MQTT 3.1.1 only, and Tutti needs MQTT 5: "
     "use Mosquitto 2, ejabberd, EMQX, VerneMQ or HiveMQ"
@@ -36,6 +38,13 @@ class Disconnected(Struct, frozen=True, kw_only=True):
     is_client_id_refused: bool = False
     is_unreachable: bool = False
     """Whether the attempt failed before a connection was open."""
+    proxy_error: ProxyError | None = None
+    """The error, if the HTTP proxy caused the failure."""
+    idle_for: float = 0.0
+    """Seconds of silence before a connection through an HTTP proxy was lost, up to the keepalive.
+
+    It is 0 if the connection had survived such a silence before.
+    """
 
 
 class MqttMessage(Struct, frozen=True, kw_only=True):

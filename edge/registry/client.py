@@ -49,6 +49,7 @@ from edge.registry.connection import (
 )
 from edge.util import decoding
 from edge.web import proxies
+from edge.web.proxy_setting import ProxySetting
 
 READ_STATUSES = (
     HTTPStatus.OK,
@@ -116,8 +117,11 @@ class RegistryClient:
         access: RegistryAccess = ANONYMOUS_ACCESS,
         environment: Mapping[str, str] = os.environ,
         check_peer: Callable[[str, int], None] | None = None,
+        device_proxy: ProxySetting | None = None,
     ) -> None:
         """Connections open on first use; ``environment`` selects the proxy.
+
+        ``device_proxy`` applies if the environment names no proxy.
 
         ``check_peer`` gets the address and port of each direct connection before any
         request is sent, and raises to deny it.
@@ -127,6 +131,7 @@ class RegistryClient:
         self._login_name = access.registry or name  # for `edgectl registry login`
         self._access = access
         self._environment = environment
+        self._device_proxy = device_proxy
         self._at = parse_origin(api_host(name), is_plain=access.is_plain)
         self._context: ssl.SSLContext | None = None
         self._idle: dict[Origin, HttpConnection] = {}
@@ -268,8 +273,16 @@ class RegistryClient:
             return {"Authorization": self._logins[repository]}
         return {}
 
+    def _choose_proxy(self, at: Origin) -> proxies.Proxy | None:
+        setting = self._device_proxy
+        if setting is None or proxies.proxy_variable(at.scheme, self._environment):
+            return proxies.choose_proxy(at.scheme, at.host, at.port, self._environment)
+        if not setting.is_used_for(at.host, at.port):
+            return None
+        return proxies.Proxy(host=setting.host, port=setting.port, headers=setting.headers)
+
     def _connect(self, at: Origin) -> HttpConnection:
-        proxy = proxies.choose_proxy(at.scheme, at.host, at.port, self._environment)
+        proxy = self._choose_proxy(at)
         if at.scheme == "http":
             if not self._access.is_plain:
                 raise WireError(f"cannot use {at} for {self.name}: the connection is not encrypted")

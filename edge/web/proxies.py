@@ -7,7 +7,7 @@ addresses, ``.local`` names and names without a dot are contacted directly.
 
 import base64
 import ipaddress
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from urllib.parse import unquote, urlsplit
 
 import msgspec
@@ -32,11 +32,22 @@ def choose_proxy(scheme: str, host: str, port: int, environment: Mapping[str, st
 
     Raises `ConfigError` if the variable is not an HTTP proxy URL.
     """
-    names = (f"{scheme}_proxy", "all_proxy")
-    variable = next(((name, url) for name in names if (url := _variable(environment, name))), None)
+    variable = proxy_variable(scheme, environment)
     if variable is None or _is_direct(host, port, _variable(environment, "no_proxy")):
         return None
     return _parse_proxy(*variable)
+
+
+def proxy_variable(scheme: str, environment: Mapping[str, str]) -> tuple[str, str] | None:
+    """Return the name and value of the variable that sets a scheme's proxy, if there is one."""
+    names = (f"{scheme}_proxy", "all_proxy")
+    return next(((name, url) for name in names if (url := _variable(environment, name))), None)
+
+
+def login_headers(user: str, password: str) -> dict[str, str]:
+    """Return the header for Basic authentication at a proxy, or none without a user."""
+    encoded = base64.b64encode(f"{user}:{password}".encode()).decode()
+    return {"Proxy-Authorization": f"Basic {encoded}"} if user else {}
 
 
 def _variable(environment: Mapping[str, str], name: str) -> str:
@@ -52,11 +63,7 @@ def _parse_proxy(name: str, url: str) -> Proxy:
         port = 0
     if parts.scheme != "http" or not parts.hostname:
         raise ConfigError(f"cannot use the proxy in {name.upper()}: write http://host:port")
-    headers = {}
-    if parts.username:
-        login = f"{unquote(parts.username)}:{unquote(parts.password or '')}"
-        encoded = base64.b64encode(login.encode()).decode()
-        headers["Proxy-Authorization"] = f"Basic {encoded}"
+    headers = login_headers(unquote(parts.username or ""), unquote(parts.password or ""))
     return Proxy(host=parts.hostname, port=port, headers=headers)
 
 
@@ -67,9 +74,14 @@ def _is_direct(host: str, port: int, exceptions: str) -> bool:
         return True
     if address is not None and address.is_private:  # loopback is private, too
         return True
+    return is_listed(host, port, exceptions.split(","))
+
+
+def is_listed(host: str, port: int, exceptions: Iterable[str]) -> bool:
+    """Return whether a server matches one of the entries of ``NO_PROXY``."""
     name = host.lower().rstrip(".")
-    entries = (entry.strip().lower() for entry in exceptions.split(","))
-    return any(_matches(name, port, address, entry) for entry in entries)
+    address = _address(host)
+    return any(_matches(name, port, address, entry.strip().lower()) for entry in exceptions)
 
 
 def _matches(host: str, port: int, address: IpAddress | None, exception: str) -> bool:

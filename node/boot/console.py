@@ -54,6 +54,11 @@ def collect_status(run: Path, boot_run: Path) -> dict[str, Any]:
         "disk": _read_json(boot_run / "state.json").get("problem", ""),
         "note": {key: join.get(key, "") for key in ("state", "text", "device", "hub")},
         "status": {key: status[key] for key in SHOWN_STATUS_KEYS if key in status},
+        "proxy": [
+            f"{each['summary']}; {each.get('advice', '')}"
+            for each in status.get("problems", ())
+            if each["kind"].startswith("proxy-")
+        ],
         "running": len(status.get("replicas", ())),
     }
 
@@ -67,6 +72,7 @@ def render_screen(info: Mapping[str, Any], qr_code: str) -> str:
         ("state", _format_state(enrolment, status, info["running"])),
         ("", status.get("trouble", "") if status else enrolment["text"]),
         *((label, info[label]) for label in ("disk", "card")),
+        *(("proxy", problem) for problem in info.get("proxy", ())),
         ("address", " ".join(info["addresses"]) or "none yet"),
         ("hub", enrolment["hub"]),
         ("device", device_fingerprint(info)),

@@ -18,7 +18,7 @@ from edge.errors import ConfigError, Damaged, EdgeError, RequestError, StoreErro
 from edge.joinfile import JoinFile
 from edge.names import LABEL_MAX
 from edge.util import files, text_utils
-from node.device import systemd
+from node.device import proxy_store, systemd
 from node.device.device import Device, open_device_state
 from node.settings import Settings
 from node.uplink import enrol, hub_discovery
@@ -119,7 +119,9 @@ class UnattendedEnrolment:
         name = self._name()
         known = hub_discovery.configured_urls(self.settings.hub, join.hubs, device.ledger)
         self.status_fields = {"device": device.identity.device, "fleet": join.fleet}
-        self._report("looking", f"contacting {', '.join(known) or 'mDNS'}")
+        device.proxy = proxy_store.load(self.settings.proxy_file)
+        route = f" through the proxy {device.proxy.address}" if device.proxy else ""
+        self._report("looking", f"contacting {', '.join(known) or 'mDNS'}{route}")
         candidates = hub_discovery.candidate_urls(join.fleet, known)
         try:
             url = enrol.enrol(device, join, name, candidates)

@@ -15,6 +15,7 @@ WIFI_FILE = "tutti/wpa/wpa_supplicant.conf"
 """The wpa_supplicant configuration for every Wi-Fi interface, whatever its name."""
 REGISTRIES_FILE = "tutti/registries.conf"
 NODE_SETTINGS_FILE = "tutti/node.toml"
+PROXY_FILE = "/run/tutti/card/proxy.toml"
 MATCH_ANY_ETHERNET = ("Type=ether", "Kind=!*")
 """Matches physical interfaces, but no bridge, tunnel or veth pair."""
 PBKDF2_ROUNDS = 4096  # PBKDF2 as in WPA2 (IEEE 802.11, annex J.4)
@@ -27,7 +28,7 @@ def render_network_files(network: NetworkFile, name: str) -> Mapping[str, str]:
     The settings and registries files always exist, because other files refer to them.
     """
     files = {
-        NODE_SETTINGS_FILE: f"name = {json.dumps(name)}\n",
+        NODE_SETTINGS_FILE: f'name = {json.dumps(name)}\nproxy_file = "{PROXY_FILE}"\n',
         REGISTRIES_FILE: "".join(map(_registry, network.insecure_registries)),
     }
     if network.ntp:

@@ -18,6 +18,7 @@ from edge.registry import access
 from edge.registry.access import RegistryAccess
 from edge.trust import Ledger
 from edge.util import files
+from edge.web.proxy_setting import ProxySetting
 from node.device import identity, pinned_secrets
 from node.device.identity import Identity, RandomBytes
 from node.device.store import StateStore
@@ -35,7 +36,7 @@ Never write a higher number while an upgrade can be rolled back: the old release
 Clock = Callable[[], float]
 
 
-class Device(Struct, frozen=True, kw_only=True):
+class Device(Struct, kw_only=True):
     """This device's keys, state on disk, verified documents and wall clock."""
 
     identity: Identity
@@ -43,6 +44,8 @@ class Device(Struct, frozen=True, kw_only=True):
     ledger: Ledger
     clock: Clock
     """Returns seconds since the epoch; an unset clock may report 1970."""
+    proxy: ProxySetting | None = None
+    """The HTTP proxy in use. In the daemon, only `HubConnection` changes it."""
 
     @property
     def name(self) -> str:

@@ -24,5 +24,6 @@ def hub_sources(device: Device, first_url: str) -> tuple[HubSourceConfig, ...]:
         time_floor=device.ledger.floor,
         device=device.identity.device,
         signing_seed=device.identity.sign.seed,
+        proxy=device.proxy.except_neighbour(first_url, names) if device.proxy else None,
     )
     return (source,)

@@ -14,6 +14,7 @@ from edge import disk_space, image_keys
 from edge.disk_space import DISK_RESERVE, FreeSpace
 from edge.errors import ConfigError, EdgeError, RuntimeFailure, StoreError, TemporaryError
 from edge.registry.access import ANONYMOUS_ACCESS, RegistryAccess
+from edge.web.proxy_setting import ProxySetting
 from node.containers.actions import Pull
 from node.containers.runtime import PROXY_HOST, PROXY_NAMESPACE, ProxyPull, Runtime
 from node.images import pull_route, retention, signature_policy
@@ -59,6 +60,7 @@ class ImagePuller(Struct, kw_only=True):
     """Whether the zstd library is installed. Without it, only registries are used."""
     hubs: Callable[[], Sequence[SourceConfig]] = tuple
     """Returns the hub's blob store, if a hub is known."""
+    http_proxy: Callable[[], ProxySetting | None] = lambda: None
     is_confined: Callable[[str], bool] = lambda _: False
     """Returns True for an image unless a deployment with access to the host uses it."""
     is_watched: Callable[[str], bool] = lambda _: False
@@ -230,6 +232,7 @@ class ImagePuller(Struct, kw_only=True):
             has_registry=access is not None and not is_built,
             is_built=is_built,
             required_repository=pull.repository,
+            http_proxy=self.http_proxy(),
         )
 
     def _with_sources(self, pull: Pull, request: ServeImageRequest) -> ServeImageRequest:

@@ -8,6 +8,8 @@ from contextlib import AbstractAsyncContextManager
 
 from msgspec import Struct
 
+from edge.web.proxy_setting import ProxySetting
+
 SHARING_PREFIX = b"\xc1"
 """The first byte of image sharing's mesh messages and TCP connections.
 
@@ -33,6 +35,7 @@ class HubSourceConfig(BaseSourceConfig, frozen=True, kw_only=True, tag="hub"):
     device: str
     signing_seed: bytes
     """The device's private key for the hub's challenge. It only travels through a pipe."""
+    proxy: ProxySetting | None = None
 
 
 class BundleSourceConfig(BaseSourceConfig, frozen=True, kw_only=True, tag="bundle"):

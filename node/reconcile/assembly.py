@@ -77,6 +77,7 @@ def build_reconciler(deps: ReconcilerDependencies) -> Reconciler:
         on_progress=deps.wakeup.request_replan,
         can_read_packs=zstd_support.can_read_packs(),
         hubs=lambda: hub_source.hub_sources(agent.device, deps.hub_proxy_url() or settings.hub),
+        http_proxy=lambda: agent.device.proxy,
     )
     collector = _image_collector(deps, puller)
     storage = StorageLimiter(

@@ -24,6 +24,7 @@ from edge.names import LABEL_MAX, NAME_RULE, NO_DEVICE, is_name
 from edge.trust import Accepted, Head, Known, Ledger, Refused, authority, judge
 from edge.trust.ledger import root_fingerprint
 from edge.util import files
+from edge.web.proxy_setting import ProxySetting
 from node.device.device import Device
 from node.uplink import hub_discovery
 from node.uplink.https import HubApi
@@ -74,15 +75,17 @@ def enrol(device: Device, join: JoinFile, name: str, hubs: Iterator[str]) -> str
         try:
             _enrol_at(device, join, name, url)
         except (Unreachable, TrustError) as error:
-            last = error
+            # A later URL may have a port that the proxy refuses, which would hide the cause.
+            last = last if isinstance(last, errors.ProxyError) else error
         else:
             return url
     raise last
 
 
 def _enrol_at(device: Device, join: JoinFile, name: str, url: str) -> None:
-    _find_trust(device, url, join.floors.get("trust", 0))
-    hub = _verified_hub(device, url)
+    proxy = _proxy_for(device, url, join.hubs)
+    _find_trust(device, url, join.floors.get("trust", 0), proxy)
+    hub = _verified_hub(device, url, proxy)
     voucher = _verify_voucher(device, join, hub)
     replaced = voucher.document.replaces if isinstance(voucher.document, Voucher) else ""
     document = _sign_member(device, join, voucher, replaced or name)
@@ -99,13 +102,18 @@ def _enrol_at(device: Device, join: JoinFile, name: str, url: str) -> None:
     hub_discovery.save_hub_proxy_address(device.store.folder, url, device.ledger)
 
 
-def _find_trust(device: Device, url: str, floor: int) -> None:
+def _proxy_for(device: Device, url: str, join_urls: Iterable[str] = ()) -> ProxySetting | None:
+    hub_urls = hub_discovery.configured_urls("", join_urls, device.ledger)
+    return device.proxy.except_neighbour(url, hub_urls) if device.proxy else None
+
+
+def _find_trust(device: Device, url: str, floor: int, proxy: ProxySetting | None) -> None:
     """Fetch the fleet's signed key list from a server that is not authenticated yet.
 
     Its errors are raised as `TrustError`, so that the caller goes on to the next hub.
     """
     try:
-        fetch_trusted_keys(device, HubApi(url, tls.unverified_context()), floor)
+        fetch_trusted_keys(device, HubApi(url, tls.unverified_context(), proxy=proxy), floor)
     except (RequestError, WireError) as error:
         raise TrustError("not-authorised", f"cannot trust {url}: {error}") from error
 
@@ -139,8 +147,9 @@ def renew_certificate(device: Device, url: str, learned: list[bytes]) -> None:
 
     Raises `RequestError`, `TrustError` or `Unreachable`.
     """
-    _refresh_trust(device, url, learned)
-    hub = _verified_hub(device, url)
+    proxy = _proxy_for(device, url)
+    _refresh_trust(device, HubApi(url, tls.unverified_context(), proxy=proxy), learned)
+    hub = _verified_hub(device, url, proxy)
     member = device.ledger.members[device.identity.device].member
     for _ in range(MAX_CERT_SERIAL_RETRIES):
         try:
@@ -158,11 +167,10 @@ def renew_certificate(device: Device, url: str, learned: list[bytes]) -> None:
             return
 
 
-def _refresh_trust(device: Device, url: str, learned: list[bytes]) -> None:
+def _refresh_trust(device: Device, hub: HubApi, learned: list[bytes]) -> None:
     current = device.ledger.trust.version if device.ledger.trust else 0
     with suppress(RequestError, WireError):  # an impostor fails the next step anyway
-        newer = HubApi(url, tls.unverified_context()).fetch_trusted_key_lists(current)
-        _record_documents(device, newer, learned)
+        _record_documents(device, hub.fetch_trusted_key_lists(current), learned)
 
 
 def _record_documents(device: Device, fetched: Iterable[bytes], learned: list[bytes]) -> None:
@@ -225,13 +233,13 @@ def _needs_whole_chain(device: Device, key_lists: Iterable[bytes], floor: int) -
     return False
 
 
-def _verified_hub(device: Device, url: str) -> HubApi:
+def _verified_hub(device: Device, url: str, proxy: ProxySetting | None) -> HubApi:
     trust = device.ledger.trust
     if trust is None or not trust.ca:
         problem = f"cannot trust {url}: the fleet's root key has not authorised a CA yet"
         raise TrustError("not-authorised", problem)
     context = tls.client_context(trust.ca.encode())
-    return HubApi(url, context, device.verify_peer_certificate, _expected_name(url, trust))
+    return HubApi(url, context, device.verify_peer_certificate, _expected_name(url, trust), proxy)
 
 
 def _expected_name(url: str, trust: Trust) -> str:

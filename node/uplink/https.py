@@ -19,6 +19,7 @@ from edge.errors import RequestError
 from edge.util import decoding
 from edge.util.debug_log import debug
 from edge.web import addresses, client
+from edge.web.proxy_setting import ProxySetting
 
 IDLE_TIMEOUT = 10.0
 """Seconds without data until a request fails; a small board's TLS handshake takes about 1 s."""
@@ -53,6 +54,7 @@ class HubApi:
         context: ssl.SSLContext,
         check_certificate: client.CertificateCheck | None = None,
         name: str = "",
+        proxy: ProxySetting | None = None,
     ) -> None:
         """Set up the client; ``check_certificate`` runs before any data is sent.
 
@@ -68,6 +70,7 @@ class HubApi:
         self._name = name or self._host
         self._context = context
         self._check_certificate = check_certificate
+        self._proxy = proxy if proxy and proxy.is_used_for(self._host, self._port) else None
 
     def fetch_trusted_key_lists(self, since: int) -> tuple[bytes, ...]:
         """Return the versions of the fleet's signed key list after ``since``, oldest first."""
@@ -111,6 +114,8 @@ class HubApi:
 
         network_errors = client.translate_network_errors(f"cannot reach the hub at {self.url}")
         with network_errors, client.translate_certificate_errors(self.url):
+            if self._proxy is not None:
+                return self._request_through(self._proxy, method, path, body, headers or {})
             *others, last = addresses.resolve(self._host, self._port)
             for address in others:  # a frozen hub accepts connections but never responds
                 try:
@@ -120,6 +125,27 @@ class HubApi:
                 except client.NETWORK_ERRORS:
                     continue
             return attempt(last)
+
+    def _request_through(
+        self,
+        proxy: ProxySetting,
+        method: str,
+        path: str,
+        body: bytes | None,
+        headers: Mapping[str, str],
+    ) -> tuple[int, bytes]:
+        from edge.web import tunnel  # noqa: PLC0415 - saves memory on a device without a proxy
+
+        with (
+            tunnel.connect(proxy, self._host, self._port, IDLE_TIMEOUT) as raw,
+            client.connection_deadline(raw, REQUEST_TIMEOUT),
+            tunnel.detect_inspection(proxy, self._host),
+        ):
+            status, response = self._exchange(raw, method, path, body, headers)
+        # The first request of an enrolment verifies no certificate, so it may get an error page.
+        if response.lstrip().startswith(b"<"):
+            raise tunnel.inspection_error(proxy, self._host)
+        return status, response
 
     def _exchange(
         self,

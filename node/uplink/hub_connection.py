@@ -10,8 +10,9 @@ import errno
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 from random import Random
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 from urllib.parse import urlsplit
 
 import msgspec
@@ -31,16 +32,23 @@ from edge.telemetry import messages
 from edge.util.async_events import wait_for_event
 from edge.util.rate_limit import TokenBucket
 from edge.util.text_utils import format_host_for_url
+from edge.web.proxy_setting import ProxySetting
 from netmesh import addresses, netlink
 from node.desired.agent import Agent
 from node.desired.report_size import fit_report
 from node.desired.wakeup import Wakeup
+from node.device import proxy_store
 from node.device.event import Event
 from node.device.journal import to_hub_event
 from node.settings import UplinkProfile
 from node.uplink import event_batches, recovery
 
+if TYPE_CHECKING:
+    from node.uplink.proxy_monitor import ProxyMonitor
+
 BROKER_PORT = 8883
+PROXY_SCHEMA = 14
+"""Releases with this schema version can use an HTTP proxy."""
 MQTT_SETTINGS_RELOAD_INTERVAL = 10.0
 """Seconds between attempts to load the MQTT settings (certificate and broker address)."""
 BROKER_ROUTE_SWITCH_TIMEOUT = 15.0
@@ -135,6 +143,7 @@ class HubConnection(Struct, kw_only=True):
     """How many neighbours have been tried as a proxy to the broker."""
     _since: float = 0.0
     """When the connection last went up or down, or changed its route."""
+    _monitor: "ProxyMonitor | None" = None
 
     @property
     def local_ip_address(self) -> str:
@@ -165,6 +174,61 @@ class HubConnection(Struct, kw_only=True):
             return ""
         host, port = self._proxy
         return f"https://{format_host_for_url(host)}:{port - 1}"
+
+    @property
+    def needs_http_proxy(self) -> bool:
+        """Return whether the device's own route to the broker leads through an HTTP proxy."""
+        proxy = self.agent.device.proxy
+        trust = self.agent.ledger.trust
+        if proxy is None or trust is None:
+            return False
+        brokers = (urlsplit(each.broker) for each in trust.hubs)
+        return any(proxy.is_used_for(e.hostname or "", e.port or BROKER_PORT) for e in brokers)
+
+    @property
+    def proxy_change_blocker(self) -> str:
+        """Return why the device must not begin to depend on an HTTP proxy now, or ""."""
+        if 0 < self.agent.intake.schema_limit < PROXY_SCHEMA:
+            return "its upgrade may still be rolled back to a release that cannot use a proxy"
+        return ""
+
+    def load_proxy(self, path: Path) -> None:
+        """Read the HTTP proxy at startup. An invalid file is reported, and not used."""
+        try:
+            self.agent.device.proxy = proxy_store.load(path)
+        except ConfigError as error:
+            advice = f"on {self.agent.device.name}: correct the file, and restart edge-node"
+            self._proxy_monitor().report_fault("proxy-file", str(error), advice)
+
+    async def set_proxy(self, proxy: ProxySetting | None) -> None:
+        """Use another HTTP proxy, or none, for all new connections, and reconnect to the broker.
+
+        The setting is not stored.
+        """
+        self.agent.device.proxy = proxy
+        self._proxy_monitor().reset_keepalive()
+        if not self.needs_http_proxy:
+            self._proxy_monitor().resolve_fault()
+        self._proxy = None
+        self._since = asyncio.get_running_loop().time()
+        await self.reconnect()
+
+    def _proxy_monitor(self) -> "ProxyMonitor":
+        from node.uplink.proxy_monitor import ProxyMonitor  # noqa: PLC0415 - saves memory
+
+        self._monitor = self._monitor or ProxyMonitor(problems=self.agent.problems)
+        return self._monitor
+
+    async def _watch_proxy(self, event: Connected | Disconnected | MqttMessage) -> None:
+        """Report the faults of the HTTP proxy, and shorten the keepalive if it requires that."""
+        proxy = self.agent.device.proxy
+        if proxy is None or self._proxy or isinstance(event, MqttMessage):
+            return
+        monitor = self._proxy_monitor()
+        if isinstance(event, Connected):
+            monitor.resolve_fault()
+        elif self.needs_http_proxy and monitor.record_disconnect(event, proxy.address):
+            await self.reconnect()
 
     async def run(self) -> None:
         """Maintain the connection until cancelled; containers do not depend on it."""
@@ -199,6 +263,7 @@ class HubConnection(Struct, kw_only=True):
             await broker.subscribe(*subscribed)
             async for event in broker:
                 self._on_event(event)
+                await self._watch_proxy(event)
                 await self._refetch_after_trust_change()
 
     def settings(self) -> connection.MqttSettings:
@@ -215,6 +280,7 @@ class HubConnection(Struct, kw_only=True):
         except OSError as error:
             if error.errno != errno.EIO or not self._certificate:
                 raise
+        short_keepalive = self._monitor.keepalive if self._monitor else 0
         return connection.MqttSettings(
             host=parts.hostname or "",
             port=parts.port or BROKER_PORT,
@@ -223,7 +289,8 @@ class HubConnection(Struct, kw_only=True):
             tls=tls.device_context(trust.ca.encode(), self._certificate, device.identity.tls),
             check_certificate=device.verify_peer_certificate,
             will=connection.LastWill(topic=self._status_topic, payload=_encode_status("offline")),
-            keepalive=self.profile.keepalive,
+            keepalive=short_keepalive or self.profile.keepalive,
+            proxy=device.proxy,
         )
 
     @property
@@ -412,6 +479,8 @@ class HubConnection(Struct, kw_only=True):
                 self.state = "connected"
                 if self._proxy is not None:
                     self.state += f" through a neighbour at {self._proxy[0]}"
+                elif (proxy := self.agent.device.proxy) and self.needs_http_proxy:
+                    self.state += f" through the proxy {proxy.address}"
                 self._since = asyncio.get_running_loop().time()
                 self.refused.clear()
                 self.reconnected.set()

@@ -16,6 +16,9 @@ from urllib.parse import urlsplit
 from msgspec import Struct
 
 from edge.documents import HubSite
+from edge.errors import Unreachable
+from edge.mqtt import dial
+from edge.web.proxy_setting import ProxySetting
 from node.desired.agent import Agent
 from node.uplink import https, hub_connection
 
@@ -68,7 +71,7 @@ class HubProxy(Struct, kw_only=True):
         async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             self._connections += 1
             try:
-                with suppress(OSError, EOFError):  # TimeoutError is an OSError
+                with suppress(OSError, EOFError, Unreachable):  # TimeoutError is an OSError
                     if self._connections <= MAX_CONNECTIONS:
                         await self._dispatch(reader, writer, target)
             finally:
@@ -87,7 +90,7 @@ class HubProxy(Struct, kw_only=True):
                 return
         trust = self.agent.ledger.trust
         if trust is not None and trust.hubs:
-            await _forward(reader, writer, target(trust.hubs[0]), first)
+            await _forward(reader, writer, target(trust.hubs[0]), first, self.agent.device.proxy)
 
 
 async def _forward(
@@ -95,10 +98,10 @@ async def _forward(
     writer: asyncio.StreamWriter,
     address: tuple[str, int],
     first: bytes,
+    proxy: ProxySetting | None,
 ) -> None:
     """Connect to the hub and pass bytes both ways, from ``first`` on, until either side ends."""
-    async with asyncio.timeout(CONNECT_TIMEOUT):
-        hub_reader, hub_writer = await asyncio.open_connection(*address)
+    hub_reader, hub_writer = await _connect(address, proxy)
     try:
         for each in (writer, hub_writer):
             each.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
@@ -110,6 +113,19 @@ async def _forward(
         pass
     finally:
         hub_writer.close()
+
+
+async def _connect(
+    address: tuple[str, int], proxy: ProxySetting | None
+) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    if proxy is None:
+        async with asyncio.timeout(CONNECT_TIMEOUT):
+            return await asyncio.open_connection(*address)
+    target = dial.DialTarget(*address, proxy=proxy)
+    sock = await dial.open_socket(
+        "", target, tls=None, check_certificate=None, within=CONNECT_TIMEOUT
+    )
+    return await asyncio.open_connection(sock=sock)
 
 
 async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

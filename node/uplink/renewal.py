@@ -81,6 +81,8 @@ class CertificateRenewer(Struct, kw_only=True):
         """Renew in a subprocess, so that its imports do not stay in memory."""
         before = self._certificate()
         command = [*workers.EXIT_WITH_PARENT_WRAPPER, *workers.python_command("node.cli", "renew")]
+        if self.agent.device.proxy:
+            command += ["--proxy-file", str(self.settings.proxy_file)]
         hub = self.link.proxy_url or self.settings.hub
         command += ["--state", str(self.settings.state), "--hub", hub]
         command += ["--run", str(self.settings.run)]

@@ -4,6 +4,7 @@ import msgspec
 
 from edge.errors import EdgeError, RequestError, TemporaryError, Unreachable
 from edge.registry.access import ANONYMOUS_ACCESS, RegistryAccess
+from edge.web.proxy_setting import ProxySetting
 from node.images.source_config import SourceConfig
 
 HTTP_UNAUTHORISED = 401
@@ -37,6 +38,8 @@ class ServeImageRequest(msgspec.Struct, frozen=True, kw_only=True, tag="fetch"):
     """Whether ``manifest`` is the digest of the plain manifest, which fixes the layers' sizes."""
     required_repository: str = ""
     """The repository that each layer must come from. ``sources`` are known to satisfy that."""
+    http_proxy: ProxySetting | None = None
+    """The device's HTTP proxy, for the registry. Podman never learns of it."""
 
 
 class ServeLayerRequest(msgspec.Struct, frozen=True, kw_only=True, tag="layer"):

@@ -39,6 +39,6 @@ def _open_hub(hub: HubSourceConfig) -> "PackSource":
             tls.check_validity(certificate, hub.time_floor, hub.time_floor)
 
     context = tls.client_context(hub.ca.encode())
-    connect = partial(hub_client.connect_to_hub, hub.endpoints, context, check_dates)
+    connect = partial(hub_client.connect_to_hub, hub.endpoints, context, check_dates, hub.proxy)
     login = hub_client.device_login(hub.device, sealing.SigningKey(hub.signing_seed).sign)
     return hub_client.BlobClient(connect, login)

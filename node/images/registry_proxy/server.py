@@ -75,7 +75,9 @@ class RegistryProxyServer(ThreadingHTTPServer):
     def _open(self, request: ServeImageRequest) -> None:
         def connect(origin: PullSource) -> RegistryClient:
             check = RegistryRedirectGuard().check_redirect_target if request.is_confined else None
-            return RegistryClient(origin.registry, origin.access, check_peer=check)
+            return RegistryClient(
+                origin.registry, origin.access, check_peer=check, device_proxy=request.http_proxy
+            )
 
         def report(text: str) -> None:
             self.send(PullProgress(id=request.id, words=text))

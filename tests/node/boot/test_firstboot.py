@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from node import settings
 from node.boot import firstboot, network_config
 
 
@@ -23,7 +24,9 @@ def card_problem(root):
 def test_empty_card_gives_a_default_hostname(root):
     name = firstboot.write_boot_config(root, Path.is_dir)
     assert firstboot.HOSTNAME_PATTERN.fullmatch(name)
-    assert (root / "run" / network_config.NODE_SETTINGS_FILE).read_text() == f'name = "{name}"\n'
+    loaded = settings.load(root / "run" / network_config.NODE_SETTINGS_FILE, {}, {})
+    assert loaded.name == name
+    assert loaded.proxy_file == Path("/", firstboot.CONFIG_PARTITION_DIR, "proxy.toml")
     assert card_problem(root) == ""
 
 

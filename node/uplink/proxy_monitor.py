@@ -1,0 +1,68 @@
+"""Reports the faults of the device's HTTP proxy, and finds a keepalive that it tolerates."""
+
+from msgspec import Struct
+
+from edge.mqtt.events import Disconnected
+from node.device.problems import DeviceProblems
+
+IDLE_KIND = "proxy-idle"
+KEEPALIVE_MIN = 2  # seconds
+IDLE_TOLERANCE = 0.2
+"""How much two idle times may differ, as a fraction, and still count as the same timeout."""
+IDLE_TOLERANCE_MIN = 2.0
+"""The same in seconds, for short timeouts. A proxy checks its timeouts about once a second."""
+
+
+class ProxyMonitor(Struct, kw_only=True):
+    """Follows the MQTT connections that go through the proxy."""
+
+    problems: DeviceProblems
+    keepalive: int = 0
+    """The shortened MQTT keepalive in seconds; 0 while the proxy has closed no idle connection."""
+    _fault_kind: str = ""
+    _last_idle: float = 0.0
+
+    def report_fault(self, kind: str, summary: str, advice: str) -> None:
+        """Report why the proxy cannot be used, instead of the previous reason."""
+        if kind != self._fault_kind:
+            self.resolve_fault()
+        self._fault_kind = kind
+        self.problems.report(kind, summary, advice)
+
+    def resolve_fault(self) -> None:
+        """Remove the reported fault, if there is one."""
+        self.problems.resolve(self._fault_kind)
+
+    def reset_keepalive(self) -> None:
+        """Forget the idle timeout, because it was that of another proxy."""
+        self.keepalive = 0
+        self._last_idle = 0.0
+        self.problems.resolve(IDLE_KIND)
+
+    def record_disconnect(self, event: Disconnected, address: str) -> bool:
+        """Record why a connection ended; return whether the keepalive has been shortened.
+
+        A restart of the proxy or the broker also closes an idle connection. So it takes two
+        connections in a row that end after the same idle time.
+        """
+        if error := event.proxy_error:
+            self.report_fault(error.kind, error.summary, error.advice)
+            return False
+        self.resolve_fault()  # the tunnel was open
+        if event.is_unreachable:
+            return False
+        idle = event.idle_for
+        previous = self._last_idle
+        self._last_idle = idle
+        tolerance = max(IDLE_TOLERANCE_MIN, IDLE_TOLERANCE * idle)
+        if not (idle and previous) or abs(idle - previous) > tolerance:
+            return False
+        self._last_idle = 0.0
+        self.keepalive = max(KEEPALIVE_MIN, round(min(idle, previous) / 2))
+        summary = (
+            f"the proxy {address} closes connections that are idle for {idle:.0f} s, "
+            f"so the device now sends a keepalive every {self.keepalive} s"
+        )
+        advice = "to save traffic, ask its administrator for a longer idle timeout"
+        self.problems.report(IDLE_KIND, summary, advice, is_limitation=True)
+        return True

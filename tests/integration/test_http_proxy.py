@@ -1,0 +1,176 @@
+"""A device's clients behind a real Squid, which alone can resolve the hub's name."""
+
+import asyncio
+import dataclasses
+import ssl
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from random import Random
+from threading import Thread
+
+import pytest
+from msgspec.structs import replace
+
+from edge import envelope, tls
+from edge.blobs import hub_client
+from edge.errors import ProxyError
+from edge.registry.access import RegistryAccess
+from edge.registry.client import RegistryClient
+from edge.web.proxy_setting import ProxySetting
+from hub.keys import authority
+from node import status
+from node.boot import console
+from node.desired.agent import Agent
+from node.desired.wakeup import Wakeup
+from node.device import journal
+from node.settings import UPLINK_PROFILES
+from node.uplink.https import HubApi
+from node.uplink.hub_connection import HubConnection
+from tests.support import builders, links
+from tests.support.broker_site import DAY, HOST, BrokerSite, eventually, free_port, running
+from tests.support.squid import HUB_NAME, PASSWORD, run_squid
+
+IDLE_TIMEOUT = 6
+
+
+class NamedSite(BrokerSite):
+    """A broker whose certificate has the name that Squid resolves."""
+
+    def material(self, viewers=()):
+        window = replace(self.window, not_after=max(self.window.not_after, builders.NOW + DAY))
+        self.window = window
+        key = self._server_key
+        self.certificate = authority.issue_server_certificate(self.ca, [HUB_NAME], key, window)
+        credentials = super().material(viewers)
+        change = dataclasses.replace if dataclasses.is_dataclass(credentials) else replace
+        return change(credentials, certificate=self.certificate)
+
+
+class Handler(BaseHTTPRequestHandler):
+    def do_GET(self) -> None:
+        self.send_response(200)
+        self.send_header("Content-Length", str(len(self.server.body)))
+        self.end_headers()
+        self.wfile.write(self.server.body)
+
+
+@contextmanager
+def https_server(site: NamedSite, body: bytes) -> Iterator[int]:
+    credentials = site.material()
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    with tls.in_memory_file(credentials.certificate + credentials.key) as path:
+        context.load_cert_chain(path)
+    with ThreadingHTTPServer((HOST, 0), Handler) as server:
+        server.body = body
+        server.socket = context.wrap_socket(server.socket, server_side=True)
+        Thread(target=server.serve_forever, daemon=True).start()
+        yield server.server_port
+        server.shutdown()
+
+
+@pytest.fixture
+def site(tmp_path, monkeypatch) -> NamedSite:
+    monkeypatch.setattr(links, "HOST", HUB_NAME)
+    return NamedSite(tmp_path)
+
+
+@asynccontextmanager
+async def uplink(site: NamedSite, proxy: ProxySetting) -> AsyncIterator[HubConnection]:
+    device = links.device(site)
+    device.proxy = proxy
+    events = journal.load(device.store.folder / "events.jsonl")
+    link = HubConnection(
+        agent=Agent(device=device, journal=events, facts=builders.facts()),
+        profile=UPLINK_PROFILES["wan"],
+        wakeup=Wakeup(),
+        report_due=asyncio.Event(),
+        rng=Random(1),
+        on_mesh=lambda _: None,
+        on_call=lambda _: None,
+        on_work=lambda: None,
+        on_state=lambda **_: None,
+    )
+    task = asyncio.create_task(link.run())
+    try:
+        yield link
+    finally:
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
+
+
+def kinds(link: HubConnection) -> list[str]:
+    return [each.kind for each in link.agent.problems.current()]
+
+
+async def test_each_fault_is_reported_until_a_working_proxy_is_set(site, tmp_path):
+    with run_squid([site.port]) as squid, run_squid([443]) as strict:
+        faults = {
+            "proxy-login": replace(squid.setting, password="wrong"),
+            "proxy-refused": strict.setting,
+            "proxy-unreachable": replace(squid.setting, port=free_port()),
+        }
+        async with running(site.mosquitto()), uplink(site, squid.setting) as link:
+            await eventually(lambda: link.is_connected)
+            for kind, proxy in faults.items():
+                await link.set_proxy(proxy)
+                await eventually(lambda kind=kind: kinds(link) == [kind])
+                (problem,) = link.agent.problems.current()
+                shown = {"kind": kind, "summary": problem.summary, "advice": problem.advice}
+                status.write(tmp_path, {"problems": [shown]})
+                screen = console.render_screen(console.collect_status(tmp_path, tmp_path), "")
+                assert problem.summary in screen
+                assert problem.summary in link.state
+                assert PASSWORD not in screen + link.state
+            await link.set_proxy(squid.setting)
+            await eventually(lambda: link.is_connected and not kinds(link))
+
+
+async def test_a_foreign_certificate_in_the_tunnel_is_reported_as_inspection(site, tmp_path):
+    inspector = NamedSite(tmp_path / "inspector")
+    inspector.port = site.port
+    site.material()
+    with run_squid([site.port]) as squid:
+        async with running(inspector.mosquitto()), uplink(site, squid.setting) as link:
+            await eventually(lambda: kinds(link) == ["proxy-tls"])
+            assert not link.is_connected
+
+
+@pytest.mark.slow
+async def test_the_keepalive_is_shortened_until_the_proxy_keeps_the_connection(site):
+    with run_squid([site.port], idle_timeout=IDLE_TIMEOUT) as squid:
+        async with running(site.mosquitto()), uplink(site, squid.setting) as link:
+            await eventually(lambda: kinds(link) == ["proxy-idle"] and link.is_connected)
+            await asyncio.sleep(1)
+            link.reconnected.clear()
+            await asyncio.sleep(2 * IDLE_TIMEOUT)
+            assert link.is_connected
+            assert not link.reconnected.is_set()
+
+
+def test_the_https_clients_use_the_proxy(site):
+    context = tls.client_context(site.ca_pem)
+    body = envelope.bundle([])
+    with https_server(site, body) as port, run_squid([port]) as squid:
+        url = f"https://{HUB_NAME}:{port}"
+        assert HubApi(url, context, proxy=squid.setting).fetch_trusted_key_lists(0) == ()
+
+        blobs = hub_client.connect_to_hub([(url, HUB_NAME)], context, None, squid.setting)
+        blobs.request("GET", "/")
+        assert blobs.getresponse().read() == body
+        blobs.close()
+
+        access = RegistryAccess(ca=site.ca_pem.decode())
+        name = f"{HUB_NAME}:{port}"
+        with RegistryClient(name, access, {}, device_proxy=squid.setting) as registry:
+            assert registry.manifest("web", "1").body == body
+
+
+def test_enrolment_recognises_inspection_with_and_without_verification(site, tmp_path):
+    inspector = NamedSite(tmp_path / "inspector")
+    with https_server(inspector, b"<html>Blocked") as port, run_squid([port]) as squid:
+        for context in (tls.unverified_context(), tls.client_context(site.ca_pem)):
+            hub = HubApi(f"https://{HUB_NAME}:{port}", context, proxy=squid.setting)
+            with pytest.raises(ProxyError) as caught:
+                hub.fetch_trusted_key_lists(0)
+            assert caught.value.kind == "proxy-tls"
