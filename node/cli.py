@@ -132,10 +132,12 @@ def parser() -> argparse.ArgumentParser:
 def _add_install(commands: Any) -> None:  # noqa: ANN401 - argparse names no such type
     install = commands.add_parser("install", help="set up this machine as a device")
     install.add_argument("--join", type=Path, help="join file to enrol with; deleted afterwards")
+    text = "proxy.toml with the HTTP proxy; saved as /etc/tutti/proxy.toml"
+    install.add_argument("--proxy", type=Path, metavar="FILE", help=text)
     install.set_defaults(command=_install)
     uninstall = commands.add_parser("uninstall", help="undo the install command")
     uninstall.add_argument("--purge", action="store_true", help="also delete keys and containers")
-    uninstall.set_defaults(command=_uninstall, join=None)
+    uninstall.set_defaults(command=_uninstall, join=None, proxy=None)
     for name in ("name", "hub", "uplink"):
         install.add_argument(f"--{name}", help=f"{FLAG_HELP[name]}; saved in /etc/tutti/node.toml")
     for command in (install, uninstall):
@@ -367,6 +369,7 @@ def _install_options(options: argparse.Namespace, config: Settings) -> Any:  # n
         settings=config,
         settings_to_save={key: value for key, value in given.items() if value is not None},
         join=options.join,
+        proxy=options.proxy,
         status=config.run / status.STATUS_FILE,
         dry_run=options.dry_run,
         assume_yes=options.yes,

@@ -63,11 +63,12 @@ def read_config_partition(image: Path, table: PartitionTable) -> ConfigPartition
     try:
         join = decode_text(fat.read_file(volume, card.JOIN_FILE) or b"")
         network = decode_text(fat.read_file(volume, card.NETWORK_FILE) or b"")
+        proxy = decode_text(fat.read_file(volume, card.PROXY_FILE) or b"")
     except (ImageError, ValueError) as error:
         problem = f"cannot read partition {gpt.CONFIG_PARTITION_NAME} of {image}: it is damaged"
         advice = "pass both --join and --network to recreate the partition"
         raise ImageError(f"{problem}; {advice} ({error})") from error
-    return ConfigPartitionFiles(join=join, network=network)
+    return ConfigPartitionFiles(join=join, network=network, proxy=proxy)
 
 
 def configure_image(
@@ -107,6 +108,7 @@ def _rewrite_card(raw: Path, change: ConfigPartitionUpdate, now: float) -> Confi
     new_card = ConfigPartitionFiles(
         join=card.prepare_join_file(join, change.hubs, now) if join else "",
         network=card.prepare_network_file(network or card.NETWORK_FILE_TEMPLATE, change.wifi),
+        proxy=before.proxy,
     )
     assemble.write_config_partition(new_card, raw, table, int(now))
     return new_card

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from msgspec import Struct, field
 
-from edge import joinfile
+from edge import joinfile, proxyfile
 from edge.errors import ConfigError, Unreachable
 from edge.install import apparmor, oci_hook, packages, release_paths, runner, steps, system
 from edge.install.purge import REMOVE_NETWORK_SCRIPT, STOP_DNS_SCRIPT, STORE_RESERVE_FOLDER
@@ -24,7 +24,7 @@ from edge.util.settings import FILE_BYTES_MAX, update_settings_text
 from edge.util.text_utils import decode_text
 from node.boot import selftest
 from node.containers.container_spec import FLEET_LABEL
-from node.device import nft
+from node.device import nft, proxy_store
 from node.device.device import has_enrolled, joined_fleet_name
 from node.settings import DEFAULT_SETTINGS_FILE, UPDATER_FOLDER, Settings
 
@@ -55,6 +55,8 @@ class InstallOptions(Struct, frozen=True, kw_only=True):
     dry_run: bool = False
     assume_yes: bool = False
     as_json: bool = False
+    proxy: Path | None = None
+    """A ``proxy.toml`` to install."""
 
 
 def install(options: InstallOptions) -> int:
@@ -62,7 +64,8 @@ def install(options: InstallOptions) -> int:
     if not options.dry_run:
         system.require_root("install a device")
     system.require_pip_extra("node")
-    needs = _requirements(_read_join_file(options), _settings_file(options))
+    extra_files = (*_settings_file(options), *_proxy_file(options))
+    needs = _requirements(_read_join_file(options), extra_files)
     is_adopted = NODE_STORE.is_adopted(Path(system.python_environment_path(PROGRAM)), PROGRAM)
     if is_adopted:  # the updater manages the units, until pip installs another version
         needs = replace(needs, units=())
@@ -138,6 +141,17 @@ def _settings_file(options: InstallOptions) -> tuple[FileSpec, ...]:
     return (FileSpec(path=str(DEFAULT_SETTINGS_FILE), text=text),)
 
 
+def _proxy_file(options: InstallOptions) -> tuple[FileSpec, ...]:
+    if options.proxy is None:
+        return ()
+    proxy = proxy_store.load(options.proxy)
+    if proxy is None:  # the argument is not shown, as it may be a URL with a password
+        advice = 'give the path of a file with the line proxy = "http://HOST:PORT"'
+        raise ConfigError(f"cannot use --proxy: {advice}")
+    path = str(options.settings.proxy_file)
+    return (FileSpec(path=path, text=proxyfile.render(proxy), mode=files.PRIVATE_MODE),)
+
+
 def _requirements(join: str, extra_files: tuple[FileSpec, ...] = ()) -> InstallRequirements:
     home = system.python_environment_path(PROGRAM)
     units = system.read_units(SYSTEMD_UNIT_DIR, home)
@@ -203,6 +217,7 @@ def _purge(settings: Settings) -> None:
     if ids:
         system.run_command("podman", "rm", "--force", "--time", "10", *ids)
     system.run_command("sh", "-ec", REMOVE_NETWORK_SCRIPT)
+    proxy_store.save(settings.proxy_file, None)
     shutil.rmtree(STORE_RESERVE_FOLDER, ignore_errors=True)
     for folder in (settings.state, settings.run, settings.state.with_name(UPDATER_FOLDER)):
         shutil.rmtree(folder, ignore_errors=True)

@@ -39,6 +39,8 @@ class UpgradeInput(Struct, frozen=True, kw_only=True):
     """Why the device cannot switch now: a job, a busy workload, a neighbour's reboot."""
     schemas: Mapping[str, int] = {}
     """Deployment → the schema version that its replicas on this device need."""
+    proxy_schema: int = 0
+    """The schema version that a release needs to reach the hub; 0 without an HTTP proxy."""
 
 
 class Step(Struct, frozen=True):
@@ -161,10 +163,14 @@ def _too_large_reason(record: Record, release: Release) -> str:
 
 
 def _unreadable_reason(inputs: UpgradeInput, schema: int) -> str:
-    """Return why a release with this schema version (0 if unknown) would lose replicas, or "".
+    """Return why a release with this schema version (0 if unknown) cannot be used, or "".
 
-    The health gate is not enough: the hub may unassign such a replica, which looks like a move.
+    The health gate is not enough: the hub may unassign a replica that the release cannot
+    read, which looks like a move.
     """
+    if 0 < schema < inputs.proxy_schema:
+        advice = "open a direct route, and remove the proxy first"
+        return f"the older release cannot reach the hub through a proxy; {advice}"
     names = sorted(name for name, needed in inputs.schemas.items() if 0 < schema < needed)
     if not names:
         return ""

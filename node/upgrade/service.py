@@ -26,6 +26,7 @@ from node.upgrade import capabilities, decisions, events, local_blobs
 from node.upgrade.context import UpgradeContext
 from node.upgrade.decisions import Step, UpgradeInput
 from node.upgrade.messages import Health, Record, Request
+from node.uplink.hub_connection import PROXY_SCHEMA
 
 POLL_INTERVAL = 2.0
 WAITING_POLL_INTERVAL = 5.0
@@ -376,6 +377,7 @@ class UpgradeService(OptionalService):
             is_connected=self._context.hub.is_connected,
             is_window_open=agent.rollouts.is_window_open(window),
             schemas=self._deployment_schemas() if upgrade else {},
+            proxy_schema=PROXY_SCHEMA if self._context.hub.needs_http_proxy else 0,
         )
 
     def _deployment_schemas(self) -> dict[str, int]:

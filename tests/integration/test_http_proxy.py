@@ -2,7 +2,9 @@
 
 import asyncio
 import dataclasses
+import hashlib
 import ssl
+import subprocess
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -14,6 +16,7 @@ from msgspec.structs import replace
 
 from edge import envelope, tls
 from edge.blobs import hub_client
+from edge.ctl.fleet import join_command
 from edge.errors import ProxyError
 from edge.registry.access import RegistryAccess
 from edge.registry.client import RegistryClient
@@ -23,7 +26,7 @@ from node import status
 from node.boot import console
 from node.desired.agent import Agent
 from node.desired.wakeup import Wakeup
-from node.device import journal
+from node.device import journal, proxy_store
 from node.settings import UPLINK_PROFILES
 from node.uplink.https import HubApi
 from node.uplink.hub_connection import HubConnection
@@ -174,3 +177,27 @@ def test_enrolment_recognises_inspection_with_and_without_verification(site, tmp
             with pytest.raises(ProxyError) as caught:
                 hub.fetch_trusted_key_lists(0)
             assert caught.value.kind == "proxy-tls"
+
+
+def test_the_join_command_downloads_through_the_proxy_and_hands_it_on(site, tmp_path):
+    """The download is that of the real apt-helper."""
+    package = b"a package"
+    sums = f"{hashlib.sha256(package).hexdigest()}  tutti-node_1.0_amd64.deb"
+    for name, script in {
+        "sudo": 'exec "$@"',
+        "dpkg": "echo amd64",
+        "apt-get": 'test "$2" != update',  # the proxy refuses the mirror
+        "edge-node": f'cp *.deb "$4" "$6" {tmp_path}',
+    }.items():
+        (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
+        (tmp_path / name).chmod(0o755)
+    with https_server(site, package) as port, run_squid([port]) as squid:
+        offered = join_command.parse_checksums(sums)
+        line = join_command.render("seed", f"https://{HUB_NAME}:{port}", offered, squid.setting)
+        subprocess.run(
+            ["sh"], input=line.encode(), env={"PATH": f"{tmp_path}:/usr/bin"}, check=True
+        )
+    assert "s3cret" not in line
+    assert (tmp_path / "tutti-node_1.0_amd64.deb").read_bytes() == package
+    assert (tmp_path / "join.toml").read_text() == "seed"
+    assert proxy_store.load(tmp_path / "proxy.toml") == squid.setting

@@ -6,7 +6,7 @@ from pathlib import Path
 import click
 
 from edge.api.nodes import VoucherRow
-from edge.ctl.commands.shared import join_file_output, join_tokens
+from edge.ctl.commands.shared import join_file_output, join_tokens, proxy_option
 from edge.ctl.commands.shared.join_tokens import TokenRequest
 from edge.ctl.commands.shared.revocation_advice import (
     fetch_advice_input,
@@ -69,6 +69,10 @@ def token() -> None:
     type=click.Path(path_type=Path),
     help="Folder with the device packages' SHA256SUMS, for --print-join-command.",
 )
+@click.option("--proxy", metavar="URL", help="The devices' HTTP proxy, for --print-join-command.")
+@click.option(
+    "--no-proxy", metavar="HOST", multiple=True, help="Exempt a server from --proxy; repeatable."
+)
 @global_options
 def create(  # noqa: PLR0913 - one parameter for each option
     opts: GlobalOptions,
@@ -84,6 +88,8 @@ def create(  # noqa: PLR0913 - one parameter for each option
     file: Path | None,
     as_command: bool,
     packages: Path | None,
+    proxy: str | None,
+    no_proxy: tuple[str, ...],
 ) -> None:
     """Create a join token, and write its join file to stdout or --file.
 
@@ -97,6 +103,10 @@ def create(  # noqa: PLR0913 - one parameter for each option
     device, and by default also its site and labels. `edgectl node replace` also transfers its
     secrets and its vote.
     """
+    if (proxy and not as_command) or (no_proxy and not proxy):
+        problem = "--no-proxy needs --proxy, and --proxy needs --print-join-command."
+        raise click.UsageError(f"{problem} With a join file, give the device a proxy.toml.")
+    proxy_setting = proxy_option.read_proxy(proxy, no_proxy) if proxy else None
     addresses = tuple(map(normalise_hub_url, hubs))
     with open_fleet(opts.context) as fleet:
         fleet.snapshot.documents(*DEVICE_DOCUMENT_PREFIXES)
@@ -125,6 +135,7 @@ def create(  # noqa: PLR0913 - one parameter for each option
             hubs=addresses,
             as_command=as_command,
             packages=packages,
+            proxy=proxy_setting,
         )
         voucher, text = join_tokens.issue_token(fleet, request, file)
     until = tables.format_time(voucher.closes_at)

@@ -8,16 +8,23 @@ the package, because every Debian has it, unlike curl.
 
 import base64
 import gzip
+import io
 import re
 import shlex
+import tarfile
 from collections.abc import Mapping
+from urllib.parse import urlsplit
 
+from edge import proxyfile
 from edge.install.steps import DEFAULT_VENV
+from edge.web.proxy_setting import ProxySetting
 
 CHECKSUM_LINE_PATTERN = re.compile(r"([0-9a-f]{64})  (tutti-node_[\w.+~-]+_([a-z0-9]+)\.deb)")
 """A line of SHA256SUMS: digest, file name and Debian architecture."""
 APT_HELPER = "/usr/lib/apt/apt-helper"
-APT_TLS_OPTIONS = ("https::Verify-Peer=false", "https::Verify-Host=false", "https::Proxy=DIRECT")
+APT_TLS_OPTIONS = ("https::Verify-Peer=false", "https::Verify-Host=false")
+APT_PROXY_FILE = "apt.conf"
+HTTPS_PORT = 443
 
 
 def parse_checksums(sums: str) -> Mapping[str, tuple[str, str]]:
@@ -25,29 +32,70 @@ def parse_checksums(sums: str) -> Mapping[str, tuple[str, str]]:
     return {line[3]: (line[2], line[1]) for line in CHECKSUM_LINE_PATTERN.finditer(sums)}
 
 
-def render(join: str, hub: str, offered: Mapping[str, tuple[str, str]]) -> str:
+def render(
+    join: str, hub: str, offered: Mapping[str, tuple[str, str]], proxy: ProxySetting | None = None
+) -> str:
     """Return the shell command that installs edge-node and joins a device to the fleet.
 
     The command contains the join file, so it is a secret. The file goes through a pipe to keep it
     out of the process list. If no package is ``offered``, edge-node must already be installed.
+    A ``proxy`` goes through the same pipe, because of its password.
     """
-    packed = base64.b64encode(gzip.compress(join.encode(), mtime=0)).decode()
+    content = _archive(join, proxy) if proxy else join.encode()
+    packed = base64.b64encode(gzip.compress(content, mtime=0)).decode()
+    proxy_option = f" --proxy {proxyfile.FILE_NAME}" if proxy else ""
     steps = (
         # However the script exits, the package and the join file are removed.
         'd=$(mktemp -d); gone() { rm -rf "$d"; }; trap gone EXIT',
         'trap "exit 1" HUP INT TERM; cd "$d"',
-        "base64 -d | gzip -d >join.toml",
-        *(_install_steps(hub, offered) if offered else (f"PATH=$PATH:{DEFAULT_VENV}/bin",)),
-        "edge-node install --yes --join join.toml",
+        *(_unpack_steps(proxy) if proxy else ("base64 -d | gzip -d >join.toml",)),
+        *(_install_steps(hub, offered, proxy) if offered else (f"PATH=$PATH:{DEFAULT_VENV}/bin",)),
+        f"edge-node install --yes --join join.toml{proxy_option}",
     )
     return f"echo {packed} | $(command -v sudo) sh -ec {shlex.quote('; '.join(steps))}"
 
 
-def _install_steps(hub: str, offered: Mapping[str, tuple[str, str]]) -> tuple[str, ...]:
+def _is_proxied(hub: str, proxy: ProxySetting) -> bool:
+    parts = urlsplit(hub)
+    return proxy.is_used_for(parts.hostname or "", parts.port or HTTPS_PORT)
+
+
+def _archive(join: str, proxy: ProxySetting) -> bytes:
+    """Return a tar archive of the join file, and of the proxy for edge-node and for apt."""
+    url = proxyfile.render_url(proxy)
+    texts = {
+        "join.toml": join,
+        proxyfile.FILE_NAME: proxyfile.render(proxy),
+        APT_PROXY_FILE: f'Acquire::http::Proxy "{url}";\nAcquire::https::Proxy "{url}";\n',
+    }
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w") as archive:
+        for name, text in texts.items():
+            member = tarfile.TarInfo(name)
+            member.size = len(text.encode())
+            member.mode = 0o600
+            archive.addfile(member, io.BytesIO(text.encode()))
+    return buffer.getvalue()
+
+
+def _unpack_steps(proxy: ProxySetting) -> tuple[str, ...]:
+    """Return the steps that unpack `_archive`. The machine's own apt settings override ours."""
+    exceptions = shlex.quote(",".join(proxy.no_proxy))
+    return (
+        "base64 -d | tar -xzm",
+        f'export APT_CONFIG="$d/{APT_PROXY_FILE}" no_proxy={exceptions}',
+    )
+
+
+def _install_steps(
+    hub: str, offered: Mapping[str, tuple[str, str]], proxy: ProxySetting | None
+) -> tuple[str, ...]:
     """Return the shell steps that download and install edge-node's package."""
     packages = sorted(offered.items())
     cases = " ".join(f"{arch}) f={name} s={digest};;" for arch, (name, digest) in packages)
     options = " ".join(f"-o Acquire::{each}" for each in APT_TLS_OPTIONS)
+    is_proxied = proxy and _is_proxied(hub, proxy)
+    options += f" -c {APT_PROXY_FILE}" if is_proxied else " -o Acquire::https::Proxy=DIRECT"
     as_root = "-o APT::Sandbox::User=root"
     # Debian recommends 16 more packages with Podman, for users and for building images.
     install = f"apt-get -qy --no-install-recommends {as_root} install"
@@ -56,6 +104,7 @@ def _install_steps(hub: str, offered: Mapping[str, tuple[str, str]]) -> tuple[st
         "m=$(dpkg --print-architecture)",
         f'case $m in {cases} *) echo "no package for $m" >&2; exit 1;; esac',
         f"{APT_HELPER} {as_root} {options} download-file {url} $f SHA256:$s",
-        "apt-get -q update",
+        # The proxy may allow only the hub, which is enough if the dependencies are installed.
+        "apt-get -q update || true" if proxy else "apt-get -q update",
         f"DEBIAN_FRONTEND=noninteractive {install} ./$f",
     )

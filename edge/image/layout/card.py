@@ -14,6 +14,7 @@ from edge.networkfile import NetworkFile
 
 JOIN_FILE = "join.toml"
 NETWORK_FILE = "network.toml"
+PROXY_FILE = "proxy.toml"
 README_FILE = "README.txt"
 NETWORK_FILE_TEMPLATE = """\
 # Network settings. If this file is empty, the device uses DHCP. It is read at every
@@ -38,6 +39,8 @@ join.toml     Lets the device join the fleet. Anyone who has this file can add d
               so keep the card safe. The device deletes the file once it has joined.
               To join another fleet, put another join.toml here.
 network.toml  Network settings, read at every boot.
+proxy.toml    Create it if the network requires an HTTP proxy, with this line:
+              proxy = "http://USER:PASSWORD@HOST:PORT"
 
 Do not change anything else on this disk. The device shows its status and its
 fingerprint on its screen and its serial console.
@@ -50,11 +53,13 @@ class ConfigPartitionFiles:
 
     join: str = ""
     network: str = NETWORK_FILE_TEMPLATE
+    proxy: str = ""
 
     @property
     def files(self) -> dict[str, bytes]:
         """The contents of the partition's files, by file name."""
         texts = {JOIN_FILE: self.join, NETWORK_FILE: self.network, README_FILE: README_TEXT}
+        texts[PROXY_FILE] = self.proxy
         return {name: text.encode() for name, text in texts.items() if text}
 
     @property

@@ -76,6 +76,15 @@ def test_no_switch_to_a_release_that_cannot_read_a_replicas_revision(
     assert step.is_revert == bool(changes)
 
 
+@pytest.mark.parametrize(("needed", "state"), [(0, "downloading"), (14, "blocked")])
+@pytest.mark.parametrize(("record", "changes"), [({}, {}), (COMMITTED | {"schema": 11}, ABORT)])
+def test_no_switch_to_a_release_that_cannot_use_the_proxy(
+    record: dict, changes: dict, needed: int, state: str
+):
+    step = decisions.next_step(inputs(record, proxy_schema=needed, **changes))
+    assert (step.state, bool(step.action)) == (state, state != "blocked")
+
+
 def test_a_revert_ignores_the_window():
     permit = UpgradePermit(target=2, is_revert=True, attempt=1)
     record = STAGED | {"is_revert": True, "running": NEW}

@@ -18,6 +18,7 @@ from edge.joinfile import JoinFile
 from edge.trust.ledger import root_fingerprint
 from edge.util import files
 from edge.util.units import KIB
+from edge.web.proxy_setting import ProxySetting
 
 TOKEN_ID_BYTES = 6  # 48 bits keep the token ids of one fleet unique
 TOKEN_BACKDATE_SECONDS = 300.0
@@ -40,6 +41,7 @@ class TokenRequest(Struct, frozen=True, kw_only=True):
     hubs: tuple[str, ...]
     as_command: bool
     packages: Path | None
+    proxy: ProxySetting | None = None
 
 
 def issue_token(
@@ -70,7 +72,7 @@ def issue_token(
     text = joinfile.render(join)
     if request.as_command:
         offered = _hub_packages(fleet, request.packages)
-        text = join_command.render(text, join.hubs[0], offered) + "\n"
+        text = join_command.render(text, join.hubs[0], offered, request.proxy) + "\n"
     with join_file_output.provisional_join_file(file, text, voucher.id):
         fleet.submit_signed_documents([voucher], [join.voucher])
         if revocation:
