@@ -11,7 +11,9 @@ DEFAULT_FILES = network_config.render_network_files(NetworkFile(), "till-7")
 def test_settings_and_registries_files_always_exist():
     """Other settings and a symlink refer to them."""
     assert dict(DEFAULT_FILES) == {
-        network_config.NODE_SETTINGS_FILE: 'name = "till-7"\n',
+        network_config.NODE_SETTINGS_FILE: (
+            'name = "till-7"\nproxy_file = "/run/tutti/card/proxy.toml"\n'
+        ),
         network_config.REGISTRIES_FILE: "",
     }
 
