@@ -9,6 +9,7 @@ LAN, and fetches the fleet's newest signed key list from any hub of the fleet.
 """
 
 import asyncio
+import os
 
 from msgspec import Struct
 
@@ -81,8 +82,9 @@ class CertificateRenewer(Struct, kw_only=True):
         """Renew in a subprocess, so that its imports do not stay in memory."""
         before = self._certificate()
         command = [*workers.EXIT_WITH_PARENT_WRAPPER, *workers.python_command("node.cli", "renew")]
-        if self.agent.device.proxy:
-            command += ["--proxy-file", str(self.settings.proxy_file)]
+        # The daemon ignores an invalid file, which must not stop renewals either.
+        proxy_file = self.settings.proxy_file if self.agent.device.proxy else os.devnull
+        command += ["--proxy-file", str(proxy_file)]
         hub = self.link.proxy_url or self.settings.hub
         command += ["--state", str(self.settings.state), "--hub", hub]
         command += ["--run", str(self.settings.run)]

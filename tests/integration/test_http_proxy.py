@@ -3,10 +3,14 @@
 import asyncio
 import dataclasses
 import hashlib
+import os
 import ssl
 import subprocess
+import sys
+import time
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
+from functools import partial
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from random import Random
 from threading import Thread
@@ -14,10 +18,10 @@ from threading import Thread
 import pytest
 from msgspec.structs import replace
 
-from edge import envelope, tls
+from edge import envelope, joinfile, tls
 from edge.blobs import hub_client
 from edge.ctl.fleet import join_command
-from edge.errors import ProxyError
+from edge.errors import ConfigError, ProxyError
 from edge.registry.access import RegistryAccess
 from edge.registry.client import RegistryClient
 from edge.web.proxy_setting import ProxySetting
@@ -27,14 +31,18 @@ from node.boot import console
 from node.desired.agent import Agent
 from node.desired.wakeup import Wakeup
 from node.device import journal, proxy_store
-from node.settings import UPLINK_PROFILES
+from node.device.device import open_device_state
+from node.settings import UPLINK_PROFILES, Settings
+from node.uplink import enrol, hub_proxy
 from node.uplink.https import HubApi
 from node.uplink.hub_connection import HubConnection
-from tests.support import builders, links
-from tests.support.broker_site import DAY, HOST, BrokerSite, eventually, free_port, running
+from tests.support import builders, links, real_hub
+from tests.support.broker_site import DAY, HOST, BrokerSite, eventually, free_port, online, running
 from tests.support.squid import HUB_NAME, PASSWORD, run_squid
 
 IDLE_TIMEOUT = 6
+NEIGHBOUR = "127.0.0.78"
+"""A loopback address of its own, on which two ports in a row are free."""
 
 
 class NamedSite(BrokerSite):
@@ -201,3 +209,66 @@ def test_the_join_command_downloads_through_the_proxy_and_hands_it_on(site, tmp_
     assert (tmp_path / "tutti-node_1.0_amd64.deb").read_bytes() == package
     assert (tmp_path / "join.toml").read_text() == "seed"
     assert proxy_store.load(tmp_path / "proxy.toml") == squid.setting
+
+
+def test_a_device_enrols_and_renews_at_a_real_hub(tmp_path):
+    config = Settings(state=tmp_path / "state", run=tmp_path / "run")
+    config.run.mkdir()
+    with real_hub.real_hub(tmp_path) as hub, run_squid([hub.site.port]) as squid:
+        token = real_hub.voucher()
+        assert hub.offer(hub.code)[0] == 200
+        hub.adopted()
+        hub.accept(token)
+        url = f"https://{HUB_NAME}:{hub.site.port}"
+        join = joinfile.JoinFile(
+            fleet=builders.FLEET,
+            root=builders.empty_ledger().anchor,
+            hubs=(url,),
+            seed=builders.JOIN.seed,
+            voucher=builders.signed(token),
+        )
+        device = open_device_state(config, join, os.urandom, time.time)
+        device.proxy = replace(squid.setting, password="wrong")
+        with pytest.raises(ProxyError) as caught:
+            enrol.enrol(device, join, "n1", iter([url]))
+        assert caught.value.kind == "proxy-login"
+        status.write_enrolment_error(config.run, str(caught.value))
+        with pytest.raises(ConfigError, match=squid.setting.address):
+            status.read(config.run)
+
+        device.proxy = squid.setting
+        enrol.enrol(device, join, "n1", iter([url]))
+        assert device.is_enrolled
+
+        device.certificate.unlink()
+        proxy_store.save(tmp_path / "proxy.toml", squid.setting)
+        options = ("--state", config.state, "--run", config.run, "--hub", url)
+        renew = (sys.executable, "-m", "node.cli", "renew", *options)
+        subprocess.run([*renew, "--proxy-file", tmp_path / "proxy.toml"], check=True)
+        assert device.certificate.exists()
+        log = squid.folder / "access.log"
+        hub.until("Squid logs four tunnels", lambda: log.read_text().count("TCP_TUNNEL") >= 4)
+
+
+async def test_a_neighbour_is_forwarded_through_the_proxy(site, monkeypatch):
+    site.material()
+    monkeypatch.setattr(asyncio, "start_server", partial(asyncio.start_server, host=NEIGHBOUR))
+    with run_squid([site.port]) as squid:
+        async with running(site.mosquitto()), uplink(site, squid.setting) as link:
+            port = free_port()
+            forwarder = hub_proxy.HubProxy(agent=link.agent, port=port - 1, accept_non_tls=None)
+            async with asyncio.TaskGroup() as tasks:
+                task = tasks.create_task(forwarder.run())
+                settings = site.settings(site.device("n2"), through=(NEIGHBOUR, port))
+                async with online(replace(settings, host=HUB_NAME)) as neighbour:
+                    assert neighbour.is_connected
+                task.cancel()
+
+
+@pytest.mark.parametrize(("rollback_schema", "is_blocked"), [(0, False), (13, True), (14, False)])
+async def test_no_new_proxy_while_an_upgrade_may_roll_back_too_far(
+    site, rollback_schema, is_blocked
+):
+    async with uplink(site, ProxySetting(host=HOST, port=free_port())) as link:
+        link.agent.intake.schema_limit = rollback_schema
+        assert bool(link.proxy_change_blocker) is is_blocked
