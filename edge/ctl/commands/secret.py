@@ -38,6 +38,7 @@ from edge.ctl.secrets.sealed import PlainSecret
 from edge.ctl.secrets.targets import ValueSelector
 from edge.ctl.waiting import watch
 from edge.ctl.waiting.deploy import Rotation
+from edge.ctl.waiting.rotation_failover import RotationFailover
 from edge.documents import Deployment, Secret
 from edge.names import deployment_of
 from edge.registry import access
@@ -143,7 +144,9 @@ def set_secret(  # noqa: PLR0913 - one for each option
         if deployment is not None:
             users = _report_rotation(fleet, deployment, result, replicas, is_waiting=is_waiting)
             if users and is_waiting:
-                _wait_for_rotation(fleet, deployment, users, replicas, timeout)
+                _wait_for_rotation(fleet, deployment, result, users, timeout)
+                summary = rotation_status.describe_success(deployment, users, replicas)
+                terminal.print_message(f"{deployment.name}: {summary}")
                 fleet.snapshot.refresh_rows()
             _warn_about_offline_recipients(fleet, values, result)
 
@@ -375,16 +378,17 @@ def _require_not_running(fleet: Fleet, name: str) -> None:
 def _wait_for_rotation(
     fleet: Fleet,
     deployment: Deployment,
+    result: SecretChanges,
     users: Sequence[ReplicaRow],
-    replicas: Sequence[ReplicaRow],
     timeout: float | None,
 ) -> None:
     workloads = {row.workload for row in users}
     slots = {row.slot for row in users}
-    step = Rotation(deployment=deployment, workloads=workloads, slots=slots)
-    watch.wait_for_revision(fleet, [step], timeout)
-    result = rotation_status.describe_success(deployment, users, replicas)
-    terminal.print_message(f"{deployment.name}: {result}")
+    online = {row.name for row in fleet.snapshot.nodes() if row.is_online}
+    has_standby = any(online & nodes for nodes in result.sealed.values())
+    takeover = RotationFailover(deployment=deployment, slots=slots, has_standby=has_standby)
+    rotation = Rotation(deployment=deployment, workloads=workloads, slots=slots)
+    watch.wait_for_revision(fleet, [takeover, rotation], timeout)
 
 
 def _warn_about_offline_recipients(

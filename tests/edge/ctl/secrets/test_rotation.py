@@ -11,6 +11,7 @@ from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.waiting import loop
 from edge.ctl.waiting.deploy import DeploymentRows, Rotation, deploy_steps
 from edge.ctl.waiting.operation import Steps
+from edge.ctl.waiting.rotation_failover import RotationFailover
 from edge.health import FleetRows
 from edge.model.metrics import Collect
 from edge.status import rotation_status
@@ -51,6 +52,31 @@ def test_wait_succeeds_only_if_the_online_replicas_are_healthy_with_the_value(ro
         assert error.code == code  # noqa: PT017
     else:
         assert code == ExitCode.OK
+
+
+@pytest.mark.parametrize(
+    ("failover", "has_standby", "is_awaited"),
+    [
+        ("available", True, True),
+        ("strict", True, True),
+        ("strict", False, False),
+        ("none", True, False),
+    ],
+)
+def test_wait_includes_a_failover_that_is_due(failover, has_standby, is_awaited):
+    deployment = a.deployment("web", workloads=(a.workload("web", failover=failover),))
+    slots = {row("").slot}
+    takeover = RotationFailover(deployment=deployment, slots=slots, has_standby=has_standby)
+    rotation = Rotation(deployment=deployment, workloads={"web"}, slots=slots)
+    steps = Steps(remaining=[takeover, rotation])
+    progress = steps.progress(deployment_rows(row("waiting", state="unknown")), 0)
+    if is_awaited:
+        assert progress.state == "running"
+        starting = row("", node="n2", state="waiting", healthy=False)
+        assert steps.progress(deployment_rows(starting), 8).state == "running"
+        assert steps.progress(deployment_rows(row("current", node="n2")), 9).state == "done"
+    else:
+        assert progress.exit_code == ExitCode.TIMED_OUT
 
 
 @pytest.mark.parametrize(
