@@ -59,6 +59,7 @@ def check_replication(workloads: Sequence[Workload], root: TomlTable, *, is_toge
         unit = workloads if is_together else (owner, *jobs)
         errors = (
             *_workload_kind_errors(owner, unit, root.place),
+            *_job_errors(owner, unit, workloads, root.place),
             *backup_exclusions.find_errors(owner, unit, root.place),
             *_host_folder_errors(owner, unit, root.place),
             *_volume_errors(owner, unit, workloads, root.place),
@@ -82,9 +83,6 @@ def _workload_kind_errors(
         problem = f"cannot {verb} the virtual machine {machine.name}"
         advice = f"remove `{key}`" if machine is owner else "move it to another deployment"
         yield at.at(key).error(f"{problem}: {advice}")
-    if all(each.run for each in unit):
-        advice = f"write `{key}` in a service that mounts the same volume"
-        yield at.at(key).error(f"cannot {verb} a job or function on its own: {advice}")
     if slot_kinds.is_per_device(owner) and owner.replicate and owner.replicate.copies:
         problem = f"cannot {verb} a workload that runs on every matching device"
         advice = 'write every = "site", or replicate = { copies = 0 } for restore points only'
@@ -92,6 +90,24 @@ def _workload_kind_errors(
     if owner.scale or owner.replicas > 1:
         problem = f"cannot {verb} more than one replica, because each has its own data"
         yield at.at("replicas").error(f"{problem}: write replicas = 1, or remove `{key}`")
+
+
+def _job_errors(
+    owner: Workload, unit: Sequence[Workload], workloads: Sequence[Workload], top: Place
+) -> Iterator[ManifestError]:
+    """Refuse a unit without a service, unless it is one scheduled job that is only backed up."""
+    if not all(each.run for each in unit):
+        return
+    others = volumes.all_named_volumes(each for each in workloads if each is not owner)
+    is_alone = len(unit) == 1 and others.isdisjoint(volumes.named_volumes(owner))
+    if is_alone and owner.run and owner.run.at and not owner.replicate:
+        return
+    key, verb = _key_and_verb(owner)
+    problem = f"cannot {verb} a job or function on its own"
+    if not owner.replicate:
+        problem += ", unless it has a schedule and shares neither volumes nor a `together` group"
+    advice = f"write `{key}` in a service that mounts the same volume"
+    yield top.at("workload", owner.name, key).error(f"{problem}: {advice}")
 
 
 def _host_folder_errors(

@@ -2,9 +2,10 @@
 
 import pytest
 
+from edge.ctl.deploy.revisions import site_checks
 from edge.documents import schemas
 from edge.errors import ManifestError
-from edge.placement import data_moves
+from edge.placement import NodeView, data_moves
 from tests.edge.test_manifest_backups import parse, resolve, workload_text
 from tests.support import compose_files
 
@@ -33,7 +34,8 @@ def test_an_excluded_volume_is_not_among_the_backed_up_ones():
 def test_only_a_revision_with_exclusions_is_withheld_from_0_5_0():
     assert schemas.required_schema(resolve(parse(keys=VOLUMES)))[0] == 13
     excluding = resolve(parse(keys=VOLUMES, backup='exclude = ["clips"]'))
-    assert schemas.required_schema(excluding) == (14, "backup.exclude")
+    nodes = [NodeView(name="n1", site="s1", schema=13)]
+    assert "backup.exclude" in site_checks.outdated_site_problem(excluding, nodes, ["n1"])
 
 
 @pytest.mark.parametrize("replicate", ["", "replicate = { copies = 0 }"])

@@ -196,3 +196,10 @@ def test_rclone_needs_an_image_that_has_it():
     with pytest.raises(ManifestError, match="`image`"):
         parse(repository="rclone:remote:shop")
     assert parse(repository="rclone:remote:shop", backup='image = "a.b/restic-rclone:1"')
+
+
+def test_a_scheduled_job_needs_no_service_unless_it_shares_its_volume():
+    keys = f'{VOLUME}\nrun = {{ at = "@daily" }}'
+    assert parse(keys=keys)
+    with pytest.raises(ManifestError, match="in a service"):
+        parse(workload_text("other", keys, repository=""), keys=keys)

@@ -230,7 +230,7 @@ EXHAUSTIVE_PARTS = {
     "backups": Part(
         20,
         "replaced devices restore PostgreSQL and SQLite from their backups",
-        integration("backup_replacements backup_exclusions"),
+        integration("backup_replacements backup_exclusions backup_jobs"),
         ("node/backup", "hub/placement/restores.py", "hub/fleet/backup_records.py"),
     ),
     "backup-units": Part(

@@ -118,13 +118,13 @@ class FakeDevice:
             keepalive=UPLINK_PROFILES["lan"].keepalive,
         )
         fleet, node = FleetName(self.join.fleet), NodeName(self.name)
-        ignored_topics = {topics.reads(fleet), topics.soon(fleet)}
+        ignored_topics = {topics.reads(fleet), topics.soon(fleet), topics.call(fleet, node)}
         async with MqttClient(settings, rng=Random(1)) as broker:
             self._broker = broker
             await broker.subscribe(*topics.for_node(fleet, node))
             async for event in broker:
                 if isinstance(event, MqttMessage) and event.topic in ignored_topics:
-                    continue  # the first release ignores these topics
+                    continue  # as the first release does; a fake device also answers no call
                 if isinstance(event, MqttMessage) and event.payload:
                     leaf = event.topic.rpartition("/")[2]
                     self.received[leaf] += len(event.payload)
