@@ -141,12 +141,12 @@ class BackupManager(OptionalService):
         self._delays.pop(target.slot, None)
         return True
 
-    async def test_repository(self, target: BackupTarget) -> str:
+    async def check_repository(self, target: BackupTarget) -> str:
         """Open or create the repository as an upload would; return the problem, or ""."""
         settings = self._settings(target)
         try:
             async with self._open(target) as repository:
-                await repository.test_access()
+                await repository.check_access()
         except BackupError as error:
             self._fail_upload(target, error, settings)
             return str(error)

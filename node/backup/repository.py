@@ -58,7 +58,7 @@ class UnitRepository(Struct, frozen=True, kw_only=True):
         self.store.save_listing(self.target, listing.snapshots)
         return listing
 
-    async def test_access(self) -> None:
+    async def check_access(self) -> None:
         """Raise if an upload would fail before it sends any data."""
         self._own_snapshots(await self.restic.list_snapshots(await self._open_or_initialise()))
 

@@ -60,7 +60,7 @@ class Copies(Protocol):
     async def back_up(self, volume: VolumeRequest) -> str:
         """Back up a volume's unit to its repository now, and return the snapshot's ID."""
 
-    async def test_repository(self, volume: VolumeRequest) -> str:
+    async def check_repository(self, volume: VolumeRequest) -> str:
         """Return why the backup repository of a volume's unit cannot be used, or ""."""
 
     def snapshot(self, folder: Path, slots: tuple[str, ...]) -> AbstractAsyncContextManager[Path]:

@@ -108,7 +108,7 @@ HANDLERS: Mapping[str, HandlerSpec] = MappingProxyType(
             serve=volume_copy.save_volume, targets_container=False, volume=VolumeRequest
         ),
         "volume-test-backup": HandlerSpec(
-            serve=volume_admin.test_repository, targets_container=False, volume=VolumeRequest
+            serve=volume_admin.check_repository, targets_container=False, volume=VolumeRequest
         ),
         "volume-upload": HandlerSpec(
             serve=volume_admin.upload_backup, targets_container=False, volume=VolumeRequest

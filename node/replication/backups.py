@@ -159,11 +159,11 @@ class BackupRunner(Struct):
             raise RuntimeFailure(request.problem)
         return request.snapshot
 
-    async def test_repository(self, inputs: UnitInput) -> str:
+    async def check_repository(self, inputs: UnitInput) -> str:
         """Return why a unit's repository cannot be used, or ""."""
         if not _is_responsible(inputs):
             raise ConfigError("its workload does not run on this device")
-        return await self._manager().test_repository(_target(inputs))
+        return await self._manager().check_repository(_target(inputs))
 
     async def remove_stale_helpers(self) -> None:
         """Remove restic containers left by the previous daemon, before their folder changes."""

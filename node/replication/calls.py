@@ -144,10 +144,10 @@ class CopyCommands:
         """Back up a volume's unit to its repository now, and return the snapshot's ID."""
         return await self._coordinator.backups.back_up(await self._require_backed_up(volume))
 
-    async def test_repository(self, volume: VolumeRequest) -> str:
+    async def check_repository(self, volume: VolumeRequest) -> str:
         """Return why the backup repository of a volume's unit cannot be used, or ""."""
         inputs = await self._require_backed_up(volume)
-        return await self._coordinator.backups.test_repository(inputs)
+        return await self._coordinator.backups.check_repository(inputs)
 
     async def _require_backed_up(self, volume: VolumeRequest) -> UnitInput:
         await versions.wait_until(lambda: self._coordinator.is_started, INSPECT_TIMEOUT)

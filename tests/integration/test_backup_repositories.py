@@ -295,10 +295,10 @@ async def test_an_image_without_rclone_is_no_damaged_repository(device):
 
 @all_servers
 async def test_a_test_creates_the_repository_and_finds_a_wrong_password(device, replacement):
-    assert not await device.manager.test_repository(device.target)
+    assert not await device.manager.check_repository(device.target)
     async with device.open("", device.target.workload.backup_helper, None) as commands:
         await commands.initialise()  # as if the first upload had found no repository either
     assert await device.back_up("rows")
     replacement.password = "mistyped"
-    assert await replacement.manager.test_repository(replacement.target)
+    assert await replacement.manager.check_repository(replacement.target)
     assert replacement.status.code == "wrong-password"

@@ -36,9 +36,9 @@ async def upload_backup(call: RemoteCall, stream: CallStream) -> None:
     await stream.send(snapshot_id.encode())
 
 
-async def test_repository(call: RemoteCall, stream: CallStream) -> None:
+async def check_repository(call: RemoteCall, stream: CallStream) -> None:
     """Respond with the reason why a volume's backup repository cannot be used, or with nothing."""
-    if problem := await call.context.copies().test_repository(call.decode_body(VolumeRequest)):
+    if problem := await call.context.copies().check_repository(call.decode_body(VolumeRequest)):
         await stream.send(problem.encode())
 
 
