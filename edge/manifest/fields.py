@@ -132,8 +132,8 @@ class TomlTable(msgspec.Struct, frozen=True, kw_only=True):
             yield name, item, place.at(name)
 
     def read_map(
-        self, key: str, convert_name: Converter[str], convert: Converter[str], max_entries: int
-    ) -> dict[str, str]:
+        self, key: str, convert_name: Converter[str], convert: Converter[T], max_entries: int
+    ) -> dict[str, T]:
         """Return a table with user-chosen keys, with keys and values parsed."""
         entries = self.read_entries(key, max_entries)
         return {
