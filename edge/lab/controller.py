@@ -20,6 +20,7 @@ from edge.lab import layout, podman, power, processes, programs, sockets, state
 from edge.lab.layout import LabLayout, LabMachine
 from edge.lab.network import filters, hosts, switch
 from edge.lab.registry import sample_images, server
+from edge.lab.servers import squid
 
 RESTART_TIMEOUT = 90.0  # seconds; what edge-node requests from systemd
 STOP_TIMEOUT = 5.0  # seconds between SIGTERM and SIGKILL
@@ -92,6 +93,7 @@ class LabController:
             current = state.load_lab(self.lab.name, self.lab.home) or self.lab
             self.lab, name = layout.add_machine(current, site, is_client=is_client)
             state.save_lab(self.lab)
+            filters.isolate_proxied_site(self.lab)
         return name
 
     def wipe(self, name: str) -> None:
@@ -182,6 +184,7 @@ class LabController:
     def _up(self) -> None:
         state.save_lab(self.lab)
         switch.create_switch(self.lab)
+        filters.isolate_proxied_site(self.lab)
         hosts.add_etc_hosts_entries(self.lab)
         server.start(self.lab)
         for machine in self.lab.machines:
@@ -201,6 +204,7 @@ class LabController:
         for machine in self.lab.machines:
             power.power_off(self.lab, machine)
         server.stop(self.lab)
+        squid.remove_shared_memory(self.lab)
         switch.remove_switch(self.lab)
         hosts.remove_etc_hosts_entries(self.lab)
         # Unmount first, or removing the folders would also empty the mounts.

@@ -15,9 +15,10 @@ from edge.lab import device_faults, processes
 from edge.lab.board import cgroups
 from edge.lab.controller import LabController
 from edge.lab.device_faults import DeviceFault
-from edge.lab.layout import LabLayout, LabMachine
+from edge.lab.layout import PROXY_MACHINE_NAME, LabLayout, LabMachine
 from edge.lab.network import delay, filters
 from edge.lab.network.filters import TrafficDirection
+from edge.lab.servers import squid
 
 CPU_HOG_PROCESS_NAME = "hog"
 CPU_HOG_SECONDS = 30.0
@@ -150,6 +151,8 @@ class FaultInjector:
             if self._controller.pid_of(machine.name, CPU_HOG_PROCESS_NAME) is not None:
                 yield "CPU hog is running"
             yield from broken.get(machine.name, ())
+            if machine.name == PROXY_MACHINE_NAME and (fault := squid.load_fault(self._lab)):
+                yield fault
 
         machines = self._lab.machines
         return {each.name: tuple(faults_of(each, titles.get(each.name, ""))) for each in machines}

@@ -38,6 +38,7 @@ DEFAULT_NODE_COUNT = 3
 HUB_MACHINE_NAME = "hub"
 BROKER_MACHINE_NAME = "broker"
 DATABASE_MACHINE_NAME = "db"
+PROXY_MACHINE_NAME = "proxy"
 BOARD_PROFILE = "board"
 DISK_PROFILE = "disk"
 PROFILES = (BOARD_PROFILE, DISK_PROFILE)
@@ -50,7 +51,13 @@ HOST_IP_OCTET = 1
 HUB_IP_OCTET = 2
 BROKER_IP_OCTET = 3
 SWITCH_IP_OCTET = 4  # used only with guests, as the DHCP server's address
-OPTIONAL_SERVER_IP_OCTETS = {"hub2": 5, "hub3": 6, DATABASE_MACHINE_NAME: 7, "broker2": 8}
+OPTIONAL_SERVER_IP_OCTETS = {
+    "hub2": 5,
+    "hub3": 6,
+    DATABASE_MACHINE_NAME: 7,
+    "broker2": 8,
+    PROXY_MACHINE_NAME: 9,
+}
 """Name of each optional lab server → the last octet of its IP address."""
 MAX_HUBS = 3
 FLOATING_IP_OCTET = 10
@@ -167,6 +174,8 @@ class LabLayout:
     """Names of this lab's optional server machines, such as ``hub2`` or ``db``."""
     client_specs: tuple[NodeSpec, ...] = ()
     profile: str | None = None
+    proxied_site: str | None = None
+    """The site whose only way out is the HTTP proxy on the machine ``proxy``."""
 
     @property
     def folder(self) -> Path:
@@ -305,6 +314,15 @@ def build_lab_layout(
         raise LabError(f"cannot create lab {name} without nodes: ask for at least one node")
     network = _network(subnet)
     return LabLayout(name=name, subnet=network, node_specs=nodes, home=home, servers=servers)
+
+
+def put_behind_proxy(lab: LabLayout, site: str) -> LabLayout:
+    """Return the layout with an HTTP proxy in front of one of its sites."""
+    sites = sorted({node.site for node in lab.node_specs})
+    if site not in sites:
+        raise LabError(f"cannot put site {site} behind a proxy: choose one of {', '.join(sites)}")
+    others = (server for server in lab.servers if server != PROXY_MACHINE_NAME)
+    return replace(lab, servers=(*others, PROXY_MACHINE_NAME), proxied_site=site)
 
 
 def add_machine(lab: LabLayout, site: str | None, *, is_client: bool) -> tuple[LabLayout, str]:

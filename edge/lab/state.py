@@ -36,6 +36,7 @@ class LabRecord(
     servers: tuple[str, ...] = ()
     clients: tuple[tuple[str, str], ...] = ()
     profile: str | None = None
+    proxied_site: str | None = None
 
 
 LAB_FILE_FORMAT_VERSION = 1
@@ -51,6 +52,7 @@ def save_lab(lab: LabLayout) -> None:
         servers=lab.servers,
         clients=tuple((client.name, client.site) for client in lab.client_specs),
         profile=lab.profile,
+        proxied_site=lab.proxied_site,
     )
     files.write(lab.definition_file, msgspec.json.encode(record))
 
@@ -174,7 +176,9 @@ def _decode(content: bytes, name: str, home: Path) -> LabLayout:
     if record.profile not in {None, *layout.PROFILES}:
         raise StoreError("lab.json names an unknown profile")
     lab = layout.build_lab_layout(name, record.subnet, nodes, home, record.servers)
-    return replace(lab, client_specs=clients, profile=record.profile)
+    return replace(
+        lab, client_specs=clients, profile=record.profile, proxied_site=record.proxied_site
+    )
 
 
 def _leftover_machines(name: str, home: Path) -> set[str]:

@@ -12,7 +12,7 @@ from edge.ctl.lab import lab_dashboard
 from edge.ctl.lab.lab_fleet import LabFleet, check_context_name_free
 from edge.ctl.options import GlobalOptions, global_options, make_shell_completer
 from edge.ctl.output import terminal
-from edge.errors import LabMissing
+from edge.errors import LabError, LabMissing
 from edge.lab import device_faults, layout, state
 from edge.lab.board import cgroups
 from edge.lab.controller import LabController
@@ -21,6 +21,7 @@ from edge.lab.faults import CPU_HOG_SECONDS
 from edge.lab.network import switch
 from edge.lab.network.filters import TrafficDirection
 from edge.lab.registry import images
+from edge.lab.servers.squid import ProxyFault
 
 NAME_OPTION = click.option(
     "--name",
@@ -65,6 +66,12 @@ def lab() -> None:
     help="disk: give each device a disk of its own, for `lab break`. "
     "board: also limit it like a small board, with slow cores, 400 MiB and a slow disk.",
 )
+@click.option(
+    "--proxy",
+    "proxied_site",
+    metavar="SITE",
+    help="Put this site behind an HTTP proxy (Squid), and block its other ways out.",
+)
 @click.option("--no-dashboard", is_flag=True, help="Do not start the dashboard.")
 @global_options
 def up(  # noqa: PLR0913 - one parameter for each option
@@ -78,6 +85,7 @@ def up(  # noqa: PLR0913 - one parameter for each option
     database: str | None,
     broker: str | None,
     profile: str | None,
+    proxied_site: str | None,
     no_dashboard: bool,
 ) -> None:
     """Start a lab (a test fleet on this machine) and switch to its context.
@@ -100,7 +108,10 @@ def up(  # noqa: PLR0913 - one parameter for each option
     if existing:
         planned = replace(planned, client_specs=existing.client_specs)
         profile = profile or existing.profile
+        proxied_site = proxied_site or existing.proxied_site
     planned = replace(planned, profile=profile)
+    if proxied_site:
+        planned = layout.put_behind_proxy(planned, proxied_site)
     check_context_name_free(planned)
     fleet = LabFleet(LabController(planned), _log)
     fleet.up(has_dashboard=not no_dashboard)
@@ -235,9 +246,11 @@ def heal(machine: str, name: str | None) -> None:
 @lab.command("break")
 @NAME_OPTION
 @MACHINE_ARGUMENT
-@click.argument("fault", type=click.Choice([fault.value for fault in DeviceFault]), metavar="FAULT")
+@click.argument(
+    "fault", type=click.Choice([*map(str, DeviceFault), *map(str, ProxyFault)]), metavar="FAULT"
+)
 def break_device(machine: str, fault: str, name: str | None) -> None:
-    """Break a device's disk, Podman or tunnels, while it stays online.
+    """Break a device's disk, Podman or tunnels while it stays online, or the proxy.
 
     \b
     FAULT            What happens                       Ended by
@@ -249,7 +262,22 @@ def break_device(machine: str, fault: str, name: str | None) -> None:
 
     To reboot a device, run `lab kill` and `lab boot`. The two disk faults need a lab that was
     created with `--profile disk` or `--profile board`.
+
+    The machine `proxy` of a lab that was created with `--proxy` has one of these faults at a time,
+    until `lab heal`. Use `lab restart proxy` to restart it.
+
+    \b
+    refused-login    it rejects the devices' password
+    refused-connect  it allows only port 443
+    tls-inspection   it answers TLS with its own certificate
+    idle-timeout     it closes connections that are idle for 60 s
     """  # noqa: D301 - click's mark for a paragraph that it must not wrap
+    if fault in set(ProxyFault):
+        if machine != layout.PROXY_MACHINE_NAME:
+            raise LabError(f"cannot break {machine}: only the machine proxy has the fault {fault}")
+        _fleet(name).set_proxy_fault(ProxyFault(fault))
+        _log(f"{machine} has the fault {fault}; end it with `edgectl lab heal {machine}`")
+        return
     _fleet(name).faults.break_device(machine, DeviceFault(fault))
     _log(f"{machine} has the fault {fault}; {_remedy(machine, DeviceFault(fault))}")
 
@@ -438,6 +466,8 @@ def _show(opts: GlobalOptions, fleet: LabFleet) -> None:
     spec = fleet.lab
     profile = f"  profile {spec.profile}" if spec.profile else ""
     click.echo(f"lab {spec.name}  hub {fleet.hub_url}  registry {spec.registry}{profile}")
+    if fleet.proxy_url:
+        click.echo(f"proxy      {fleet.proxy_url}  (the only way out of site {spec.proxied_site})")
     if link := lab_dashboard.current_login_link(spec):
         click.echo(f"dashboard  {link}  (one-time login; `lab status` shows a new link)")
     # Only on a terminal, because the readers of a log must not be able to sign.

@@ -20,7 +20,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from edge import joinfile
+from edge import joinfile, proxyfile
 from edge.ctl import main
 from edge.ctl.home import contexts
 from edge.ctl.lab import lab_dashboard
@@ -35,12 +35,14 @@ from edge.lab.layout import (
     BROKER_MACHINE_NAME,
     DATABASE_MACHINE_NAME,
     HUB_MACHINE_NAME,
+    PROXY_MACHINE_NAME,
     LabLayout,
     LabMachine,
 )
-from edge.lab.servers import postgresql
+from edge.lab.servers import postgresql, squid
+from edge.lab.servers.squid import ProxyFault
 from edge.util import debug_log, files
-from node.device import identity
+from node.device import identity, proxy_store
 from node.device.device import CERTIFICATE_FILE, KEYS_FILE
 from node.settings import UplinkType
 
@@ -76,7 +78,7 @@ NODE_SCRIPT = """#!/bin/sh
 # This machine's own edge-node.
 verb=$1
 shift
-export PYTHONPATH={root}
+export PYTHONPATH={root} EDGE_NODE_PROXY_FILE={proxy_file}
 exec {command} "$verb" --state {state} --run {run} "$@"
 """
 HUB_SCRIPT = """#!/bin/sh
@@ -111,6 +113,13 @@ class LabFleet:
         """Return the URL of the lab's hub."""
         return f"https://{self.lab.hub_or_broker_host(HUB_MACHINE_NAME)}:{HUB_PORT}"
 
+    @property
+    def proxy_url(self) -> str | None:
+        """Return the URL of the lab's HTTP proxy with its login, or None if it has no proxy."""
+        if self.lab.proxied_site is None:
+            return None
+        return proxyfile.render_url(squid.device_setting(self.lab))
+
     def up(self, *, has_dashboard: bool = True) -> None:
         """Start everything that is not running; raise `LabError` on failure."""
         self._log(f"machines: {', '.join(each.name for each in self.lab.machines)}")
@@ -129,6 +138,8 @@ class LabFleet:
         self._wait(HUB_MACHINE_NAME, HUB_PORT)
         self._adopt()
         self._start_others()
+        for each in self.lab.machines_of_kind(PROXY_MACHINE_NAME):
+            self.start(each.name)
         if has_dashboard:
             lab_dashboard.start(self.lab)
         for node in self.lab.nodes:
@@ -153,10 +164,13 @@ class LabFleet:
         argv, environment = self.daemon_command_and_env(name)
         if program == NODE_PROGRAM:
             self._copy_join_file(self.lab.machine(name))
+            self._write_proxy_file(self.lab.machine(name))
         self._log(f"{name}: {program} run")
         self.substrate.start(name, program, argv, environment)
         if name == DATABASE_MACHINE_NAME:
             self._wait(name, postgresql.PORT)
+        if name == PROXY_MACHINE_NAME:
+            self._wait(name, squid.PORT)
 
     def restart(self, name: str) -> None:
         """Restart a machine's daemon as `systemctl restart` does."""
@@ -176,6 +190,8 @@ class LabFleet:
         machine = self.lab.machine(name)
         if name == DATABASE_MACHINE_NAME:
             return postgresql.server_command(machine.state, machine.address), {}
+        if name == PROXY_MACHINE_NAME:
+            return squid.prepare_server(self.lab), {}
         if self.machine_daemon_name(name) == BROKER_PROGRAM:
             return self._cluster_member(machine)
         hub_argv = (*daemons.command(HUB_PROGRAM), "run", "--state", str(machine.state))
@@ -194,6 +210,7 @@ class LabFleet:
             HUB_MACHINE_NAME: HUB_PROGRAM,
             BROKER_MACHINE_NAME: broker,
             DATABASE_MACHINE_NAME: DATABASE_PROGRAM,
+            PROXY_MACHINE_NAME: squid.PROGRAM,
         }
         return servers.get(name.rstrip("0123456789"), NODE_PROGRAM)
 
@@ -211,6 +228,17 @@ class LabFleet:
             self.faults.heal_all(self._programs())
         else:
             self.faults.heal(name, self.machine_daemon_name(name))
+        if name in {None, PROXY_MACHINE_NAME} and squid.load_fault(self.lab):
+            self.set_proxy_fault(None)
+
+    def set_proxy_fault(self, fault: ProxyFault | None) -> None:
+        """Replace the proxy's fault. A running Squid restarts, which closes its tunnels."""
+        if self.lab.proxied_site is None:
+            advice = "create one with `edgectl lab up --proxy SITE`"
+            raise LabError(f"cannot break the proxy: lab {self.lab.name} has none; {advice}")
+        squid.save_fault(self.lab, fault)
+        if self.substrate.pid_of(PROXY_MACHINE_NAME, squid.PROGRAM):
+            self.restart(PROXY_MACHINE_NAME)
 
     def active_faults(self) -> dict[str, tuple[str, ...]]:
         """Return descriptions of each machine's active faults."""
@@ -273,6 +301,7 @@ class LabFleet:
             "hub": self.hub_url,
             "registry": self.lab.registry,
             "profile": self.lab.profile,
+            "proxy": self.proxy_url,
             "dashboard": lab_dashboard.current_login_link(self.lab),
             "nodes": [
                 {
@@ -345,6 +374,8 @@ class LabFleet:
         """Raise if a required program is missing, before anything is created."""
         if DATABASE_MACHINE_NAME in self.lab.servers:
             postgresql.postgres_tool_command(DATABASE_PROGRAM)
+        if self.lab.proxied_site:
+            squid.check_installed()
         if self._has_cluster:
             from edge.lab.servers import ejabberd
 
@@ -430,6 +461,12 @@ class LabFleet:
         if token.exists() and not is_enrolled and not _join_file(machine).exists():
             files.write(_join_file(machine), token.read_bytes())
 
+    def _write_proxy_file(self, machine: LabMachine) -> None:
+        """Give a new device behind the proxy its setting. An enrolled device keeps its own."""
+        is_new = not (machine.state / CERTIFICATE_FILE).exists()
+        if is_new and machine.site == self.lab.proxied_site:
+            proxy_store.save(_proxy_file(machine), squid.device_setting(self.lab))
+
     @property
     def _broker_script(self) -> Path:
         return self.lab.folder / "mosquitto"
@@ -443,8 +480,12 @@ class LabFleet:
         for node in set(machines) & set(self.lab.nodes):
             command = " ".join(podman.podman_command(node))
             self._write(node, "podman", PODMAN_SCRIPT.format(command=command))
-            run = _run_folder(node)
-            script = NODE_SCRIPT.format(**_script_fields(NODE_PROGRAM), state=node.state, run=run)
+            script = NODE_SCRIPT.format(
+                **_script_fields(NODE_PROGRAM),
+                state=node.state,
+                run=_run_folder(node),
+                proxy_file=_proxy_file(node),
+            )
             self._write(node, NODE_PROGRAM, script)
 
     def _write(self, node: LabMachine, name: str, script: str) -> None:
@@ -464,17 +505,18 @@ class LabFleet:
             **({"EDGE_HUB_RELAY": machine.address} if self.lab.servers else {}),
             debug_log.LOG_LEVEL_ENV_VAR: os.environ.get(debug_log.LOG_LEVEL_ENV_VAR, ""),
             "EDGE_NODE_HOOKS": str(podman.hooks_dir(machine)),
-            **(self._node_environment() if machine in self.lab.nodes else {}),
+            **(self._node_environment(machine) if machine in self.lab.nodes else {}),
         }
 
     @property
     def _uplink_file(self) -> Path:
         return self.lab.folder / "uplink"
 
-    def _node_environment(self) -> dict[str, str]:
-        if not self._uplink_file.exists():
-            return NODE_UNIT_ENVIRONMENT
-        return NODE_UNIT_ENVIRONMENT | {UPLINK_ENV_VAR: self._uplink_file.read_text()}
+    def _node_environment(self, machine: LabMachine) -> dict[str, str]:
+        environment = NODE_UNIT_ENVIRONMENT | {"EDGE_NODE_PROXY_FILE": str(_proxy_file(machine))}
+        if self._uplink_file.exists():
+            environment[UPLINK_ENV_VAR] = self._uplink_file.read_text()
+        return environment
 
     def _edgectl(self, *arguments: str, bare: bool = False) -> str:
         """Run an edgectl command in this process, which is faster; return its stdout."""
@@ -526,6 +568,10 @@ def _run_folder(machine: LabMachine) -> Path:
 
 def _join_file(machine: LabMachine) -> Path:
     return machine.podman_config_dir / "join.toml"
+
+
+def _proxy_file(machine: LabMachine) -> Path:
+    return machine.podman_config_dir / proxyfile.FILE_NAME
 
 
 def _read_replacement_token(path: Path, name: str) -> str:

@@ -13,13 +13,15 @@ from itertools import permutations
 from typing import Literal
 
 from edge.lab import programs
-from edge.lab.layout import MS_PER_SECOND, LabLayout, LabMachine
+from edge.lab.layout import MS_PER_SECOND, PROXY_MACHINE_NAME, LabLayout, LabMachine
+from edge.lab.network.switch import HOST_BRIDGE_PORT
 from edge.lab.state import NETNS_DIR
 
 LOSS_RESOLUTION = 10_000  # loss is set in hundredths of a per cent
 PACKET_LOSS_RULE_PATTERN = re.compile(r'iifname "(\w+)" (?:numgen random mod \d+ < (\d+) )?drop')
 NFT_CHAIN_TEMPLATE = "{ type filter hook %s priority 0; policy accept; }"
 PARTITION_TABLE = "partition"
+FIREWALL_TABLE = "firewall"
 
 TrafficDirection = Literal["in", "out"]
 # The netfilter hook and the interface match for each direction.
@@ -147,6 +149,34 @@ def remove_from_network_partition(lab: LabLayout, machine: LabMachine) -> None:
         if machine.port in ports
     ]
     _nft(lab, rules)
+
+
+def isolate_proxied_site(lab: LabLayout) -> None:
+    """Let the machines of the proxied site, if there is one, reach only each other and the proxy.
+
+    The host can still ping them and connect to them, as a client at the site would.
+    """
+    if lab.proxied_site is None:
+        return
+    ports = ", ".join(f'"{each.port}"' for each in lab.machines if each.site == lab.proxied_site)
+    outgoing = f'iifname {{ {ports} }} oifname != {{ {ports}, "{PROXY_MACHINE_NAME}" }}'
+    incoming = f'oifname {{ {ports} }} iifname != {{ {ports}, "{PROXY_MACHINE_NAME}" }}'
+    to_host = f'oifname "{HOST_BRIDGE_PORT}"'
+    rules = (
+        f'iifname "{HOST_BRIDGE_PORT}" accept',
+        f"{to_host} ether type arp accept",
+        f"{to_host} icmp type echo-reply accept",
+        f"{to_host} tcp flags & (syn | ack) != syn accept",
+        f"{outgoing} drop",
+        f"{incoming} drop",
+    )
+    commands = [
+        *_delete_table(FIREWALL_TABLE),
+        f"add table bridge {FIREWALL_TABLE}",
+        f"add chain bridge {FIREWALL_TABLE} forward {NFT_CHAIN_TEMPLATE % 'forward'}",
+        *(f"add rule bridge {FIREWALL_TABLE} forward {rule}" for rule in rules),
+    ]
+    _nft(lab, commands)
 
 
 def _delete_table(table: str) -> list[str]:

@@ -1,1 +1,1 @@
-"""Third-party servers that a lab can run: an ejabberd cluster and PostgreSQL."""
+"""Third-party servers that a lab can run: an ejabberd cluster, PostgreSQL and Squid."""

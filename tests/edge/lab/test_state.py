@@ -120,3 +120,14 @@ def test_used_subnets_skips_damaged_records(lab: LabLayout) -> None:
     (lab.home / "broken").mkdir()
     (lab.home / "broken" / "lab.json").write_bytes(b"{")
     assert [str(each) for each in state.used_subnets(lab.home)] == ["10.91.33.0/24"]
+
+
+def test_a_proxied_site_is_stored_and_its_proxy_is_found_after_a_crash(tmp_path: Path) -> None:
+    nodes = layout.parse_nodes(None, "factory:2,office:1")
+    direct = layout.build_lab_layout("proxied", "10.90.0.0/24", nodes, tmp_path)
+    with pytest.raises(LabError, match="factory, office"):
+        layout.put_behind_proxy(direct, "shop")
+    lab = layout.put_behind_proxy(direct, "factory")
+    state.save_lab(lab)
+    assert state.load_lab("proxied", tmp_path) == layout.put_behind_proxy(lab, "factory")
+    assert state.layout_of_crashed_lab("proxied", tmp_path).machine("proxy")
