@@ -33,6 +33,7 @@ EVALUATION_GAP_MAX = 10.0
 WITNESSES_MIN = 2
 """The neighbours that must have working tunnels, to show that this device's are the broken ones."""
 TUNNEL_PROBLEMS = frozenset({"wireguard", "tunnel-traffic"})
+DISK_ERRORS = frozenset({Cause.READ_ONLY_DISK, Cause.DISK_ERROR})
 CAUSE_LENGTH_MAX = 32
 
 RECOVERING = "recovering"
@@ -148,6 +149,12 @@ class SicknessMonitor(Struct, kw_only=True):
         return self._state[0].encode()
 
     @property
+    def can_break_replicas(self) -> bool:
+        """Return whether a replica may fail through this device's fault, even before a verdict."""
+        has_disk_error = any(each in self._symptoms for each in DISK_ERRORS)
+        return has_disk_error or self.verdict.cause not in {"", Cause.TUNNELS}
+
+    @property
     def lacks_tunnels(self) -> bool:
         """Return whether the tunnels fail, even if that may be the fault of their far ends."""
         return any(each.kind in TUNNEL_PROBLEMS for each in self.problems.current())
@@ -186,7 +193,7 @@ class SicknessMonitor(Struct, kw_only=True):
         }
         if lasting:
             # A disk's error explains a failure of Podman that was noticed a little earlier.
-            lasting |= symptoms.keys() & {Cause.READ_ONLY_DISK, Cause.DISK_ERROR}
+            lasting |= symptoms.keys() & DISK_ERRORS
             cause = next(each for each in Cause if each in lasting)
             if self._sick_since == -inf:
                 self._sick_since = now

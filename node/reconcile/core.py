@@ -394,7 +394,7 @@ class ReconcilerCore(Struct, kw_only=True):
         """Let a paused replica pass if the revision has not changed it since it last worked."""
         sample = self._health_sample(status, plan)
         record = (self._verifications or {}).get(status.slot)
-        if self.agent.sickness.verdict.cause not in {"", Cause.TUNNELS}:  # it is not at fault
+        if self.agent.sickness.can_break_replicas:  # the revision is not at fault
             return replace(sample, is_healthy=False, is_unhealthy=False, failures=0, is_paused=True)
         if conditions.is_stopped(status):  # it is tested when it starts, and is no canary
             return replace(sample, is_healthy=False, is_paused=True)

@@ -116,3 +116,46 @@ def test_deploy_waits_for_the_failover_from_a_sick_device(world) -> None:
     assert deploy(world, {"db": numbered(1) | data}) == ExitCode.OK
     make_sick(world.run_for(30), "db", "read-only", seconds=45)
     assert deploy(world, {"db": numbered(2) | data}) == ExitCode.OK
+
+
+@pytest.mark.parametrize(
+    ("kind", "needs"), [("read-only", {}), ("hung-podman", {}), ("hung-podman", {"needs": ["db"]})]
+)
+def test_move_succeeds_although_another_replica_is_on_a_sick_device(world, needs, kind) -> None:
+    workloads = {"db": app(1) | {"failover": "none"}, "web": app(1) | needs}
+    assert deploy(world, workloads) == ExitCode.OK
+    make_sick(world, "db", kind)
+    (free,) = world.nodes.keys() - {each.node for each in world.container_runs}
+    assert run(world, f"move shop/web --to {free}") == ExitCode.OK
+    running = (each for each in world.container_runs if each.is_running)
+    assert [each.node for each in running if each.workload.name == "web"] == [free]
+
+
+def test_move_fails_if_its_replica_waits_for_a_dependency_on_a_sick_device(world) -> None:
+    workloads = {"db": app(1) | {"failover": "none"}, "web": app(1) | {"needs": ["db"]}}
+    assert deploy(world, workloads) == ExitCode.OK
+    make_sick(world, "db", "read-only")
+    (free,) = world.nodes.keys() - {each.node for each in world.container_runs}
+    assert run(world, f"move shop/web --to {free}") == ExitCode.TIMED_OUT
+
+
+def test_move_fails_if_its_target_becomes_sick(world) -> None:
+    assert deploy(world, {"web": app(1) | {"failover": "none"}}) == ExitCode.OK
+    free = min(world.nodes.keys() - {each.node for each in world.container_runs})
+    world.nodes[free].sickness.begin("hung-podman")
+    assert run(world, f"move shop/web --to {free}") == ExitCode.TIMED_OUT
+
+
+@pytest.mark.parametrize("world", [{"a": 1}], indirect=True, ids=[""])
+@pytest.mark.parametrize("outage", [25, 100])
+def test_revision_is_not_blamed_for_a_disk_that_has_failed_its_probe(world, outage) -> None:
+    stateful = {"volumes": ["data:/data"], "health": {"http": "http://:80/", "every": "5s"}}
+    rollout = {"healthy_for": "30s", "progress_deadline": "5m"}
+    assert deploy(world, {"db": app(1) | stateful}, rollout=rollout) == ExitCode.OK
+    begin_rollout(world, {"db": app(2) | stateful}, rollout)
+    sickness = world.run_for(10).nodes["n1"].sickness
+    sickness.begin("read-only")
+    world.run_for(outage)
+    sickness.end("read-only")
+    assert phase(world.run_for(120)) == "done"
+    assert builds(world) == {"a": "2"}

@@ -190,7 +190,7 @@ def _move_without_data(fleet: Fleet, slot: Slot, target: str, timeout: float | N
     problem = f"cannot move {slot} to {target}"
     draft = reattach.prepare_reassignment(fleet, slot, target, problem)
     submission.sign_and_submit_deploy(fleet, draft)
-    steps = deploy_steps(draft.deployment, allow_unplaced=True)
+    steps = deploy_steps(draft.deployment, allow_unplaced=True, moved_slot=slot)
     steps.append(Reassignment(deployment=draft.deployment, slot=slot, target=target))
     watch.wait_for_revision(fleet, steps, timeout)
 

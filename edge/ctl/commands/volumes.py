@@ -297,4 +297,5 @@ def reattach(opts: GlobalOptions, name: str, *, timeout: float | None, yes: bool
         submission.sign_and_submit_deploy(fleet, draft)
         signed = draft.deployment
         arrival = deploy.Reassignment(deployment=signed, slot=volume.slot, target=volume.node)
-        watch.wait_for_revision(fleet, [*deploy.deploy_steps(signed), arrival], timeout)
+        steps = deploy.deploy_steps(signed, moved_slot=volume.slot)
+        watch.wait_for_revision(fleet, [*steps, arrival], timeout)

@@ -69,6 +69,8 @@ class Update(RevisionStep, kw_only=True):
     allow_unplaced: bool = False
     changed_site: str = ""
     """The only site that the revision changes, if any. Offline devices elsewhere do not count."""
+    moved_slot: str = ""
+    """The replica that the revision only moves, if any. Sick devices elsewhere do not count."""
     was_healthy: bool = False
     """Whether all services were seen to work before the revision reached any of them."""
     _sick_wait: SickDeviceWait = field(default_factory=SickDeviceWait)
@@ -101,6 +103,8 @@ class Update(RevisionStep, kw_only=True):
 
     def _check_unfinished(self, view: RolloutView, status: Status, elapsed: float) -> Progress:
         if problem := self._sick_wait.find_problem(self.deployment, view, status, elapsed):
+            if any(each.proved for each in view.units if each.slot == self.moved_slot):
+                return Progress("done", notices=[f"warning: {problem}; see `edgectl doctor`"])
             summary = f"cannot finish {self.subject}: {problem}; see `edgectl doctor`"
             return Progress("failed", f"{summary}; {self.advice}", exit_code=ExitCode.TIMED_OUT)
         interval = self._sick_wait.time_left(elapsed)
@@ -399,6 +403,7 @@ def deploy_steps(  # noqa: PLR0913 - three are flags
     before: Deployment | None = None,
     explained: Collection[str] = (),
     changed_site: str = "",
+    moved_slot: str = "",
 ) -> list[RevisionStep]:
     """Return the steps of a deploy, with the rotation of secrets that it supplies or hands over."""
     tracker = StabilityTracker(workloads=deployment.workloads, is_compose=is_compose, is_new=is_new)
@@ -408,6 +413,7 @@ def deploy_steps(  # noqa: PLR0913 - three are flags
             tracker=tracker,
             allow_unplaced=allow_unplaced,
             changed_site=changed_site,
+            moved_slot=moved_slot,
         ),
         Scheduling(deployment=deployment, allow_unplaced=allow_unplaced, explained=explained),
     ]

@@ -374,7 +374,7 @@ class DowntimeMonitor:
 
 
 def _awaits_cancelled_move(facts: Facts, request: _Request) -> bool:
-    """Return whether unreplicated data has a copy from a move (known-issues.md#replicated-data)."""
+    """Return whether unreplicated data has a copy from a move (guides/replication.md)."""
     if any(e.replicate for e in request.group) or not any(e.volumes for e in request.group):
         return False
     lines = facts.simulation.trace.lines
