@@ -106,15 +106,17 @@ def _missed_run(
     is_skipped = bool(started_at) and (row.state == "running" or due_at < job.ended_at)
     if now <= (due_at if is_skipped else deadline) + schedule.jitter(run, row.node):
         return
-    name = row.full_workload_name
-    due = schedule.format_local_time(due_at, run.zone)
     place = f" on {row.node}" if row.node else ""
-    cause = ": the previous run had not finished" if is_skipped else ""
+    missed_run = f"missed its run of {schedule.format_local_time(due_at, run.zone)} {run.zone}"
+    if is_skipped:
+        missed_run += ": the previous run had not finished"
+    elif row.node and row.job is None:  # as after a boot without Podman; that run may be done
+        missed_run = "may have missed a run: the device does not report the job"
     yield Problem(
         Kind.JOB_MISSED,
         replica_subject(row),
         "uncertain" if rows.may_be_running(row) else "error",
-        f"job {name}{place} missed its run of {due} {run.zone}{cause}",
+        f"job {row.full_workload_name}{place} {missed_run}",
         f"edgectl ps {row.deployment}",
         replicas=(row,),
     )

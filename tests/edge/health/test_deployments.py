@@ -185,6 +185,15 @@ def test_job_stays_missed_after_its_device_returns_until_it_runs() -> None:
     assert alerts(at(idle_job(next_at, ended_at=now), now), now) == []
 
 
+def test_missed_run_is_named_only_if_the_device_reports_its_runs() -> None:
+    """A device that boots without Podman reports no replica, although earlier runs are done."""
+    now = FIRST_RUN + DAY + 3 * HOUR
+    first_run = schedule.format_local_time(FIRST_RUN, NIGHTLY.zone)
+    (reported,) = detected(at(idle_job(FIRST_RUN + 2 * DAY), now), "job-missed", now)
+    (unreported,) = detected(at(fleet(None, run=NIGHTLY), now), "job-missed", now)
+    assert (first_run in reported.text, first_run in unreported.text) == (True, False)
+
+
 def test_job_whose_image_cannot_be_pulled_is_missed() -> None:
     now = FIRST_RUN + 3 * HOUR
     state = idle_job(FIRST_RUN + DAY, state="backing-off", healthy=False)
