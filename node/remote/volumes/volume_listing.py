@@ -1,5 +1,6 @@
 """Handles ``volumes``: lists the device's volumes, copies and restore points."""
 
+import asyncio
 import time
 from collections.abc import Mapping
 from contextlib import suppress
@@ -9,7 +10,7 @@ from pathlib import Path
 import msgspec
 from msgspec.structs import replace
 
-from edge.errors import EdgeError
+from edge.errors import EdgeError, Unreachable
 from edge.remote.bodies import ListedVolume, ListVolumesRequest, VolumeListing, VolumeRequest
 from edge.trust import host_access
 from node.containers import podman_api, set_aside, stored_volumes
@@ -20,6 +21,8 @@ from node.remote.call import HandlerContext, RemoteCall
 from node.remote.stream import CallStream
 from node.remote.volumes import helper_containers, volume_admin
 
+PODMAN_TIMEOUT = 15.0
+"""Seconds for Podman's first response, so that one hung Podman does not delay a fleet's listing."""
 DISK_USAGE_TIMEOUT = 40.0
 """Seconds to wait for Podman to measure the volumes. It is below the client's 60 s timeout."""
 SCAN_TIMEOUT = 10.0
@@ -30,6 +33,7 @@ async def list_volumes(call: RemoteCall, stream: CallStream) -> None:
     """Send the volumes that the operator may access, including those not yet created."""
     request = call.decode_body(ListVolumesRequest)
     context = call.context
+    await _check_podman(context)
     await helper_containers.remove_stale_helper_containers(context)
     store = context.copies() if context.has_copies() else None
     points = await store.list_points() if store else ()
@@ -55,6 +59,16 @@ async def list_volumes(call: RemoteCall, stream: CallStream) -> None:
         now=time.time(),
     )
     await stream.send(msgspec.json.encode(listing))
+
+
+async def _check_podman(context: HandlerContext) -> None:
+    """Raise if Podman hangs. Its list of volumes does not wait for a busy container."""
+    try:
+        async with asyncio.timeout(PODMAN_TIMEOUT):
+            await helper_containers.list_podman_volumes(context)
+    except TimeoutError as error:
+        problem = f"Podman did not respond in {PODMAN_TIMEOUT:g} s"
+        raise Unreachable(f"{problem}; try again, or see `edgectl doctor`") from error
 
 
 def _describe(
