@@ -1,4 +1,4 @@
-"""Maintenance windows: when an update may start, by cron expression and time zone.
+"""Update windows: when an update may start, by cron expression and time zone.
 
 Each device waits a delay within ``spread`` that is derived from its name. It may then
 start until the window has been open for ``lasts`` seconds.
@@ -37,12 +37,12 @@ def is_open(window: Window, at: float, node: str) -> bool:
 
 
 def own_delay(window: Window, node: str) -> float:
-    """Return the device's delay (jitter), in seconds, after a maintenance window opens."""
+    """Return the device's delay (jitter), in seconds, after an update window opens."""
     return window.spread * lot(window.opens, node) / WHOLE
 
 
 def began_at(window: Window, at: float) -> float | None:
-    """Return the start time of the maintenance window that is open at ``at``, None if closed."""
+    """Return the start time of the update window that is open at ``at``, None if closed."""
     zone = load_zone(window.zone)
     if zone is None:
         return None
@@ -57,7 +57,7 @@ def began_at(window: Window, at: float) -> float | None:
 
 
 def opens_next(window: Window, after: float) -> float | None:
-    """Return when the maintenance window next opens after ``after``, None for never."""
+    """Return when the update window next opens after ``after``, None for never."""
     zone = window.zone
     return next_occurrence(after, zone, lambda day: _openings(window.opens, zone, day))
 
@@ -87,7 +87,7 @@ def is_zone(name: str) -> bool:
 
 
 def problem(window: Window) -> str:
-    """Return why a maintenance window is invalid or its time zone unknown here, else ""."""
+    """Return why an update window is invalid or its time zone unknown here, else ""."""
     if reason := malformed(window):
         return reason
     if not is_zone(window.zone):
@@ -96,7 +96,7 @@ def problem(window: Window) -> str:
 
 
 def malformed(window: Window) -> str:
-    """Return why a maintenance window is invalid, or ""; the time zone is not checked."""
+    """Return why an update window is invalid, or ""; the time zone is not checked."""
     try:
         schedule = crontab.read(window.opens)
     except ValueError as error:
@@ -104,7 +104,7 @@ def malformed(window: Window) -> str:
     if schedule.is_never:
         return f"the window {window.opens!r} never opens: that date does not exist"
     if not LASTS_MIN <= window.lasts <= LASTS_MAX:
-        return f"a maintenance window must last from 60 s to 31 days, not {window.lasts:g} s"
+        return f"an update window must last from 60 s to 31 days, not {window.lasts:g} s"
     if window.spread >= window.lasts:  # some devices would never start
         spread = f"{window.spread:g} s"
         lasts = f"{window.lasts:g} s"
@@ -114,7 +114,7 @@ def malformed(window: Window) -> str:
 
 @lru_cache(maxsize=256)
 def _openings(opens: str, zone: str, day: date) -> tuple[float, ...]:
-    """Return the times at which a maintenance window opens on one day, ascending."""
+    """Return the times at which an update window opens on one day, ascending."""
     schedule = crontab.read(opens)
     known = load_zone(zone)
     if known is None or not schedule.holds(day):

@@ -65,8 +65,8 @@ def _phase_text(rollout: RolloutState, before: RolloutProgress) -> str:
     scope = rollout.scope
     why = f": {memory.reason}" if memory.reason else ""
     texts = {
-        "rolling": "resumed" if before.phase != "waiting" else "started in its rollout window",
-        "waiting": "is waiting for its rollout window",
+        "rolling": "resumed" if before.phase != "waiting" else "started in its update window",
+        "waiting": "is waiting for its update window",
         "paused": f"is paused{why}",
         "promotable": f"is ready to be promoted{why}",
         "done": f"is done{why}",

@@ -44,7 +44,7 @@ OFFLINE_GRACE = 30.0
 DESCRIPTIONS = {
     "offline": "offline; it is updated when it returns",
     "receiving": "waiting for it to fetch its documents",
-    "waiting": "waiting for its wave, its maintenance window or a dependency",
+    "waiting": "waiting for its wave, its update window or a dependency",
     "disk-full": "cannot store its documents; free space on it",
     "updating": "updating",
     "updated": "updated",

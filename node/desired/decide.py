@@ -37,7 +37,7 @@ from node.rollout.update_permits import RevisionChange, needs_update_permit
 if TYPE_CHECKING:
     from node.desired.site_needs import SiteReadiness
 
-WINDOW_HOLD = Hold("window", "blocks update", "waiting for the maintenance window")
+WINDOW_HOLD = Hold("window", "blocks update", "waiting for the update window")
 PERMIT_HOLD = Hold("permit", "blocks update", "waiting for the site's disruption budget")
 FAILED_NEED_HOLD = Hold("needs", "blocks update", "a dependency has failed in the new revision")
 HANDOVER_HOLD = Hold("handover", "blocks update", "waiting until its data has moved")

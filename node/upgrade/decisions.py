@@ -188,7 +188,7 @@ def _switch_step(inputs: UpgradeInput, upgrade: Upgrade, *, is_revert: bool) -> 
         return Step(UpgradeState.DOWNLOADING, action="stage", is_revert=is_revert)
     reason = inputs.blocker
     if not (inputs.is_window_open or is_revert):
-        reason = "waiting for its maintenance window"
+        reason = "waiting for its update window"
     if not inputs.is_connected:
         reason = "waiting for the hub"
     if reason:

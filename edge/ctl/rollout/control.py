@@ -194,7 +194,7 @@ def _wrong_phase(rollout: RolloutView, action: RolloutAction) -> tuple[str, str]
 def _too_early_to_promote(rollout: RolloutView) -> tuple[str, str]:
     """Return (problem, advice) if `rollout promote` has nothing to do yet, else ("", "")."""
     if rollout.phase == "waiting":
-        return ("its maintenance window is closed", f"wait until it opens; {ROLLOUT_WATCH_HINT}")
+        return ("its update window is closed", f"wait until it opens; {ROLLOUT_WATCH_HINT}")
     if strategies.get_strategy(rollout.strategy).has_two_sets:
         if rollout.phase == "paused":
             return "it is paused", "`edgectl rollout resume {name}` continues it"

@@ -39,7 +39,7 @@ WORST_STATE_FIRST = (
 )
 PHASE_LABELS: Mapping[str, str] = {
     "idle": "has no rollout in progress",
-    "waiting": "waiting for its maintenance window",
+    "waiting": "waiting for its update window",
     "rolling": "rolling out",
     "promotable": "ready for `edgectl rollout promote`",
     "going-back": "rolling back",

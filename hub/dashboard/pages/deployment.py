@@ -32,7 +32,7 @@ REPLICAS_SHOWN_MAX = 20
 ROLLOUT_HEADLINES = {
     "idle": "{new} is rolling out to all devices at once.",
     "rolling": "{new} is in wave {wave} of {waves}.",
-    "waiting": "{new} is waiting for its rollout window.{opens}",
+    "waiting": "{new} is waiting for its update window.{opens}",
     "paused": "{new} is paused. {has} updated, {left} still on revision {old}.",
     "promotable": "{new} is running next to revision {old}. Promote or abort it.",
     "going-back": "{new} failed. Rolling back to revision {old}.",

@@ -1,4 +1,4 @@
-"""Opening times of maintenance windows, with time zones and spread."""
+"""Opening times of update windows, with time zones and spread."""
 
 import shutil
 import sys
@@ -117,8 +117,8 @@ def test_unknown_zone_keeps_the_window_closed() -> None:
     [
         ({"opens": "0 2 * *"}, "cannot read cron expression '0 2 * *': it has 4 fields"),
         ({"opens": "0 0 30 2 *"}, "the window '0 0 30 2 *' never opens: that date does not exist"),
-        ({"lasts": 0.0}, "a maintenance window must last from 60 s to 31 days, not 0 s"),
-        ({"lasts": 40 * DAY}, "a maintenance window must last from 60 s to 31 days"),
+        ({"lasts": 0.0}, "an update window must last from 60 s to 31 days, not 0 s"),
+        ({"lasts": 40 * DAY}, "an update window must last from 60 s to 31 days"),
         ({"spread": 2 * HOUR}, "spread (7200 s) must be shorter than what the window lasts"),
     ],
 )

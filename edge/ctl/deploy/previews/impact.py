@@ -325,7 +325,7 @@ def _describe_limits(rollout: Rollout) -> str:
     if not (window := rollout.window):
         return f"{count}; {proof}"
     when = f"{window.opens}, {window.zone}, for {units.format_exact_duration(window.lasts)}"
-    return f"{count}; {proof}; starts only in its maintenance window ({when})"
+    return f"{count}; {proof}; starts only in its update window ({when})"
 
 
 def _describe_downtime(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:

@@ -63,7 +63,7 @@ def test_operator_pause_omits_the_reason():
     ("changes", "fragment"),
     [
         ({"phase": "idle", "strategy": "", "fallback": 0}, "revision 2 has no rollout"),
-        ({"phase": "waiting"}, "waiting for its maintenance window"),
+        ({"phase": "waiting"}, "waiting for its update window"),
         ({"phase": "paused", "control": control_row("pause")}, "paused by an operator, wave"),
         ({"phase": "paused"}, "paused, wave 1 of 2"),
         ({"phase": "going-back"}, "rolling back to revision 1"),

@@ -65,7 +65,7 @@ def test_describes_every_explicit_rollout_setting():
     plan = plan_in_place(impact_input(OLD, next_version(web(), **rollout), *THREE), 3)
     assert plan.course[0] == (
         "canary, at most 25% unavailable, one at a time per site; replicas must stay"
-        " healthy for 10s; starts only in its maintenance window (0 2 * * *,"
+        " healthy for 10s; starts only in its update window (0 2 * * *,"
         " Europe/Berlin, for 2h); pauses if a replica fails"
     )
 
