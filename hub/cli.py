@@ -8,6 +8,7 @@ import os
 import re
 import secrets
 import shlex
+import socket
 import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -129,10 +130,18 @@ def _create_hub(config: Settings, root: str) -> tuple[Settings, dict[str, object
 def _install(options: argparse.Namespace, config: Settings) -> int:
     """Install the hub as a systemd service, and print how to attach it to a fleet. Idempotent."""
     from hub import install
+    from hub.keys import identity
 
+    is_new = not identity.hub_identity_exists(config.state)
     install.install(_install_setup(options, config))
     reloaded = _load_settings(options)  # includes a new hub's settings
-    return 0 if options.dry_run else _status(options, reloaded)
+    if options.dry_run:
+        return 0
+    code = _status(options, reloaded)
+    if options.shared_port is not None and not is_new:
+        command = "edgectl hub adopt URL --fingerprint FINGERPRINT"
+        print(f"next, sign the change for the devices: {command}", file=sys.stderr)
+    return code
 
 
 def _uninstall(options: argparse.Namespace, config: Settings) -> int:
@@ -226,6 +235,14 @@ def _broker(options: argparse.Namespace, config: Settings) -> int:
         problem = f"this configuration has not been tested against {product}"
         remedy = "check the broker with `edgectl doctor --broker`"
         print(f"warning: {problem}; {remedy}", file=sys.stderr)
+    return 0
+
+
+def _router(_options: argparse.Namespace, config: Settings) -> int:
+    """Print HAProxy's configuration. It needs no hub, so its container needs no hub's keys."""
+    from hub.router import haproxy
+
+    print(haproxy.render_config(config, has_ipv6=socket.has_dualstack_ipv6()), end="")
     return 0
 
 
@@ -442,7 +459,8 @@ def _with_url(config: Settings, local: tuple[str, ...]) -> Settings:
     api = config.api_address
     name = hostname.find_dns_name(local) if local and api.host in settings.WILDCARD_HOSTS else ""
     host = name or next(iter(config.listen_addresses(local)), settings.LOOPBACK[0])
-    return replace(config, url=f"https://{format_host_for_url(host)}:{api.port}")
+    port = config.shared_port or api.port
+    return replace(config, url=f"https://{format_host_for_url(host)}:{port}")
 
 
 def _parse_root_fingerprint(text: str | None) -> str:
@@ -461,6 +479,7 @@ def _hub_info(config: Settings, fingerprint: str, code: str) -> dict[str, object
         "fingerprint": f"{fingerprint}:{code}" if code else fingerprint,
         "url": config.url,
         "broker": config.broker_url,
+        **({"shared_port": config.shared_port} if config.shared_port else {}),
         "state": str(config.state),
     }
 
@@ -511,6 +530,7 @@ COMMANDS = {
     "certificate": _certificate,
     "pass-on": _pass_on,
     "broker": _broker,
+    "router": _router,
     "move-database": _move_database,
     "upgrade": _upgrade,
     "install": _install,

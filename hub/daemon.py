@@ -48,7 +48,7 @@ from hub.placement.gateways import RelayAddress
 from hub.relay import supervisor as relay
 from hub.remote_write.exporter import RemoteWriteExporter
 from hub.self_upgrade import health
-from hub.settings import WILDCARD_HOSTS, Settings, format_edge_hub_command
+from hub.settings import WILDCARD_HOSTS, HostPort, Settings, format_edge_hub_command
 from hub.store import connect
 from hub.store.database import Database
 from hub.store.database_thread import DatabaseThread
@@ -151,6 +151,8 @@ async def forward_to_moved_hub(settings: Settings, target: str) -> None:
     listeners = [settings.api_address]
     if settings.has_builtin_broker:
         listeners.append(settings.builtin_broker_address)
+    if settings.shared_port:
+        listeners.append(HostPort(host=settings.api_address.host, port=settings.shared_port))
     await forwarding.forward_ports(listeners, target, _stop_signal())
 
 
@@ -189,6 +191,7 @@ async def _serve(
         broker=settings.broker_url,
         version=__version__,
         dashboard=settings.dashboard,
+        shared_port=settings.shared_port,
         packages=(settings.state / packages.PACKAGES_FOLDER, packages.BUNDLED_PACKAGES_FOLDER),
     )
     api = Api(writer, hub_info)
@@ -198,7 +201,8 @@ async def _serve(
     counters = writer.backlog.counters
     listener = leader.listener if leader else server.bind(address.host, address.port)
     is_hub = leader.is_known_hub_address if leader else None
-    serving = server.serve_https(api.app, listener, context, counters, is_hub=is_hub)
+    routed = server.bind_routed(settings.routed_api_address)
+    serving = server.serve_https(api.app, listener, context, counters, is_hub=is_hub, routed=routed)
     async with aclosing(api.blobs.worker), serving:
         log(f"serving {settings.url} from {settings.state}")
         if not writer.state.is_trusted_by_fleet:

@@ -17,12 +17,18 @@ from edge.errors import ConfigError, Unreachable
 from edge.install import packages, runner, steps, system
 from edge.install.release_store import HUB_STORE
 from edge.install.steps import FileSpec, InstallRequirements
+from hub import settings
+from hub.api import server
 from hub.broker import apparmor
 from hub.keys import identity
-from hub.settings import DEFAULT_STATE_FOLDER, Settings
+from hub.settings import DEFAULT_STATE_FOLDER, SETTINGS_FILE, Settings
+from hub.store import backup
 
 PROGRAM = "edge-hub"
 UNIT_NAME = "edge-hub.service"
+ROUTER_UNIT = "edge-hub-router.service"
+ROUTER_UNIT_FILE = Path(__file__).parent / "router" / ROUTER_UNIT
+ROUTER_PACKAGES = {"haproxy": ("/usr/sbin/haproxy",)}
 SYSTEMD_UNIT_DIR = Path(__file__).parent / "systemd"
 PRIVATE_STATE_DIR = Path("/var/lib/private")
 """Where systemd keeps the state of a service with ``DynamicUser=``."""
@@ -47,21 +53,32 @@ def install(options: InstallOptions) -> None:
     system.require_pip_extra("hub")
     system.require_world_readable(system.python_environment_path(PROGRAM), PROGRAM)
     needs = _requirements()
+    if options.settings.shared_port:
+        needs = _with_router(needs)
     pending = steps.plan_install(needs, system.inspect_system(needs))
     is_new = not identity.hub_identity_exists(DEFAULT_STATE_FOLDER)
+    edits = () if is_new else _save_shared_port(options.settings)
+    if edits:  # the router restarts with the hub
+        pending = (steps.StartSystemdUnit(UNIT_NAME, restart=True), *pending)
     init_step = f"create the hub's keys and database in {DEFAULT_STATE_FOLDER}"
     starts = tuple(each for each in pending if isinstance(each, steps.StartSystemdUnit))
     before = tuple(each for each in pending if each not in starts)
-    before += _edit_apparmor(apparmor.add_rules)
+    before += (*_edit_apparmor(apparmor.add_rules), *edits)
+    if not options.settings.shared_port:
+        before += _remove_router()
     if options.dry_run:
         keys = (init_step,) if is_new else ()
         runner.print_install_steps((*before, *keys, *starts), as_json=options.as_json)
         return
     system.require_root("install a hub")
+    if is_new or edits:
+        _require_free_shared_port(options.settings)
     runner.perform_install_steps(before, assume_yes=options.assume_yes)
     if is_new:
         runner.print_progress(init_step)
         options.initialise()
+    if edits:
+        backup.chown_to_folder_owner(DEFAULT_STATE_FOLDER)
     runner.perform_install_steps(starts, assume_yes=True)
     if system.SYSTEMD_RUN_DIR.exists():
         _wait_until_listening(options.settings)
@@ -80,6 +97,42 @@ def _requirements() -> InstallRequirements:
     )
 
 
+def _with_router(needs: InstallRequirements) -> InstallRequirements:
+    return replace(
+        needs,
+        packages={**needs.packages, **ROUTER_PACKAGES},
+        units=(*needs.units, FileSpec(path=ROUTER_UNIT, text=ROUTER_UNIT_FILE.read_text())),
+        services=(*needs.services, ROUTER_UNIT),
+    )
+
+
+def _require_free_shared_port(config: Settings) -> None:
+    """Raise `ConfigError` if another program has the shared port, before anything is changed."""
+    if config.shared_port:
+        advice = "stop the program that uses it, or choose another --shared-port"
+        server.bind(config.api_address.host, config.shared_port, advice).close()
+
+
+def _remove_router() -> tuple[steps.InstallStep, ...]:
+    """Return the steps that remove the router's unit, also if it has failed."""
+    path = f"{steps.ETC_SYSTEMD_UNIT_DIR}/{ROUTER_UNIT}"
+    if not Path(path).exists():
+        return ()
+    return (steps.StopSystemdUnit(ROUTER_UNIT), steps.RemoveFile(path), steps.ReloadSystemd())
+
+
+def _save_shared_port(config: Settings) -> tuple[steps.InstallStep, ...]:
+    """Return the step that writes a changed ``shared_port`` to an existing hub's settings."""
+    path = str(DEFAULT_STATE_FOLDER / SETTINGS_FILE)
+    old = system.read_file(path) or FileSpec(path=path, text="", mode=0o600)
+    saved = settings.SETTINGS_READER.read_file(Path(path), old.text.encode())
+    if saved.get("shared_port", 0) == config.shared_port:
+        return ()
+    text = settings.replace_in_toml(old.text.encode(), "shared_port", config)
+    settings.load({}, {}, text)  # the service does not get this command's other flags
+    return (steps.WriteFile(replace(old, text=text.decode())),)
+
+
 def _edit_apparmor(edit: Callable[[str], str]) -> tuple[steps.InstallStep, ...]:
     """Return the steps that edit Mosquitto's local AppArmor rules, if AppArmor is installed.
 
@@ -94,8 +147,8 @@ def _edit_apparmor(edit: Callable[[str], str]) -> tuple[steps.InstallStep, ...]:
     return (write, steps.ReloadAppArmorProfile(apparmor.PROFILE_FILE)) if has_profile else (write,)
 
 
-def _wait_until_listening(settings: Settings) -> None:
-    api = settings.api_address
+def _wait_until_listening(config: Settings) -> None:
+    api = config.api_address
     host = api.local_host
     deadline = time.monotonic() + START_TIMEOUT
     while True:
@@ -114,7 +167,7 @@ def _wait_until_listening(settings: Settings) -> None:
 def uninstall(options: InstallOptions, *, purge: bool) -> None:
     """Undo `install`; ``purge`` also removes the hub's keys and data."""
     needs = _requirements()
-    pending = steps.plan_uninstall(needs, system.inspect_system(needs))
+    pending = _remove_router() + steps.plan_uninstall(needs, system.inspect_system(needs))
     pending += _edit_apparmor(apparmor.remove_rules)
     purge_step = f"remove the hub's keys and database in {DEFAULT_STATE_FOLDER}"
     if options.dry_run:

@@ -28,6 +28,7 @@ DEFAULT_STATE_FOLDER = Path("/var/lib/tutti-hub")
 ENV_PREFIX = "EDGE_HUB_"
 API_PORT = 8443
 BROKER_PORT = 8883
+HTTPS_PORT = 443
 RELAY_PORT = 8500
 LOOPBACK = ("localhost", "127.0.0.1")
 ANY_IPV4, ANY_IPV6 = "0.0.0.0", "::"  # noqa: S104 - compared, not bound
@@ -141,6 +142,12 @@ class Settings:
     """A file of ``Name: value`` HTTP headers for remote write, relative to the state folder."""
     remote_write_ca_file: str = ""
     """A PEM file with the CAs of the remote write receiver, relative to the state folder."""
+    shared_port: int = 0
+    """The port on which HAProxy serves both the API and the broker, usually 443; 0 for none.
+
+    `edge-hub install --shared-port 443` sets it, and installs HAProxy. The hub then also listens on
+    127.0.0.1, one port above the API's, for HAProxy's connections.
+    """
 
     @property
     def has_builtin_broker(self) -> bool:
@@ -151,6 +158,16 @@ class Settings:
     def api_address(self) -> HostPort:
         """Return where the API listens."""
         return parse_host_port(self.listen, API_PORT)
+
+    @property
+    def routed_api_address(self) -> HostPort | None:
+        """Return where the API listens for the router, or None without a shared port.
+
+        Connections to it name their client by the PROXY protocol, so it is always on loopback.
+        """
+        if not self.shared_port:
+            return None
+        return HostPort(host=LOOPBACK[1], port=self.api_address.port + 1)
 
     @property
     def builtin_broker_address(self) -> HostPort:
@@ -217,7 +234,28 @@ def load(
     path = overrides.get("state", DEFAULT_STATE_FOLDER) / SETTINGS_FILE
     if content is None:
         content = files.read(path, at_most=FILE_BYTES_MAX) or b""
-    return Settings(**(SETTINGS_READER.read_file(path, content) | overrides))
+    settings = Settings(**(SETTINGS_READER.read_file(path, content) | overrides))
+    _check_shared_port(settings)
+    return settings
+
+
+def _check_shared_port(settings: Settings) -> None:
+    """Raise `ConfigError` if the router's ports collide with others of the hub."""
+    routed = settings.routed_api_address
+    if routed is None:
+        return
+    ports = {"listen": settings.api_address.port}
+    if settings.has_builtin_broker:
+        ports["broker_listen"] = settings.builtin_broker_address.port
+    if settings.dashboard:
+        ports["dashboard"] = urlsplit(settings.dashboard).port or HTTPS_PORT
+    problem = f"cannot use shared_port = {settings.shared_port}"
+    for key, port in ports.items():
+        if port in {settings.shared_port, routed.port}:
+            raise ConfigError(f"{problem}: the router needs port {port}; give `{key}` another port")
+    if routed.port == settings.shared_port or routed.port > PORT_MAX:
+        advice = "give `listen` another port"
+        raise ConfigError(f"{problem}: the hub needs the port above the API's; {advice}")
 
 
 def render_toml(settings: Settings) -> str:
@@ -225,6 +263,16 @@ def render_toml(settings: Settings) -> str:
     defaults = Settings()
     changed = (key for key in SETTING_KEYS if getattr(settings, key) != getattr(defaults, key))
     return "".join(f"{k} = {_to_toml(getattr(settings, k))}\n" for k in changed if k != "state")
+
+
+def replace_in_toml(content: bytes, key: str, settings: Settings) -> bytes:
+    """Return a ``hub.toml`` with one key's value from ``settings``, and other lines unchanged."""
+    other_lines = (
+        line + b"\n"
+        for line in content.removeprefix(b"\xef\xbb\xbf").splitlines()
+        if line.partition(b"=")[0].strip(b" \t\"'") != key.encode()
+    )
+    return b"".join(other_lines) + render_toml(Settings(**{key: getattr(settings, key)})).encode()
 
 
 def format_edge_hub_command(verb: str, state: Path) -> str:
@@ -292,6 +340,8 @@ def _parse_value(key: str, value: object, source: str) -> object:  # noqa: PLR09
             return parse_database_url(value, source)
         case "announce":
             return _parse_flag(value, source)
+        case "shared_port":
+            return _parse_port(key, value, source)
         case "metrics_retention":
             return _parse_retention(key, value, source)
         case "blobs_max" | "metrics_max_size":
@@ -357,6 +407,12 @@ def _parse_flag(value: object, source: str) -> bool:
     if word not in TRUE_WORDS | FALSE_WORDS:
         raise invalid_setting_error("announce", value, source, "write true or false")
     return word in TRUE_WORDS
+
+
+def _parse_port(key: str, value: object, source: str) -> int:
+    if not re.fullmatch(r"[0-9]{1,5}", str(value)) or int(str(value)) > PORT_MAX:
+        raise invalid_setting_error(key, value, source, "write a port such as 443, or 0 for none")
+    return int(str(value))
 
 
 def _parse_days(key: str, value: object, source: str) -> float:

@@ -18,6 +18,8 @@ SETTING_FLAGS = {
     "broker": "mqtts://host:port at which devices reach the MQTT broker "
     "(default: the built-in broker)",
     "broker_listen": "where the built-in MQTT broker listens: ADDRESS, ADDRESS:PORT or :PORT",
+    "shared_port": "also serve the API and the broker on this port, such as 443, through HAProxy; "
+    "0 turns it off",
     "database": "database URL, as postgresql://USER@HOST/NAME (default: SQLite)",
     "mosquitto": "command that starts the built-in broker (default: mosquitto)",
 }
@@ -37,6 +39,7 @@ def parser() -> argparse.ArgumentParser:
     run = add("run", help="run the hub in the foreground")
     status = add("status", help="show the hub's identity and fleet")
     broker = _add_broker(commands)
+    router = add("router", help="print the HAProxy configuration for the shared port")
     test_alert = add("test-alert", help="send a test alert to every receiver in alerts.toml")
     backup = add("backup", help="back up the whole hub to one file")
     backup.add_argument("file", type=Path, help="backup file to write; it contains private keys")
@@ -69,7 +72,7 @@ def parser() -> argparse.ArgumentParser:
     upgrade.set_defaults(log_level=None)
     install, uninstall = _add_install(commands)
     configurable = [init, run, status, broker, test_alert, backup, restore]
-    configurable += [rekey, certificate, pass_on, move, install]
+    configurable += [rekey, certificate, pass_on, move, install, router]
     for command in configurable:
         for name, text in SETTING_FLAGS.items():
             command.add_argument(f"--{name.replace('_', '-')}", help=text)

@@ -21,6 +21,7 @@ UNITS = {
 # Exposure on systemd's scale, 0 (closed) to 10 (open), as version 252 counts it.
 HIGHEST_EXPOSURE = {
     "edge-hub.service": 2.0,
+    "edge-hub-router.service": 2.0,
     "edge-node.service": 2.9,
     "edge-guard.service": 1.0,
     "edge-leave.service": 0.9,
@@ -30,6 +31,7 @@ HIGHEST_EXPOSURE = {
 }
 UPDATER = ROOT / "node/systemd/edge-upgrade.service"
 """The only unit that may write other units."""
+ROUTER = ROOT / "hub/router/edge-hub-router.service"
 ON_DEMAND = ("edge-wireguard@.service", "edge-replication.service")
 ALL_UNITS = {**UNITS, **{name: ROOT / "node/systemd" / name for name in ON_DEMAND}}
 """The manual has a table of directives only for those in `UNITS`."""
@@ -91,7 +93,7 @@ def over_exposed(units: Mapping[str, Path], highest: Mapping[str, float], to: Pa
 
 
 def test_every_unit_stays_within_its_exposure_limit(tmp_path: Path) -> None:
-    units = {**ALL_UNITS, UPDATER.name: UPDATER}
+    units = {**ALL_UNITS, UPDATER.name: UPDATER, ROUTER.name: ROUTER}
     assert over_exposed(units, HIGHEST_EXPOSURE, tmp_path) == set()
 
 

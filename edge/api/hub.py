@@ -33,6 +33,9 @@ class HubWord(Struct, frozen=True, kw_only=True):
     box: Annotated[
         str, doc("the hub's private keys, encrypted to the root key (PEM); empty once backed up")
     ] = ""
+    shared_port: Annotated[
+        Counter, doc("the port that serves both the API and the broker; 0 if there is none")
+    ] = 0
 
 
 class HubRow(Struct, frozen=True, kw_only=True):

@@ -23,7 +23,7 @@ from edge.health import FleetRows
 from edge.placement import left_behind
 from edge.secrets import secret_values
 from edge.status import rollout_status
-from edge.trust import succession
+from edge.trust import shared_port, succession
 
 MQTT_PORT = 8883
 
@@ -138,12 +138,22 @@ def _lapsed_rollbacks(fleet: Fleet, rollouts: Iterable[RolloutRow]) -> Iterator[
 
 def _broker_problem(fleet: Fleet) -> str:
     """Return why the broker is unreachable from here, or "" if it answers."""
-    url = next((hub.broker for hub in fleet.trusted_keys.hubs), "")
-    if not url:
+    hubs = fleet.trusted_keys.hubs
+    if not hubs:
         return "the fleet's signed configuration lists no broker"
+    routes = shared_port.routes(hubs, has_proxy=False)
+    if routes[0] is not hubs[0]:  # the main URL has the shared port, so the others may be closed
+        routes = routes[:1]
+    problems = (_probe_broker(fleet, each.broker) for each in routes)
+    return next(filter(None, problems), "")
+
+
+def _probe_broker(fleet: Fleet, url: str) -> str:
     try:
         address = http_client.parse_address(f"https://{url.partition('://')[2]}", port=MQTT_PORT)
         context = tls.client_context(fleet.trusted_keys.ca.encode(), protocol=tls.ALPN_MQTT)
+        # An external broker's certificate need not name the host of the shared port.
+        context.check_hostname = url == fleet.trusted_keys.hubs[0].broker
         with http_client.HubConnection(address, context) as connection:
             connection.open()
     except EdgeError as error:

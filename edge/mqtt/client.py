@@ -210,11 +210,12 @@ class MqttClient:
     async def _session(self) -> Disconnected:
         """Connect, wait until the connection ends, and return the reason."""
         settings = self._settings
-        target = DialTarget(settings.host, settings.port, proxy=settings.proxy)
+        addresses = settings.addresses or ((settings.host, settings.port),)
+        targets = [DialTarget(host, port, proxy=settings.proxy) for host, port in addresses]
         try:
-            opened = await dial.open_socket(
+            opened = await dial.open_first(
                 settings.host,
-                DialTarget(*settings.through) if settings.through else target,
+                [DialTarget(*settings.through)] if settings.through else targets,
                 tls=settings.tls,
                 check_certificate=settings.check_certificate,
                 within=settings.response_timeout,

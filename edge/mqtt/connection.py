@@ -86,6 +86,8 @@ class MqttSettings(Struct, frozen=True, kw_only=True):
     client_id: str
     through: tuple[str, int] | DialTarget | None = None
     """Address and port of a proxy to connect through; None for a direct connection."""
+    addresses: tuple[tuple[str, int], ...] = ()
+    """Hosts and ports that lead to the broker, tried in turn instead of ``host`` and ``port``."""
     tls: ssl.SSLContext | None = None
     """The TLS context (`edge.tls.client_context`); None means plain TCP."""
     login: MqttLogin | None = None

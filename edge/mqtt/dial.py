@@ -8,7 +8,7 @@ data is sent.
 import asyncio
 import socket
 import ssl
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from functools import partial
 from threading import Thread
@@ -130,6 +130,26 @@ async def open_socket(
             last_error = Unreachable(f"cannot connect to {endpoint}: {error}")
         debug("mqtt", "%s", last_error)
     raise last_error
+
+
+async def open_first(
+    host: str,
+    targets: Sequence[DialTarget],
+    *,
+    tls: ssl.SSLContext | None,
+    check_certificate: CertificateCheck | None,
+    within: float,
+) -> socket.socket:
+    """Call `open_socket` for each target until one works; if none does, raise the first error."""
+    errors = []
+    for target in targets:
+        try:
+            return await open_socket(
+                host, target, tls=tls, check_certificate=check_certificate, within=within
+            )
+        except (Unreachable, TrustError) as error:
+            errors.append(error)
+    raise errors[0]
 
 
 async def _open_through_proxy(

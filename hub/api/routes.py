@@ -120,6 +120,7 @@ class ApiInfo(Struct, frozen=True, kw_only=True):
     """URL of the shared dashboard, or "" if it is disabled."""
     packages: tuple[Path, ...] = ()
     """Folders with the device packages that the hub serves."""
+    shared_port: int = 0
 
 
 class Api:
@@ -195,6 +196,7 @@ class Api:
                 schema=schemas.newest_schema(),
                 learns_names=True,
                 box=self._writer.encrypted_private_keys,
+                shared_port=self._info.shared_port,
             )
         )
 

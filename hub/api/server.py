@@ -29,6 +29,7 @@ from edge.util.debug_log import debug
 from hub.api.connections.listener import HubAddressCheck, TlsListener
 from hub.api.requests import BODY_TIMEOUT
 from hub.fleet.rate_limits import ConnectionLimits
+from hub.settings import HostPort
 
 KEEPALIVE_TIMEOUT = 75
 """Seconds that an HTTP connection may stay idle. edgectl reuses a connection across commands."""
@@ -144,6 +145,12 @@ def bind(address: str, port: int, advice: str = "choose another with --listen") 
     return listening
 
 
+def bind_routed(address: HostPort | None) -> socket.socket | None:
+    """Return the listener for the router of the shared port, or None if there is no router."""
+    advice = "the shared port needs it; free it, or choose another API port with --listen"
+    return bind(address.host, address.port, advice) if address else None
+
+
 @asynccontextmanager
 async def serve_https(  # noqa: PLR0913 - the application, its socket and its limits
     application: AsgiApplication,
@@ -153,6 +160,7 @@ async def serve_https(  # noqa: PLR0913 - the application, its socket and its li
     limits: ConnectionLimits = DEFAULT_CONNECTION_LIMITS,
     *,
     is_hub: HubAddressCheck | None = None,
+    routed: socket.socket | None = None,
 ) -> AsyncIterator[None]:
     """Serve HTTPS until the ``async with`` block ends; ``counters`` counts refused connections."""
     config = uvicorn.Config(
@@ -175,7 +183,8 @@ async def serve_https(  # noqa: PLR0913 - the application, its socket and its li
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(server.serve(sockets=[]))
         await server.ready.wait()
-        receiving = tasks.create_task(listener.run(listening, partial(_TimeoutProtocol, server)))
+        factory = partial(_TimeoutProtocol, server)
+        receiving = tasks.create_task(listener.run(listening, factory, routed))
         try:
             yield
         finally:

@@ -20,7 +20,7 @@ from edge.util.text_utils import format_host_for_url
 from hub import settings
 from hub.api import server
 from hub.api.connections import proxy_protocol
-from hub.api.connections.listener import accept
+from hub.api.connections.listener import accept, accept_routed
 from hub.blobs.collector import COLLECTION_INTERVAL, GarbageCollector
 from hub.blobs.store import FOLDER as BLOBS_FOLDER
 from hub.blobs.store import BlobStore
@@ -121,13 +121,18 @@ class LeaderCandidate:
                 async with _background_tasks() as tasks:
                     tasks.create_task(heartbeat.run())
                     tasks.create_task(proxy.watch_leader())
-                    accepting = tasks.create_task(accept(listener, tasks, proxy.forward))
+                    routed = server.bind_routed(self.config.routed_api_address)
+                    accepting = {
+                        tasks.create_task(accept(listener, tasks, proxy.forward)),
+                        tasks.create_task(accept_routed(routed, tasks, proxy.forward)),
+                    }
                     with self._copying_images(address, heartbeat):
                         if not await self._follow(follower, heartbeat):
                             return False
                     state = await asyncio.to_thread(self._begin_term, store, follower)
-                    accepting.cancel()
-                    await asyncio.wait({accepting})
+                    for task in accepting:
+                        task.cancel()
+                    await asyncio.wait(accepting)
                     proxy.is_accepting = False
                     context = LeaderContext(
                         store=store, state=state, listener=listener, heartbeat=heartbeat

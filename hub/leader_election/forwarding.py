@@ -58,7 +58,8 @@ class LeaderProxy:
         with accepted, suppress(OSError), self._quota.reserve(client_key) as reservation:
             if not reservation.try_reserve_more(1):
                 return
-            header = proxy_protocol.encode_header(accepted.getpeername(), accepted.getsockname())
+            source = (address, accepted.getpeername()[1])
+            header = proxy_protocol.encode_header(source, accepted.getsockname())
             upstream = await self._wait_for_leader(header)
             with closing(upstream[1]):
                 client = await asyncio.open_connection(sock=accepted.dup())

@@ -72,11 +72,6 @@ def _updated_toml(config: Settings, target: str) -> bytes:
     if settings.load({}, state, content).database != config.database:
         problem = "cannot move a database that is set by a flag or an environment variable"
         raise ConfigError(f"{problem}: write it into {path} first")
-    other_lines = (
-        line + b"\n"
-        for line in content.removeprefix(b"\xef\xbb\xbf").splitlines()
-        if line.partition(b"=")[0].strip(b" \t\"'") != b"database"
-    )
-    text = b"".join(other_lines) + settings.render_toml(Settings(database=target)).encode()
+    text = settings.replace_in_toml(content, "database", Settings(database=target))
     settings.load({}, state, text)
     return text

@@ -2,6 +2,7 @@
 
 from urllib.parse import urlsplit
 
+from edge.trust import shared_port
 from node.device.device import Device
 from node.images.source_config import HubSourceConfig
 
@@ -14,7 +15,8 @@ def hub_sources(device: Device, first_url: str) -> tuple[HubSourceConfig, ...]:
     trust = device.ledger.trust
     if trust is None or not trust.ca or not trust.hubs:
         return ()
-    names = {hub.url: urlsplit(hub.url).hostname or "" for hub in trust.hubs}
+    urls = shared_port.api_urls(trust.hubs, has_proxy=device.proxy is not None)
+    names = {url: urlsplit(url).hostname or "" for url in urls}
     endpoints = list(names.items())
     if first_url:  # it may lead to any of the hubs
         endpoints = [*((first_url, name) for name in names.values()), *endpoints]

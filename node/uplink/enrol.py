@@ -75,11 +75,17 @@ def enrol(device: Device, join: JoinFile, name: str, hubs: Iterator[str]) -> str
         try:
             _enrol_at(device, join, name, url)
         except (Unreachable, TrustError) as error:
-            # A later URL may have a port that the proxy refuses, which would hide the cause.
-            last = last if isinstance(last, errors.ProxyError) else error
+            last = max(error, last, key=_relevance)
         else:
             return url
     raise last
+
+
+def _relevance(error: errors.EdgeError) -> int:
+    """Rank an error. A proxy refuses the hub's other ports, which must not hide the real cause."""
+    if not isinstance(error, errors.ProxyError):
+        return 0
+    return 1 if error.kind == "proxy-refused" else 2
 
 
 def _enrol_at(device: Device, join: JoinFile, name: str, url: str) -> None:

@@ -29,6 +29,7 @@ from edge.mqtt.events import Connected, Disconnected, MqttMessage, PublishResult
 from edge.mqtt.messages import ConnectionState, NodeStatus
 from edge.names import FleetName, NodeName
 from edge.telemetry import messages
+from edge.trust import shared_port
 from edge.util.async_events import wait_for_event
 from edge.util.rate_limit import TokenBucket
 from edge.util.text_utils import format_host_for_url
@@ -182,8 +183,7 @@ class HubConnection(Struct, kw_only=True):
         trust = self.agent.ledger.trust
         if proxy is None or trust is None:
             return False
-        brokers = (urlsplit(each.broker) for each in trust.hubs)
-        return any(proxy.is_used_for(e.hostname or "", e.port or BROKER_PORT) for e in brokers)
+        return any(proxy.is_used_for(*broker_address(each)) for each in trust.hubs)
 
     @property
     def proxy_change_blocker(self) -> str:
@@ -274,7 +274,8 @@ class HubConnection(Struct, kw_only=True):
             raise ConfigError("cannot connect: the fleet's root key has not authorised a hub yet")
         self._trust = trust.version
         self._hubs = (trust.hubs, trust.ca)
-        parts = urlsplit(trust.hubs[0].broker)
+        host, port = broker_address(trust.hubs[0])
+        routes = shared_port.routes(trust.hubs, has_proxy=device.proxy is not None)
         try:
             self._certificate = device.certificate.read_bytes()
         except OSError as error:
@@ -282,8 +283,9 @@ class HubConnection(Struct, kw_only=True):
                 raise
         short_keepalive = self._monitor.keepalive if self._monitor else 0
         return connection.MqttSettings(
-            host=parts.hostname or "",
-            port=parts.port or BROKER_PORT,
+            host=host,
+            port=port,
+            addresses=tuple(map(broker_address, routes)),
             through=self._proxy,
             client_id=device.name,
             tls=tls.device_context(trust.ca.encode(), self._certificate, device.identity.tls),
@@ -580,6 +582,12 @@ class HubConnection(Struct, kw_only=True):
     @property
     def _status_topic(self) -> str:
         return topics.status(self._fleet, self._name)
+
+
+def broker_address(site: HubSite) -> tuple[str, int]:
+    """Return the host and port of a signed entry's broker."""
+    parts = urlsplit(site.broker)
+    return parts.hostname or "", parts.port or BROKER_PORT
 
 
 def _encode_status(state: ConnectionState) -> bytes:

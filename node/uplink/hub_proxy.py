@@ -9,7 +9,7 @@ A connection to the mesh's port that does not begin with TLS is for image sharin
 
 import asyncio
 import socket
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from urllib.parse import urlsplit
 
@@ -18,7 +18,7 @@ from msgspec import Struct
 from edge.documents import HubSite
 from edge.errors import Unreachable
 from edge.mqtt import dial
-from edge.web.proxy_setting import ProxySetting
+from edge.trust import shared_port
 from node.desired.agent import Agent
 from node.uplink import https, hub_connection
 
@@ -49,7 +49,7 @@ class HubProxy(Struct, kw_only=True):
             try:
                 async with (
                     await self._listen(_hub, self.port),
-                    await self._listen(_broker, self.port + 1),
+                    await self._listen(hub_connection.broker_address, self.port + 1),
                 ):
                     self.is_listening = True
                     if has_failed:
@@ -90,18 +90,25 @@ class HubProxy(Struct, kw_only=True):
                 return
         trust = self.agent.ledger.trust
         if trust is not None and trust.hubs:
-            await _forward(reader, writer, target(trust.hubs[0]), first, self.agent.device.proxy)
+            proxy = self.agent.device.proxy
+            routes = shared_port.routes(trust.hubs, has_proxy=proxy is not None)
+            if target is not _hub:  # an older neighbour's MQTT cannot use the shared port
+                routes = tuple(sorted(routes, key=shared_port.is_shared))
+            targets = [dial.DialTarget(*target(each), proxy=proxy) for each in routes]
+            await _forward(reader, writer, targets, first)
 
 
 async def _forward(
     reader: asyncio.StreamReader,
     writer: asyncio.StreamWriter,
-    address: tuple[str, int],
+    targets: Sequence[dial.DialTarget],
     first: bytes,
-    proxy: ProxySetting | None,
 ) -> None:
     """Connect to the hub and pass bytes both ways, from ``first`` on, until either side ends."""
-    hub_reader, hub_writer = await _connect(address, proxy)
+    sock = await dial.open_first(
+        "", targets, tls=None, check_certificate=None, within=CONNECT_TIMEOUT
+    )
+    hub_reader, hub_writer = await asyncio.open_connection(sock=sock)
     try:
         for each in (writer, hub_writer):
             each.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
@@ -115,19 +122,6 @@ async def _forward(
         hub_writer.close()
 
 
-async def _connect(
-    address: tuple[str, int], proxy: ProxySetting | None
-) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-    if proxy is None:
-        async with asyncio.timeout(CONNECT_TIMEOUT):
-            return await asyncio.open_connection(*address)
-    target = dial.DialTarget(*address, proxy=proxy)
-    sock = await dial.open_socket(
-        "", target, tls=None, check_certificate=None, within=CONNECT_TIMEOUT
-    )
-    return await asyncio.open_connection(sock=sock)
-
-
 async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     while chunk := await reader.read(CHUNK_BYTES):
         writer.write(chunk)
@@ -138,8 +132,3 @@ async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> N
 def _hub(site: HubSite) -> tuple[str, int]:
     parts = urlsplit(site.url)
     return parts.hostname or "", parts.port or https.DEFAULT_PORT
-
-
-def _broker(site: HubSite) -> tuple[str, int]:
-    parts = urlsplit(site.broker)
-    return parts.hostname or "", parts.port or hub_connection.BROKER_PORT

@@ -186,3 +186,20 @@ def test_invalid_database_url_is_not_quoted_in_the_error(tmp_path: Path, value: 
     with pytest.raises(ConfigError, match=r"the database in .*hub\.toml") as refused:
         load(tmp_path, f"database = {value}")
     assert "s3cret" not in str(refused.value)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "shared_port = 8443",
+        "shared_port = 8444",
+        "shared_port = 8883",
+        "shared_port = 70000",
+        'shared_port = "https"',
+        'shared_port = 443\nbroker_listen = ":8444"',
+        'shared_port = 443\ndashboard = "https://fleet.example"',
+    ],
+)
+def test_a_shared_port_that_cannot_work_is_refused(tmp_path: Path, text: str) -> None:
+    with pytest.raises(ConfigError, match="shared_port"):
+        load(tmp_path, text)

@@ -33,7 +33,11 @@ pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
 PAGE = "guides/hub-container.md"
 START, COPY_CA, WRITE_FILE, BACK_UP, RESTORE, UPGRADE = manual.code_blocks(PAGE, "sh")
 (SETTINGS,) = manual.code_blocks(PAGE, "yaml")
-BASE_PACKAGES = ("ca-certificates", "python3", "tzdata", *packages.HUB_PACKAGES)
+*_, ROUTER_SETTINGS = manual.code_blocks("guides/shared-port.md", "sh")
+CLOSE_BROKER_PORT = (
+    "table inet closed { chain out { type filter hook output priority 0; tcp dport 8883 drop; }; }"
+)
+BASE_PACKAGES = ("ca-certificates", "haproxy", "python3", "tzdata", *packages.HUB_PACKAGES)
 CONTAINER = "tutti-hub-1"
 PACKAGE = "tutti-hub_*_amd64.deb"
 
@@ -181,6 +185,22 @@ def test_the_fleet_survives_a_killed_container(server: Server, device: Root) -> 
     assert running_replica(device) == replica
     server.run("docker compose up --wait")
     assert_fleet_continues(device, replica, "Recreated")
+
+
+def test_the_router_serves_a_device_that_can_reach_only_its_port(
+    server: Server, device: Root
+) -> None:
+    replica = running_replica(device)
+    (server.folder / ".env").write_text(ROUTER_SETTINGS)
+    server.run("docker compose up --wait")
+    fingerprint = json.loads(server.in_hub("edge-hub", "status", "-o", "json"))["fingerprint"]
+    adopt = f"edgectl hub adopt https://{HUB}:8443 --fingerprint {fingerprint}"
+    wait(lambda: "adopted" in shell(device, f"{adopt} 2>&1 || :"), "the port is signed")
+    assert_fleet_continues(device, replica, "Signed")
+    shell(device, f"nft '{CLOSE_BROKER_PORT}'")
+    server.run("docker compose restart hub")
+    assert_fleet_continues(device, replica, "Routed")
+    shell(device, "nft delete table inet closed")
 
 
 def test_a_backup_replaces_a_lost_volume(server: Server, device: Root) -> None:

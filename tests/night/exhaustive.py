@@ -590,6 +590,12 @@ EXHAUSTIVE_PARTS = {
         integration("hub_container"),
         ("hub/container", "hub/api_probe.py", "edge/image/package", "docs/guides/hub-container.md"),
     ),
+    "shared-port": Part(
+        5,
+        "the API and the broker behind HAProxy",
+        integration("shared_port"),
+        ("hub/router", "hub/api/connections", "edge/trust/shared_port.py"),
+    ),
     "workflows": Part(1, "the GitHub workflows, with actionlint", ("workflows",), (".github",)),
     "reboots": Part(
         10,

@@ -20,9 +20,9 @@ PREINSTALLED = (
     *("apparmor", "crun", "curl", "python3", "python3-venv"),
     *packages.DEVICE_PACKAGES,
     *packages.HUB_PACKAGES,
-    *("ufw", "firewalld", "wireguard-go", "network-manager"),
+    *("ufw", "firewalld", "wireguard-go", "network-manager", "haproxy"),
 )
-DISABLED = ("firewalld", "mosquitto", "NetworkManager")
+DISABLED = ("firewalld", "haproxy", "mosquitto", "NetworkManager")
 """Units that Debian enables when it installs their package. It leaves ufw inactive."""
 TIMEOUT = 600.0  # seconds; the guest is emulated
 POLL_INTERVAL = 2.0  # seconds; each poll takes processor time from the guest

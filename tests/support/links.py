@@ -46,13 +46,9 @@ def device(site: BrokerSite, port: int = 0) -> Device:
     )
 
 
-@asynccontextmanager
-async def linked(
-    site: BrokerSite, port: int = 0, on_work: Callable[[], None] = lambda: None
-) -> AsyncIterator[HubConnection]:
-    """Give the device's link, connected."""
-    mine = device(site, port)
-    link = HubConnection(
+def connection_of(mine: Device, on_work: Callable[[], None] = lambda: None) -> HubConnection:
+    """Return a device's link, which does not run yet."""
+    return HubConnection(
         agent=Agent(
             device=mine,
             journal=journal.load(mine.store.folder / "events.jsonl"),
@@ -67,6 +63,14 @@ async def linked(
         on_work=on_work,
         on_state=lambda **_: None,
     )
+
+
+@asynccontextmanager
+async def linked(
+    site: BrokerSite, port: int = 0, on_work: Callable[[], None] = lambda: None
+) -> AsyncIterator[HubConnection]:
+    """Give the device's link, connected."""
+    link = connection_of(device(site, port), on_work)
     task = asyncio.create_task(link.run())
     try:
         # `is_connected` is true earlier, while the link has yet to handle the event.

@@ -24,7 +24,7 @@ from edge.ctl.waiting.operation import BestEffort
 from edge.documents import HubSite, Trust
 from edge.errors import ConfigError, EdgeError, TrustError, Unreachable, WireError
 from edge.sealing import SEED_BYTES, SigningKey, is_key
-from edge.trust import hubkeys, rekeying
+from edge.trust import hubkeys, rekeying, shared_port
 from edge.trust.hubkeys import HubKeys
 
 CERTIFICATE_TIMEOUT = 5.0  # seconds
@@ -80,7 +80,7 @@ def adopt(
 
     The hub may then schedule the fleet's signed deployments. Devices connect to URL, so
     use a host name if there is one, or else an address that they can reach. Run this
-    again when the hub's address or broker changes, and after `edge-hub rekey`.
+    again when the hub's address, broker or shared port changes, and after `edge-hub rekey`.
     """
     spare_urls = _parse_spare_urls(also) if also else None
     expected, code = parse_fingerprint(fingerprint)
@@ -132,7 +132,7 @@ def restore(opts: GlobalOptions, url: str, fingerprint: str, root_key: Path | No
             site = msgspec.structs.replace(_site(info, addr), key=keys.public)
             if info.key != keys.public:
                 _refuse_adopted(info, addr)
-                chain = (*fleet.store.chain, *_sign_move(fleet, site, root_key))
+                chain = (*fleet.store.chain, *_sign_move(fleet, site, info.shared_port, root_key))
                 HubClient(connection).submit_signed_documents(chain, code, keys.text)
                 for sealed in chain[len(fleet.store.chain) :]:
                     fleet.record_in_trust_store(sealed)
@@ -160,12 +160,12 @@ def _refuse_adopted(info: HubWord, addr: http_client.ServerAddress) -> None:
         raise CommandExit(ExitCode.NOT_ALLOWED, f"{problem}; {advice}")
 
 
-def _sign_move(fleet: Fleet, site: HubSite, root_key: Path | None) -> tuple[bytes, ...]:
+def _sign_move(fleet: Fleet, site: HubSite, port: int, root_key: Path | None) -> tuple[bytes, ...]:
     """Sign a new list of trusted keys with the hub's new address; empty if it has not moved."""
-    if fleet.trusted_keys.hubs[:1] == (site,):
-        return ()
     trust = fleet.trusted_keys
-    document = _next_key_list(fleet, site, trust.ca, _spare_urls(trust))
+    document = _next_key_list(fleet, site, trust.ca, _spare_urls(trust), port)
+    if _has_same_addresses(document, trust):
+        return ()
     fleet.store.reserve_document_versions(document)
     return (documents.sign(document, fleet.root_key(root_key)),)
 
@@ -183,22 +183,36 @@ def _parse_spare_urls(texts: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def _spare_urls(trust: Trust) -> tuple[str, ...]:
-    return tuple(each.url for each in trust.hubs[1:])
+    return tuple(each.url for each in trust.hubs[1:] if not shared_port.is_shared(each))
 
 
-def _next_key_list(fleet: Fleet, site: HubSite, ca: str, spare_urls: tuple[str, ...]) -> Trust:
+def _has_same_addresses(document: Trust, trust: Trust) -> bool:
+    """Return whether two key lists name the same hub, spare URLs and shared port."""
+    new, old = ([(hub.url, hub.broker) for hub in each.hubs] for each in (document, trust))
+    return document.hubs[:1] == trust.hubs[:1] and new == old
+
+
+def _next_key_list(
+    fleet: Fleet, site: HubSite, ca: str, spare_urls: tuple[str, ...], port: int
+) -> Trust:
     """Return the next list of trusted keys, with the hub first and an entry for each spare URL.
 
+    The last entry is for the shared ``port``, unless that is 0.
     Each entry needs a key of its own, which devices trust as a hub's. Its private half is
     discarded. No such key is carried over, because a root key's thief may have listed it.
     """
     version = fleet.store.next_document_version("trust")
     trust = msgspec.structs.replace(fleet.trusted_keys, hubs=fleet.trusted_keys.hubs[:1])
     document = trust_chain.with_trusted_hub(trust, site, ca, version, fleet.now())
+    addresses = [(url, site.broker) for url in spare_urls if url != site.url]
+    if port:
+        addresses.append(signed_address.shared_urls(site.url, port))
+    if len(addresses) > SPARE_URLS_MAX:
+        limit = SPARE_URLS_MAX - 1
+        raise ConfigError(f"cannot add the shared port: list at most {limit} spare URLs")
     spares = (
-        HubSite(key=SigningKey(os.urandom(SEED_BYTES)).public, url=url, broker=site.broker)
-        for url in spare_urls
-        if url != site.url
+        HubSite(key=SigningKey(os.urandom(SEED_BYTES)).public, url=url, broker=broker)
+        for url, broker in addresses
     )
     return msgspec.structs.replace(document, hubs=(site, *spares))
 
@@ -235,6 +249,8 @@ def _save_hub_address(fleet: Fleet, addr: http_client.ServerAddress) -> None:
 
 def _show(opts: GlobalOptions, site: HubSite, trust: Trust) -> None:
     fields = {"hub": site.key, "url": site.url, "broker": site.broker}
+    if shared := next(filter(shared_port.is_shared, trust.hubs[1:]), None):
+        fields["shared"] = shared.url
     spares = _spare_urls(trust)
     rows = (*fields.items(), *(("also", url) for url in spares))
     text = "\n".join(f"{key:10} {value}" for key, value in rows)
@@ -310,10 +326,10 @@ def _adopt(fleet: Fleet, hub: HubClient, adoption: _Adoption) -> None:
     trust = fleet.trusted_keys
     spare_urls = _spare_urls(trust) if adoption.spare_urls is None else adoption.spare_urls
     is_same_ca = hubkeys.ca_certificate(trust.ca).strip() == info.ca.strip()
-    document = _next_key_list(fleet, adoption.site, trust.ca if is_same_ca else info.ca, spare_urls)
-    is_same_hub = trust.hubs[:1] == (adoption.site,) and is_same_ca
+    ca = trust.ca if is_same_ca else info.ca
+    document = _next_key_list(fleet, adoption.site, ca, spare_urls, info.shared_port)
     before = fleet.lost_key_lists(hub) if info.fleet else fleet.store.chain
-    if info.adopted and is_same_hub and _spare_urls(document) == _spare_urls(trust):
+    if info.adopted and is_same_ca and _has_same_addresses(document, trust):
         if before:
             hub.submit_signed_documents(before)
         return

@@ -9,6 +9,7 @@ import ipaddress
 from urllib.parse import urlsplit
 
 from edge.api.hub import HubWord
+from edge.util.text_utils import format_host_for_url
 
 LOCALHOST = "localhost"
 
@@ -36,6 +37,12 @@ def choose_urls(typed: str, info: HubWord, *, is_advertised_ok: bool) -> tuple[s
         return url, info.broker
     host = urlsplit(url).netloc.rpartition(":")[0]
     return url, f"{broker.scheme}://{host}:{broker.port}"
+
+
+def shared_urls(url: str, port: int) -> tuple[str, str]:
+    """Return the hub URL and the broker URL for the shared port of the hub at ``url``."""
+    host = format_host_for_url(urlsplit(url).hostname or "")
+    return f"https://{host}:{port}", f"mqtts://{host}:{port}"
 
 
 def _is_loopback(url: str) -> bool:

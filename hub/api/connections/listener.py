@@ -47,9 +47,12 @@ class TlsListener:
         self._timeout = limits.header_timeout
         self._counters = counters
 
-    async def run(self, server: socket.socket, factory: ProtocolFactory) -> None:
+    async def run(
+        self, server: socket.socket, factory: ProtocolFactory, routed: socket.socket | None
+    ) -> None:
         """Accept connections until cancelled, then stop listening.
 
+        ``routed`` is the listener for the router of the shared port, if there is one.
         Open connections stay open: the server closes them after responding.
         """
         # Every connection allocates this buffer at once. asyncio's 256 KiB would take a
@@ -57,18 +60,25 @@ class TlsListener:
         asyncio.sslproto.SSLProtocol.max_size = READ_MAX_BYTES
         with server:
             async with asyncio.TaskGroup() as tasks:
-                await accept(server, tasks, partial(self._serve, factory))
+                serve = partial(self._serve, factory)
+                tasks.create_task(accept_routed(routed, tasks, serve))
+                await accept(server, tasks, partial(self._serve_direct, factory))
 
-    async def _serve(
+    async def _serve_direct(
         self, factory: ProtocolFactory, connection: socket.socket, address: str
     ) -> None:
         try:
             if self._is_hub is not None and self._is_hub(address):
                 async with asyncio.timeout(self._timeout):
-                    address = await _read_proxy_header(connection) or address
+                    address = await _read_follower_header(connection) or address
         except (OSError, ValueError):
             connection.close()
             return
+        await self._serve(factory, connection, address)
+
+    async def _serve(
+        self, factory: ProtocolFactory, connection: socket.socket, address: str
+    ) -> None:
         with self._quotas.reserve(rate_limits.rate_limit_key(address)) as quota:
             if not quota.try_reserve_more(1):
                 self._counters["connection: too-many"] += 1
@@ -108,17 +118,45 @@ async def accept(
         tasks.create_task(handle(connection, address[0]))
 
 
-async def _read_proxy_header(connection: socket.socket) -> str:
-    """Return the client address from a PROXY header, or "" if there is none."""
-    loop = asyncio.get_running_loop()
-    header = b""
+async def accept_routed(
+    server: socket.socket | None, tasks: asyncio.TaskGroup, handle: ConnectionHandler
+) -> None:
+    """Like `accept`, for the router's connections, which must begin with a PROXY header.
+
+    Only the first header counts. One that the client sends follows it, and fails as invalid TLS.
+    """
+
+    async def handle_routed(connection: socket.socket, _router_address: str) -> None:
+        try:
+            async with asyncio.timeout(ConnectionLimits().header_timeout):
+                address = await _read_proxy_header(connection)
+        except (OSError, ValueError):
+            connection.close()
+            return
+        await handle(connection, address)
+
+    if server is not None:
+        with server:
+            await accept(server, tasks, handle_routed)
+
+
+async def _read_follower_header(connection: socket.socket) -> str:
+    """Return the client address from a follower's PROXY header, or "" if there is none."""
     await dial.wait_readable(connection)
     if connection.recv(1, socket.MSG_PEEK) != proxy_protocol.HEADER_START[:1]:
         return ""
-    while not header.endswith(proxy_protocol.HEADER_END) and (
-        more := await loop.sock_recv(connection, proxy_protocol.HEADER_MAX_BYTES - len(header))
-    ):
-        header += more
-    address = proxy_protocol.parse_client_address(header)
-    await loop.sock_sendall(connection, proxy_protocol.ACK)
+    address = await _read_proxy_header(connection)
+    await asyncio.get_running_loop().sock_sendall(connection, proxy_protocol.ACK)
     return address
+
+
+async def _read_proxy_header(connection: socket.socket) -> str:
+    """Return the client address from a PROXY header, and leave the bytes after it unread."""
+    header = b""
+    while not header.endswith(b"\n") and len(header) < proxy_protocol.HEADER_MAX_BYTES:
+        await dial.wait_readable(connection)
+        waiting = connection.recv(proxy_protocol.HEADER_MAX_BYTES - len(header), socket.MSG_PEEK)
+        if not waiting:
+            break
+        header += connection.recv(waiting.find(b"\n") + 1 or len(waiting))
+    return proxy_protocol.parse_client_address(header)

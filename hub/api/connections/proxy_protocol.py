@@ -1,8 +1,8 @@
-"""PROXY protocol version 1: a follower hub passes a client's address to the leader.
+"""PROXY protocol version 1: a follower hub or the router passes on a client's address.
 
-Without it, all clients of a follower would share one rate limit. The leader
-acknowledges the header with one byte. No client data is sent before that, so the
-connection can still wait for the next leader.
+Without it, all their clients would share one rate limit. The leader acknowledges a
+follower's header with one byte, which is not part of the standard. No client data is sent
+before that, so the connection can still wait for the next leader.
 """
 
 from ipaddress import IPv6Address, ip_address

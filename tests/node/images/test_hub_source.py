@@ -12,7 +12,7 @@ __all__ = ["folder"]
 
 def test_neighbours_proxy_is_tried_first_with_the_hubs_name(folder: Path) -> None:
     ledger = SimpleNamespace(trust=builders.trusted(ca="a CA"), floor=0.0)
-    device = SimpleNamespace(ledger=ledger, identity=agent(folder).device.identity)
+    device = SimpleNamespace(ledger=ledger, identity=agent(folder).device.identity, proxy=None)
     (direct,) = hub_source.hub_sources(device, "")
     (proxied,) = hub_source.hub_sources(device, "https://10.0.0.5:8445")
     assert proxied.endpoints == (

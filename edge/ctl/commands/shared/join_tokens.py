@@ -15,6 +15,7 @@ from edge.ctl.output import terminal
 from edge.documents import Revocation, Voucher
 from edge.errors import ConfigError
 from edge.joinfile import JoinFile
+from edge.trust import shared_port
 from edge.trust.ledger import root_fingerprint
 from edge.util import files
 from edge.util.units import KIB
@@ -67,7 +68,8 @@ def issue_token(
         scope=fleet.local_operator.scope.name,
         replaces=request.replaces,
     )
-    hubs = tuple(map(normalise_hub_url, request.hubs))
+    signed_urls = shared_port.api_urls(fleet.trusted_keys.hubs, has_proxy=bool(request.proxy))
+    hubs = tuple(map(normalise_hub_url, request.hubs)) or signed_urls
     join = _join_file(fleet, voucher, seed, hubs, revocation or fleet.ledger.revocation)
     text = joinfile.render(join)
     if request.as_command:
@@ -115,7 +117,7 @@ def _join_file(
     return JoinFile(
         fleet=voucher.fleet,
         root=root_fingerprint(fleet.trusted_keys.root),
-        hubs=hubs or tuple(hub.url for hub in fleet.trusted_keys.hubs),
+        hubs=hubs,
         seed=seed,
         voucher=fleet.sign(voucher),
         floors=floors,

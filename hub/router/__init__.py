@@ -1,0 +1,1 @@
+"""The configuration and the systemd unit of HAProxy, which routes the shared port."""
