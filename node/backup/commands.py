@@ -116,6 +116,12 @@ class ResticCommands:
         async with self._turn:
             await self._require(_command("prune"))
 
+    async def list_locks(self) -> Sequence[str]:
+        return await self._list_ids("locks")
+
+    async def remove_all_locks(self) -> None:
+        await self._require(_command("unlock", "--remove-all", within=QUERY_TIMEOUT))
+
     async def check(self, part: int, parts: int) -> None:
         """It takes no lock, because after a power cut an exclusive one would block backups."""
         command = _command("check", "--no-lock", f"--read-data-subset={part}/{parts}")
@@ -125,8 +131,8 @@ class ResticCommands:
             has_errors = output.parse_summary(result.stdout).num_errors
             raise output.describe_failure(result, "damaged" if has_errors else "failed")
 
-    async def _list_ids(self) -> list[str]:
-        command = _command("list", "snapshots", "--no-lock", within=QUERY_TIMEOUT)
+    async def _list_ids(self, kind: str = "snapshots") -> list[str]:
+        command = _command("list", kind, "--no-lock", within=QUERY_TIMEOUT)
         return sorted(output.SNAPSHOT_ID_PATTERN.findall(await self._require(command)))
 
     async def _require(self, command: ResticCommand) -> str:

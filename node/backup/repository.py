@@ -1,11 +1,12 @@
 """The steps of an upload, a restore and the maintenance of one unit's repository."""
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
 
 from msgspec import Struct
 
 from edge.model.backup_status import BackupRecord
-from edge.util.units import HOUR
+from edge.util.units import HOUR, MINUTE
 from node.backup import failures, retention
 from node.backup.failures import BackupError
 from node.backup.restic import Restic, UploadRequest
@@ -16,7 +17,9 @@ from node.backup.snapshots import (
     RepositoryListing,
     SnapshotTags,
 )
-from node.backup.state import BackupState, BackupStore, BackupTarget
+from node.backup.state import BackupState, BackupStore, BackupTarget, SeenLocks
+
+T = TypeVar("T")
 
 CHECK_INTERVAL = 164 * HOUR  # a little under a week, so that every seventh nightly run has one
 CHECK_PARTS = 52
@@ -25,6 +28,7 @@ FULL_CHECK_INTERVAL = 20 * HOUR
 PRUNE_INTERVAL = 20 * HOUR
 LOCK_GRACE = 2 * HOUR
 """A power cut leaves a lock for 30 minutes. Pruning can wait that long without a problem."""
+STALE_LOCK_AGE = 30 * MINUTE  # as in restic, which gives up if it cannot renew a lock for that long
 RECORD_COUNTER_MAX = SNAPSHOT_COUNTER_MAX // 2
 """A false record from the hub must leave room for later counters."""
 
@@ -92,7 +96,7 @@ class UnitRepository(Struct, frozen=True, kw_only=True):
             taken_at=taken_at,
             parent=parents[-1] if parents else "",
         )
-        snapshot_id = await self.restic.upload(request)
+        snapshot_id = await self._retry_if_locks_are_stale(lambda: self.restic.upload(request))
         snapshot = BackupSnapshot(id=snapshot_id, taken_at=taken_at, host=host, tags=tags)
         self.store.update(
             self.target,
@@ -148,7 +152,7 @@ class UnitRepository(Struct, frozen=True, kw_only=True):
         if not expired:
             return
         try:
-            await self.restic.forget(expired)
+            await self._retry_if_locks_are_stale(lambda: self.restic.forget(expired))
             remaining = (each for each in listing.snapshots if each.id not in expired)
             self.store.save_listing(self.target, remaining)
             if self._is_due(self.state.pruned_at, PRUNE_INTERVAL):
@@ -161,6 +165,23 @@ class UnitRepository(Struct, frozen=True, kw_only=True):
                 raise
         else:
             self.store.update(self.target, locked_at=None)
+
+    async def _retry_if_locks_are_stale(self, command: Callable[[], Awaitable[T]]) -> T:
+        """Run a command, and again after removing locks that nobody has renewed.
+
+        restic judges a lock by the date in it, so it keeps one from a clock that was far ahead.
+        """
+        try:
+            return await command()
+        except BackupError as error:
+            if error.code != "locked":
+                raise
+            locks = frozenset(await self.restic.list_locks())
+            since = self.store.record_locks(self.target, SeenLocks(locks, self.clock()))
+            if not (locks and self._is_due(since, STALE_LOCK_AGE)):
+                raise
+        await self.restic.remove_all_locks()
+        return await command()
 
     async def _open_or_initialise(self) -> str:
         """A repository that has disappeared is not replaced: its disk may only be unmounted."""

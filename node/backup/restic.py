@@ -56,6 +56,11 @@ class Restic(Protocol):
     async def prune(self) -> None:
         """Delete the data that no snapshot uses."""
 
+    async def list_locks(self) -> Sequence[str]:
+        """Return the IDs of the locks. A running restic replaces its lock every five minutes."""
+
+    async def remove_all_locks(self) -> None: ...
+
     async def check(self, part: int, parts: int) -> None:
         """Check the structure, and read one part of the data. Parts are numbered from 1."""
 

@@ -72,6 +72,14 @@ class BackupState(Struct, frozen=True, kw_only=True, omit_defaults=True):
     maintenance_problem: BackupProblem | None = None
 
 
+class SeenLocks(Struct, frozen=True):
+    """The IDs of the locks that a repository had at a time, by the wall clock."""
+
+    ids: frozenset[str]
+    at: float
+
+
+LOCKS_FILE = StateFile("backup-locks.json", dict[str, SeenLocks], on_damage="ignore")
 STATES_FILE = StateFile("backups.json", dict[str, BackupState], on_damage="set-aside")
 LISTINGS_FILE = StateFile(
     "backup-snapshots.json", dict[str, list[BackupSnapshot]], on_damage="ignore", max_bytes=16 * MIB
@@ -105,6 +113,17 @@ class BackupStore:
         if listings != stored:
             with suppress(StoreError):
                 self._folder.save(LISTINGS_FILE, listings)
+
+    def record_locks(self, target: BackupTarget, seen: SeenLocks) -> float:
+        """Return the time since which a repository has had no new lock."""
+        stored = self._folder.load(LOCKS_FILE) or {}
+        earlier = stored.get(target.slot)
+        if earlier and seen.ids <= earlier.ids:
+            return earlier.at
+        current = {slot: each for slot, each in stored.items() if slot in self._states}
+        with suppress(StoreError):
+            self._folder.save(LOCKS_FILE, current | {target.slot: seen})
+        return seen.at
 
     def keep_deployments(self, deployments: Collection[str]) -> None:
         self._states = {k: v for k, v in self._states.items() if deployment_of(k) in deployments}

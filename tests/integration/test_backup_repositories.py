@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from edge.errors import RuntimeFailure
-from edge.util.units import DAY, MIB
+from edge.util.units import DAY, MIB, MINUTE
 from node.backup.restore_choice import StartEmpty, WaitForBackup
 from tests.support import backup_hub, restic
 from tests.support.backup_device import PASSWORD, BackupDevice
@@ -204,6 +204,44 @@ async def test_a_stale_exclusive_lock_is_removed_but_not_a_live_one(server, devi
         finally:
             holder.kill()
     assert await device.back_up()
+
+
+def leave_lock(server, *command):
+    """Kill another host's restic. The lock's date is in the future for the device's clock."""
+    env = {"RESTIC_REPOSITORY": server.url("shop"), "RESTIC_PASSWORD": PASSWORD}
+    other_host = ("unshare", "--uts", "sh", "-c", 'hostname other; exec "$@"', "sh")
+    argv = (*other_host, restic.program("restic"), "--no-cache", *command)
+    with subprocess.Popen(argv, env=env | {"PATH": os.defpath}, stdin=subprocess.PIPE) as holder:
+        try:
+            wait(lambda: any((server.folder / "shop/locks").glob("[0-9a-f]" * 64)), "the lock")
+        finally:
+            holder.kill()
+
+
+@rest_server
+async def test_a_lock_from_the_future_is_removed_once_nobody_renews_it(server, device):
+    await device.back_up(os.urandom(MIB).hex())
+    slow_check = ("check", "--read-data", "--limit-download=2")
+    leave_lock(server, *slow_check)
+    assert not await device.back_up()
+    restic.run(server.url("shop"), PASSWORD, "unlock", "--remove-all")
+    leave_lock(server, *slow_check)  # as if it had been renewed
+    for minutes in (31, 20):
+        device.now += minutes * MINUTE
+        assert not await device.back_up()
+    device.now += 11 * MINUTE
+    device.restart()
+    assert await device.back_up()
+    assert not device.status.problem
+
+
+@rest_server
+async def test_a_lock_from_the_future_does_not_prevent_pruning_for_good(server, device):
+    first = await device.back_up("rows")
+    leave_lock(server, "backup", "--stdin")
+    await back_up_daily(device, 5)
+    assert first not in server.snapshot_ids("shop")
+    assert not device.status.problem
 
 
 async def test_an_interrupted_init_is_reported_and_not_deleted(server, device):

@@ -135,6 +135,12 @@ class SimRestic:
     async def prune(self) -> None:
         await self._request(TRANSFER_SECONDS, TRANSFER_TIMEOUT)
 
+    async def list_locks(self) -> Sequence[str]:
+        return ()
+
+    async def remove_all_locks(self) -> None:
+        pass
+
     async def check(self, part: int, parts: int) -> None:  # noqa: ARG002 - nothing is damaged
         await self._request(TRANSFER_SECONDS, TRANSFER_TIMEOUT)
 
