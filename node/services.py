@@ -29,7 +29,7 @@ from node.network import link_checks, peers
 from node.network.manager import NetworkManager
 from node.reconcile.loop import Reconciler
 from node.replication import triggers as replication_triggers
-from node.settings import Settings
+from node.settings import PODMAN_ENVIRONMENT_FILE, Settings
 from node.telemetry.loop import MetricsReporter
 from node.upgrade import triggers as upgrade_triggers
 from node.upgrade.exchange import Exchange
@@ -148,6 +148,17 @@ class ServiceRegistry:
             is_needed=self._needs_lan_diagnosis,
             wakes_on=("status", "timer"),
         )
+        self.podman_proxy = LazyService(
+            self._create_podman_proxy,
+            is_needed=lambda: agent.device.proxy is not None,
+            has_stored_state=(daemon.settings.run / PODMAN_ENVIRONMENT_FILE).exists,
+            wakes_on=("startup", "status"),
+        )
+        self.proxy_limits = LazyService(
+            self._create_proxy_limits,
+            is_needed=lambda: agent.device.proxy is not None,
+            wakes_on=("timer",),
+        )
         self.sharing = LazyService(self._create_sharing, wakes_on=("neighbours",))
         self.backups = LazyService(self._create_backups)
         self.calls = LazyService(self._create_call_dispatcher)
@@ -229,6 +240,18 @@ class ServiceRegistry:
             return OptionalService()
         daemon = self._daemon
         return LanDiagnosisService(daemon.agent, daemon.failover.mesh, self._has_lan_symptom)
+
+    def _create_podman_proxy(self) -> OptionalService:
+        from node.images.podman_proxy import PodmanProxyService
+
+        daemon = self._daemon
+        return PodmanProxyService(daemon.agent, daemon.settings.run / PODMAN_ENVIRONMENT_FILE)
+
+    def _create_proxy_limits(self) -> OptionalService:
+        from node.runs.clock import has_ntp_time
+        from node.uplink.proxy_limits import ProxyLimitsService
+
+        return ProxyLimitsService(self._daemon.agent, self._daemon.clock, has_ntp_time)
 
     def _create_bundles(self) -> "BundleService":
         from node.bundles.service import BundleService

@@ -24,6 +24,8 @@ DEFAULT_SETTINGS_FILE = Path("/etc/tutti/node.toml")
 UPDATER_FOLDER = "tutti-upgrade"
 """The updater's state folder, beside the daemon's. The daemon's sandbox cannot write to it."""
 ENV_PREFIX = "EDGE_NODE_"
+PODMAN_ENVIRONMENT_FILE = "podman.env"
+"""The file in the ``run`` folder that a drop-in makes ``podman.service`` read."""
 SERIES_MAX_RANGE = (128, 1024)
 """As in `edge.telemetry.series`, which an idle daemon does not import."""
 UplinkType = Literal["lan", "wan", "metered"]

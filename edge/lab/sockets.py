@@ -24,6 +24,7 @@ from edge.errors import LabError
 from edge.lab import podman, processes, state
 from edge.lab.board import cgroups
 from edge.lab.layout import LabLayout, LabMachine
+from node.settings import PODMAN_ENVIRONMENT_FILE
 
 ACTIVATOR_MODULE = "edge.lab.sockets"
 LISTEN_FD = 3  # sd_listen_fds(3): the first descriptor handed over
@@ -220,7 +221,7 @@ def _launch(lab: LabLayout, listener: PodmanListener) -> int:
     return os.posix_spawn(
         "/bin/sh",
         ("sh", "-c", PODMAN_LAUNCH_SCRIPT, "sh", *enter, *service),
-        {**podman.podman_environment(machine), "LISTEN_FDS": "1"},
+        {**podman.podman_environment(machine), **_daemon_variables(machine), "LISTEN_FDS": "1"},
         file_actions=[
             (os.POSIX_SPAWN_DUP2, listener.socket.fileno(), LISTEN_FD),
             (os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0),
@@ -230,6 +231,15 @@ def _launch(lab: LabLayout, listener: PodmanListener) -> int:
         setsid=True,
         setsigdef=(signal.SIGPIPE,),  # Python ignores it, and children would inherit
     )
+
+
+def _daemon_variables(machine: LabMachine) -> dict[str, str]:
+    """Read the file that ``EnvironmentFile`` names in the drop-in for ``podman.service``."""
+    try:
+        lines = (machine.run / "node" / PODMAN_ENVIRONMENT_FILE).read_text().splitlines()
+    except OSError:
+        return {}
+    return dict(line.partition("=")[::2] for line in lines)
 
 
 def _reap_child() -> int | None:

@@ -33,7 +33,7 @@ ERROR_PATTERNS = {
     "half-initialised": r"already contains (keys|snapshots)",
     "full": r"no space left|insufficient storage|\(507\)|quota|free drive threshold",
     "denied": r"\(40[13]\)|access ?denied|forbidden|read-only|access key|signature",
-    "unreachable": r"dial tcp|connection re|timeout|x509|tls:|broken pipe|\(50[234]\)",
+    "unreachable": r"dial tcp|connection re|timeout|x509|tls:|broken pipe|\(50[234]\)|the proxy ",
     "damaged": r"verification failed|invalid data|not found in|> does not exist|too short",
 }
 """restic exits with 1 for all of these. The first pattern that matches counts."""

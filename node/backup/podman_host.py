@@ -4,12 +4,13 @@ import asyncio
 import os
 import shutil
 from collections.abc import AsyncIterator, Collection, Mapping
-from contextlib import ExitStack, asynccontextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from itertools import count
 from pathlib import Path
 
 import msgspec
 from msgspec import Struct, field
+from msgspec.structs import replace
 
 from edge.errors import EdgeError
 from edge.model import Workload
@@ -24,12 +25,15 @@ from node.backup.output import ResticOutput
 from node.backup.restic import Restic, RetryCallback
 from node.containers import container_spec
 from node.containers.container_spec import HostSettings
+from node.containers.network.network_spec import HOSTS_FILE, VethAttachment
+from node.containers.network.veth import GATEWAY_ADDRESS
 from node.containers.podman_api import HELPER_SUFFIX, PodmanApi, PodmanRequest, run_in_thread
 from node.containers.podman_runtime import PodmanRuntime
 from node.containers.replica import Replica
 from node.containers.user_ids import ROOT_UID_GID
 from node.containers.vault import SecretAccess, Vault
 from node.desired.agent import Agent
+from node.network.dns.etc_files import HOST_ALIASES
 from node.network.manager import NetworkManager
 
 NAME_PREFIX = f"{container_spec.TUTTI_PREFIX}-backup-"
@@ -56,12 +60,13 @@ class PodmanResticHost(Struct, kw_only=True):
     async def open(
         self, slot: str, helper: Workload, on_retry: RetryCallback
     ) -> AsyncIterator[Restic]:
-        with ExitStack() as cleanup:
+        async with AsyncExitStack() as cleanup:
             try:
                 replica = await self._wait_for_image(slot, helper)
                 secrets = self._decrypt_secrets(replica.deployment, helper)
                 texts = {path: text.encode() for path, text in helper.files.items()}
                 settings = await self._prepare(replica, secrets | texts, cleanup)
+                settings = await self._add_proxy(settings, cleanup)
             except (EdgeError, OSError) as error:
                 raise BackupError("local", str(error)) from error
 
@@ -134,7 +139,7 @@ class PodmanResticHost(Struct, kw_only=True):
         return {target: values[name] for name, target in helper.secrets.items()}
 
     async def _prepare(
-        self, replica: Replica, contents: Mapping[str, bytes], cleanup: ExitStack
+        self, replica: Replica, contents: Mapping[str, bytes], cleanup: AsyncExitStack
     ) -> HelperSettings:
         # Names are reused, because only its name finds a container that a power cut left half made.
         names = (f"{NAME_PREFIX}{self.host.node}-{each}{HELPER_SUFFIX}" for each in count(1))
@@ -151,8 +156,37 @@ class PodmanResticHost(Struct, kw_only=True):
             log_file=f"{self.host.logs.memory}/{name}.output",
         )
 
+    async def _add_proxy(self, settings: HelperSettings, cleanup: AsyncExitStack) -> HelperSettings:
+        """Let restic reach the repository, and nothing else, through the device's HTTP proxy."""
+        device = self.agent.device
+        if device.proxy is None:
+            return settings
+        from node.backup import proxy_route  # noqa: PLC0415 - saves memory
+        from node.device import proxy_forwarder  # noqa: PLC0415
+
+        workload = settings.replica.workload
+        attachment = settings.attachment
+        server = proxy_route.find_proxied_server(workload, device.proxy, _read_hosts(attachment))
+        if server is None:
+            return settings
+        # On Podman's own network, only Podman knows the device's address.
+        forwarder = proxy_forwarder.ProxyForwarder(
+            listener=proxy_forwarder.listen(GATEWAY_ADDRESS if attachment else ""),
+            current_proxy=lambda: device.proxy,
+            is_allowed=server.matches,
+        )
+        await cleanup.enter_async_context(forwarder.serving())
+        url = forwarder.url(GATEWAY_ADDRESS if attachment else HOST_ALIASES[0])
+        env = {**workload.env, **dict.fromkeys(proxy_route.PROXY_VARIABLES, url)}
+        replica = replace(settings.replica, workload=replace(workload, env=env))
+        return replace(settings, replica=replica)
+
     def _release(self, name: str) -> None:
         self._active.discard(name)
         self.network.detach_helper(name)
         with suppress(EdgeError):  # the next operation replaces them
             self.vault.wipe(name)
+
+
+def _read_hosts(attachment: VethAttachment | None) -> str:
+    return Path(attachment.folder, HOSTS_FILE).read_text(errors="replace") if attachment else ""

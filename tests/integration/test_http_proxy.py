@@ -30,7 +30,7 @@ from node import status
 from node.boot import console
 from node.desired.agent import Agent
 from node.desired.wakeup import Wakeup
-from node.device import journal, proxy_store
+from node.device import journal, proxy_forwarder, proxy_store
 from node.device.device import open_device_state
 from node.settings import UPLINK_PROFILES, Settings
 from node.uplink import enrol, hub_proxy
@@ -272,3 +272,27 @@ async def test_no_new_proxy_while_an_upgrade_may_roll_back_too_far(
     async with uplink(site, ProxySetting(host=HOST, port=free_port())) as link:
         link.agent.intake.schema_limit = rollback_schema
         assert bool(link.proxy_change_blocker) is is_blocked
+
+
+async def test_the_forwarder_adds_the_login_only_with_its_token_and_for_its_server(site):
+    async def fetch(url, proxy_url):
+        options = ("-sSk", "--noproxy", "", "--proxy", proxy_url, "-w", "%{http_connect}")
+        done = await asyncio.to_thread(subprocess.run, ("curl", *options, url), capture_output=True)
+        return done.stdout
+
+    with https_server(site, b"data ") as port, run_squid([port, 443]) as squid:
+        settings = [squid.setting]
+        forwarder = proxy_forwarder.ProxyForwarder(
+            listener=proxy_forwarder.listen(HOST),
+            current_proxy=lambda: settings[-1],
+            is_allowed=lambda *server: server == (HUB_NAME, port),
+        )
+        url = f"https://{HUB_NAME}:{port}/"
+        own = forwarder.url(HOST)
+        async with forwarder.serving():
+            assert await fetch(url, own) == b"data 200"
+            assert await fetch(url, own.replace(forwarder.token, "wrong")) == b"407"
+            assert await fetch(f"https://{HOST}:{port}/", own) == b"502"
+            settings.append(replace(squid.setting, password="wrong"))
+            assert await fetch(url, own) == b"502"
+        assert await fetch(url, own) == b"000"

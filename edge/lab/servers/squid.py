@@ -1,6 +1,6 @@
 """Run Debian's Squid as a customer's HTTP proxy, with the faults of `edgectl lab break proxy`.
 
-It requires a login, and opens tunnels to the lab's own addresses only.
+It requires a login, and forwards to the lab's own addresses only.
 """
 
 from enum import StrEnum
@@ -32,7 +32,7 @@ acl users proxy_auth REQUIRED
 acl lab dst {subnet}
 acl ports port {ports}
 http_access deny !users
-http_access allow CONNECT lab ports
+http_access allow lab ports
 http_access deny all
 read_timeout {idle_timeout} seconds
 cache deny all

@@ -1,0 +1,128 @@
+"""A local HTTP proxy that adds the login of the device's proxy, for Podman and restic.
+
+These programs must not get the password. They log in here with a random token, which is useless
+anywhere else. Every request leaves the device through a ``CONNECT`` tunnel.
+"""
+
+import asyncio
+import hmac
+import os
+import socket
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
+from urllib.parse import urlsplit
+
+from msgspec import Struct, field
+
+from edge.errors import Unreachable
+from edge.mqtt import dial
+from edge.util.units import KIB
+from edge.web import proxies
+from edge.web.proxy_setting import ProxySetting
+
+USER = "tutti"
+REQUEST_TIMEOUT = 10.0  # seconds
+CONNECT_TIMEOUT = 10.0  # seconds
+CHUNK_BYTES = 64 * KIB
+HTTP_PORT = 80
+IP_FREEBIND = 15  # ip(7); Python 3.11 has no name for it
+HOP_HEADERS = (b"proxy-", b"connection:")
+
+
+class ProxyForwarder(Struct, kw_only=True):
+    """Serves the clients of one listening socket."""
+
+    listener: socket.socket
+    current_proxy: Callable[[], ProxySetting | None]
+    is_allowed: Callable[[str, int], bool] = lambda _host, _port: True
+    token: str = field(default_factory=lambda: os.urandom(16).hex())
+    _clients: set[asyncio.StreamWriter] = field(default_factory=set)
+
+    def url(self, host: str) -> str:
+        """Return the proxy URL for a client that reaches this device at ``host``."""
+        return f"http://{USER}:{self.token}@{host}:{self.listener.getsockname()[1]}"
+
+    @asynccontextmanager
+    async def serving(self) -> AsyncIterator[None]:
+        """Accept clients. At the end, close the listener and their connections."""
+        server = await asyncio.start_server(self._serve, sock=self.listener)
+        try:
+            yield
+        finally:
+            server.close()
+            for client in self._clients:
+                client.transport.abort()
+
+    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self._clients.add(writer)
+        try:
+            with suppress(OSError, EOFError, ValueError, asyncio.LimitOverrunError):
+                await self._handle_request(reader, writer)
+        finally:
+            self._clients.discard(writer)
+            writer.close()
+
+    async def _handle_request(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
+        async with asyncio.timeout(REQUEST_TIMEOUT):
+            request_line, *headers = (await reader.readuntil(b"\r\n\r\n")).rstrip().split(b"\r\n")
+        method, target, _ = request_line.decode("ascii").split(" ")
+        server = urlsplit(f"//{target}" if method == "CONNECT" else target)
+        host = server.hostname or ""
+        port = server.port or HTTP_PORT
+        if not self._has_token(headers):
+            writer.write(_error_response(407, "Proxy Authentication Required"))
+            return
+        if not self.is_allowed(host, port):
+            writer.write(_error_response(502, f"the proxy is not available for {host} port {port}"))
+            return
+        destination = dial.DialTarget(host, port, proxy=self.current_proxy())
+        try:
+            sock = await dial.open_socket(
+                "", destination, tls=None, check_certificate=None, within=CONNECT_TIMEOUT
+            )
+        except Unreachable as error:
+            writer.write(_error_response(502, str(error)))
+            return
+        server_reader, server_writer = await asyncio.open_connection(sock=sock)
+        if method == "CONNECT":
+            writer.write(b"HTTP/1.1 200 Connection established\r\n\r\n")
+        else:  # the client's next request may be for another server, so it needs a new connection
+            kept = (each for each in headers if not each.lower().startswith(HOP_HEADERS))
+            server_writer.write(b"\r\n".join((request_line, *kept, b"Connection: close\r\n\r\n")))
+        await asyncio.gather(_copy(reader, server_writer), _copy(server_reader, writer))
+
+    def _has_token(self, headers: list[bytes]) -> bool:
+        ((name, value),) = proxies.login_headers(USER, self.token).items()
+        return any(hmac.compare_digest(each, f"{name}: {value}".encode()) for each in headers)
+
+
+def listen(address: str, port: int = 0) -> socket.socket:
+    """Listen on an IPv4 address, even if no interface has it yet; raise `OSError`."""
+    listener = socket.socket()
+    try:
+        listener.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, 1)
+        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        listener.bind((address, port))
+        listener.listen()
+    except OSError:
+        listener.close()
+        raise
+    return listener
+
+
+def _error_response(status: int, reason: str) -> bytes:
+    """Go programs print the reason phrase, so it has the whole message."""
+    return f"HTTP/1.1 {status} {reason}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n".encode()
+
+
+async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    """Copy until either connection ends. Closing the writer also ends the opposite direction."""
+    try:
+        with suppress(OSError):
+            while chunk := await reader.read(CHUNK_BYTES):
+                writer.write(chunk)
+                await writer.drain()
+    finally:
+        writer.close()
