@@ -10,7 +10,7 @@ import pytest
 
 import hub.cli
 import node.cli
-from edge import manifest, networkfile
+from edge import manifest, networkfile, proxyfile
 from edge.ctl import main
 from edge.ctl.options import DefaultCommandGroup
 from edge.ctl.upgrade import upgrade_file
@@ -61,6 +61,9 @@ def commands() -> Iterator[tuple[str, tuple[str, ...]]]:
 def test_each_toml_example_parses(place: str, text: str) -> None:
     if "[ethernet]" in text:
         assert networkfile.parse(text)
+        return
+    if text.startswith("proxy = "):
+        assert proxyfile.parse(text)
         return
     if text.startswith("# hub.toml"):
         assert settings.load({}, {}, text.encode()) != settings.Settings()
