@@ -148,23 +148,26 @@ class ServiceRegistry:
             is_needed=self._needs_lan_diagnosis,
             wakes_on=("status", "timer"),
         )
-        self.podman_proxy = LazyService(
-            self._create_podman_proxy,
-            is_needed=lambda: agent.device.proxy is not None,
-            has_stored_state=(daemon.settings.run / PODMAN_ENVIRONMENT_FILE).exists,
-            wakes_on=("startup", "status"),
-        )
-        self.proxy_limits = LazyService(
-            self._create_proxy_limits,
-            is_needed=lambda: agent.device.proxy is not None,
-            wakes_on=("timer",),
-        )
+        self._declare_proxy_services(daemon)
         self.sharing = LazyService(self._create_sharing, wakes_on=("neighbours",))
         self.backups = LazyService(self._create_backups)
         self.calls = LazyService(self._create_call_dispatcher)
         self._all: list[LazyService[OptionalService]] = [
             each for each in vars(self).values() if isinstance(each, LazyService)
         ]
+
+    def _declare_proxy_services(self, daemon: DaemonParts) -> None:
+        self.podman_proxy = LazyService(
+            self._create_podman_proxy,
+            is_needed=lambda: daemon.agent.device.proxy is not None,
+            has_stored_state=(daemon.settings.run / PODMAN_ENVIRONMENT_FILE).exists,
+            wakes_on=("startup", "status"),
+        )
+        self.proxy_limits = LazyService(
+            self._create_proxy_limits,
+            is_needed=lambda: daemon.agent.device.proxy is not None,
+            wakes_on=("timer",),
+        )
 
     async def run(self) -> None:
         """Run each service once it is loaded, until cancelled."""
