@@ -164,6 +164,9 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
     kept_slots: Annotated[
         tuple[str, ...], doc("the replicas that still work on a device whose Podman has failed")
     ] = ()
+    reconnecting: Annotated[
+        bool, doc("whether it may be offline only because the hub or broker just restarted")
+    ] = False
 
     @property
     def sickness(self) -> DeviceProblem | None:

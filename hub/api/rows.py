@@ -157,6 +157,7 @@ def brief_node_row(view: FleetView, device: DeviceStatus) -> NodeRow:
         problems=tuple(DeviceProblemRow(**structs.asdict(each)) for each in device.problems),
         has_resigned=device.has_resigned,
         kept_slots=device.kept_slots,
+        reconnecting=device.is_reconnecting,
     )
 
 

@@ -7,6 +7,7 @@ import pytest
 
 from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
+from edge.sim import network
 from edge.sim.device import runtime
 from tests.sim import test_commands
 from tests.sim.test_command_output import last_output
@@ -159,3 +160,20 @@ def test_ps_lists_one_workload_or_replica(world):
         assert [each["replica"] for each in rows] == names
     assert "shop/web" in output_of(world, "ps shop/wbe")
     assert "'shop/web'" in output_of(world, "rollout status shop/web", ExitCode.NOT_FOUND)
+
+
+@pytest.mark.parametrize("world", [{"a": 2}], indirect=True)
+@pytest.mark.parametrize("command", ["deploy shop.toml --yes", "move shop/db.1 --to {1}"])
+def test_a_standby_is_not_called_offline_just_after_a_restart_of_the_hub(world, command):
+    assert deploy(world, {"db": REPLICATED}) == ExitCode.OK
+    primary = world.run_for(30).container_runs[-1].node
+    (standby,) = world.nodes.keys() - {primary}
+    write_shop({"db": REPLICATED | NEW_IMAGE})
+    world.hub.broker.reconnect(world.hub.broker.sessions[standby])
+    world.network.cut_links([(standby, network.BROKER)])
+    world.kernel.after(6.0, lambda: world.network.restore_links([(standby, network.BROKER)]))
+    world.hub.restart()
+    world.hub.state.broker_since = world.hub.now  # as the real hub's client sets it
+    world.run_for(1)
+    output = output_of(world, command.format(primary, standby))
+    assert ("offline" in output, "warning: db" in output) == (False, False), output

@@ -1,12 +1,18 @@
 """Finds devices by name, and approves them."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
+from edge.api.nodes import NodeRow
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.exits import node_not_found, not_found
+from edge.ctl.waiting import loop
+from edge.ctl.waiting.operation import BestEffort
 from edge.documents import Node
 from edge.trust import approvals
+
+RECONNECT_WAIT = 15.0
+"""Seconds to wait for a restarted hub to see its devices. One that is off never reconnects."""
 
 
 def find_devices(fleet: Fleet, names: tuple[str, ...]) -> tuple[EnrolledDevice, ...]:
@@ -20,6 +26,20 @@ def find_devices(fleet: Fleet, names: tuple[str, ...]) -> tuple[EnrolledDevice, 
             raise not_found(f"cannot find node {name!r}: it was revoked")
         raise node_not_found(name)
     return tuple(known[name] for name in dict.fromkeys(names))
+
+
+def await_reconnects(fleet: Fleet, names: Collection[str]) -> None:
+    """Wait briefly while devices at the sites of these may only seem offline to a restarted hub."""
+    sites = {row.site for row in fleet.snapshot.nodes() if row.name in names}
+
+    def are_known(rows: tuple[NodeRow, ...]) -> bool:
+        return not any(row.reconnecting for row in rows if row.site in sites)
+
+    if not are_known(fleet.snapshot.nodes()):
+        fleet.ui.print_message("waiting for devices to reconnect to the hub")
+        reconnects = BestEffort(name="the reconnects", is_reached=are_known, limit=RECONNECT_WAIT)
+        loop.wait(reconnects, loop.periodic(fleet.hub.nodes))
+        fleet.snapshot.refresh_rows()
 
 
 def prepare_approval(fleet: Fleet, device: EnrolledDevice) -> Node | None:

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 import click
 
 from edge.api.nodes import ReplicaRow
+from edge.ctl.actions import devices as device_actions
 from edge.ctl.deploy import reattach, submission
 from edge.ctl.deploy.planning import planner
 from edge.ctl.fleet.fleet import Fleet, open_fleet
@@ -56,6 +57,7 @@ def move(opts: GlobalOptions, name: str, target: str, timeout: float | None) -> 
     timeout, the command exits with 7 and the move continues. This deploys a new revision.
     """
     with open_fleet(opts.context) as fleet:
+        device_actions.await_reconnects(fleet, [target])
         matches = targets.matching_replicas(call_client.candidate_replicas(fleet, name), name)
         deployment = fleet.snapshot.require_deployment(matches[0].deployment)
         fleet.snapshot.documents(*DEVICE_DOCUMENT_PREFIXES)

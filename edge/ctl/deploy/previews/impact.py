@@ -94,6 +94,8 @@ class ImpactInput(Struct, frozen=True, kw_only=True, dict=True):
     """Replica ID → workload, for replicas that were rolled back to an older revision."""
     unavailable: frozenset[str] = frozenset()
     """The devices that are offline, or that their neighbours report as down."""
+    reconnecting: frozenset[str] = frozenset()
+    """Those of `unavailable` that the hub may just not have seen since its restart."""
     free_disk: Mapping[NodeName, int] = field(default_factory=dict)
     """Free bytes in the image store, for the devices that report it."""
     missing_secrets: frozenset[str] = frozenset()

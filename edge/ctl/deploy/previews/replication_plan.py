@@ -74,7 +74,8 @@ def add_replication(
         primaries = [inputs.nodes[NodeName(name)] for name in hosts]
         members: dict[str, list[NodeView]] = {}
         for _, node in sorted(inputs.nodes.items()):
-            members.setdefault(node.site, []).append(node)
+            expected = replace(node, reporting=True) if node.name in inputs.reconnecting else node
+            members.setdefault(node.site, []).append(expected)
         sites = [
             _devices_by_reason(deployment, workload, each, members[each.site], approved)
             for each in primaries
@@ -104,11 +105,12 @@ def _missing_restore_points(
     if backups.find_owner(members):
         return  # the local copy keeps one
     unit = {each.name for each in members}
+    offline = inputs.unavailable - inputs.reconnecting
     sites = {
         node.site
         for node in (inputs.nodes[NodeName(name)] for name in hosts)
         for data in node.data or ()
-        if data.role == "primary" and all(each.node in inputs.unavailable for each in data.copies)
+        if data.role == "primary" and all(each.node in offline for each in data.copies)
         if not data.has_local_copy or data.is_behind
         if any(deployment_of(e) == inputs.after.name and workload_of(e) in unit for e in data.slots)
     }
