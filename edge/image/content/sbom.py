@@ -1,4 +1,4 @@
-"""Generate an image's software bill of materials (SBOM) as SPDX 2.3 JSON.
+"""Generate the software bill of materials (SBOM) of an image or a package, as SPDX 2.3 JSON.
 
 Field names follow the SPDX 2.3 specification and the package URLs (purl) of Debian and
 PyPI. The only timestamp is the build's SOURCE_DATE_EPOCH.
@@ -60,10 +60,21 @@ def render_purl_list(entries: Iterable[SbomEntry]) -> str:
 
 def render_spdx(title: str, version: str, entries: Iterable[SbomEntry], epoch: int) -> str:
     """Return an image's SBOM; ``version`` is the digest of its root file system."""
-    listed = list(entries)
+    return _render(f"{title} {version[:12]}", _image(title, version), version, list(entries), epoch)
+
+
+def render_package_spdx(package: SbomEntry, entries: Iterable[SbomEntry], epoch: int) -> str:
+    """Return the SBOM of a Debian package that bundles these libraries."""
+    name = f"{package.name} {package.version}"
+    return _render(name, _package(package), f"{package.url} {epoch}", list(entries), epoch)
+
+
+def _render(
+    name: str, root: dict[str, Any], build: str, listed: list[SbomEntry], epoch: int
+) -> str:
+    """Return a document in which ``root`` contains the entries; ``build`` makes its URL unique."""
     created = datetime.fromtimestamp(epoch, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-    name = f"{title} {version[:12]}"
-    digest = hashlib.sha256(render_purl_list(listed).encode() + version.encode()).hexdigest()
+    digest = hashlib.sha256(render_purl_list(listed).encode() + build.encode()).hexdigest()
     document = {
         "spdxVersion": "SPDX-2.3",
         "dataLicense": "CC0-1.0",
@@ -71,9 +82,9 @@ def render_spdx(title: str, version: str, entries: Iterable[SbomEntry], epoch: i
         "name": name,
         "documentNamespace": f"{SPDX_NAMESPACE}/tutti-{digest}",
         "creationInfo": {"created": created, "creators": ["Tool: edgectl"]},
-        "documentDescribes": [IMAGE_SPDX_ID],
-        "packages": [_image(title, version), *map(_package, listed)],
-        "relationships": [*map(_contains, listed)],
+        "documentDescribes": [root["SPDXID"]],
+        "packages": [root, *map(_package, listed)],
+        "relationships": [_contains(root["SPDXID"], each) for each in listed],
     }
     return json.dumps(document, indent=1) + "\n"
 
@@ -101,9 +112,9 @@ def _package(entry: SbomEntry) -> dict[str, Any]:
     return fields | source
 
 
-def _contains(entry: SbomEntry) -> dict[str, str]:
+def _contains(root_id: str, entry: SbomEntry) -> dict[str, str]:
     return {
-        "spdxElementId": IMAGE_SPDX_ID,
+        "spdxElementId": root_id,
         "relationshipType": "CONTAINS",
         "relatedSpdxElement": _spdx_id(entry),
     }

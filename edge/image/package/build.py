@@ -16,10 +16,12 @@ from contextlib import chdir
 from importlib import metadata
 from pathlib import Path
 
+from packaging.utils import canonicalize_name
+
 from edge import __version__
 from edge.documents import schemas
 from edge.errors import ImageError
-from edge.image.content import docstrings, payload, pruning, signatures, tools, wheels
+from edge.image.content import docstrings, payload, pruning, sbom, signatures, tools, wheels
 from edge.image.content.parts import Architecture
 from edge.image.package import debian, dependency_list, libraries, locks, repository
 from edge.image.package.debian import EDGECTL_PACKAGE, HUB_PACKAGE, NODE_PACKAGE, DebianPackage
@@ -33,6 +35,8 @@ SITE_PACKAGES = "lib/python3/site-packages"
 PYVENV_CFG = "home = /usr/bin\ninclude-system-site-packages = false\n"
 DEVICE_PACKAGES_DIR = "share/packages"
 """The venv folder with the device .deb files (hub package) or their checksums (edgectl)."""
+SBOM_FILE = "share/sbom.spdx.json"
+"""It is in the venv, so that `edgectl upgrade` installs it with the release."""
 CHECKSUMS_FILE = "SHA256SUMS"
 SIGNATURE_FILE = f"{CHECKSUMS_FILE}.asc"
 CONTAINER_FILES = ("Containerfile", "compose.yaml")
@@ -139,10 +143,25 @@ def build_deb(
         add_modules_and_launcher(package, wheel, home)
         add_files(home)
         add_system_files(package, root)
+        (home / SBOM_FILE).write_text(render_sbom(package, version, arch, home))
         size = sum(path.lstat().st_size for path in root.rglob("*")) // KIB
         add_control_files(package, root, debian.render_control(package, version, arch, size))
         pack_deb(root, deb, payload.source_date_epoch(SOURCE_ROOT))
     return deb
+
+
+def render_sbom(package: DebianPackage, version: str, arch: Architecture, home: Path) -> str:
+    """Return the SPDX file of a package, which lists the libraries in its venv.
+
+    The lock file would not do: it also pins the versions for other platforms.
+    """
+    installed = metadata.distributions(path=[str(home / SITE_PACKAGES)])
+    others = (each for each in installed if each.name != dependency_list.OWN_DISTRIBUTION)
+    pins = "".join(f"{canonicalize_name(each.name)}=={each.version}\n" for each in others)
+    url = f"pkg:deb/tutti/{package.name}@{version}?arch={arch}"
+    entry = sbom.SbomEntry(name=package.name, version=version, url=url)
+    epoch = payload.source_date_epoch(SOURCE_ROOT)
+    return sbom.render_package_spdx(entry, sbom.parse_requirements(pins), epoch)
 
 
 def pack_deb(root: Path, deb: Path, epoch: int) -> None:
