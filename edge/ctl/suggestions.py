@@ -36,6 +36,7 @@ FOREIGN_WORDS = {
     "node drain": ("drain",),
     "node label": ("label",),
     "node reboot": ("reboot",),
+    "node ssh": ("ssh",),
     "--help": ("help",),
     "--version": ("version",),
 }

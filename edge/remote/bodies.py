@@ -24,6 +24,7 @@ UNIT_PATTERN = r"\A[A-Za-z0-9_*][A-Za-z0-9_*.:@\\-]{0,254}\Z"
 """Matches the name of a systemd unit, or a glob of names."""
 REBOOT_DEADLINE = 600.0
 """Seconds for which replicas with data, and edgectl, wait for a device that reboots."""
+SSH_PORT = 22
 RequestT = TypeVar("RequestT", bound=Value)
 
 
@@ -330,6 +331,12 @@ class PortForwardRequest(ReplicaRequest, frozen=True):
     """A request to forward a TCP connection to a container's port."""
 
     port: PortNumber
+
+
+class SshRequest(Value, frozen=True):
+    """A request to forward a TCP connection to the SSH server on the device's loopback."""
+
+    port: PortNumber = SSH_PORT
 
 
 class PingServiceRequest(ReplicaRequest, frozen=True):

@@ -75,6 +75,9 @@ HANDLERS: Mapping[str, HandlerSpec] = MappingProxyType(
         "run": HandlerSpec(
             serve=job_handler.serve_job_run, targets_container=False, targets_job=True
         ),
+        "ssh": HandlerSpec(
+            serve=port_forward_handler.serve_ssh, targets_container=False, targets_host=True
+        ),
         "volume-backup": HandlerSpec(
             serve=volume_copy.back_up_volume, targets_container=False, volume=BackUpVolumeRequest
         ),

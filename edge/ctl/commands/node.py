@@ -8,6 +8,7 @@ from edge import control_labels, placement
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.actions import devices as device_actions
 from edge.ctl.commands.node_replace import replace_node
+from edge.ctl.commands.node_ssh import ssh
 from edge.ctl.commands.shared.revocation_advice import (
     fetch_advice_input,
     print_data_loss,
@@ -48,6 +49,7 @@ def node() -> None:
 
 
 node.add_command(replace_node)
+node.add_command(ssh)
 
 
 @node.command()
