@@ -8,6 +8,7 @@ from pathlib import Path
 from msgspec import Struct, structs
 
 from edge.errors import EdgeError
+from edge.model import SystemInfo
 from edge.services import firewalls
 from netmesh.mesh import seconds_since_boot
 from node.containers.podman_runtime import PodmanRuntime
@@ -42,6 +43,7 @@ class HostChecks(Struct, kw_only=True):
     report_due: asyncio.Event
     image_folder: Path
     """Podman's image folder; the state folder until Podman has reported it."""
+    _system: SystemInfo | None = None
     _has_read_facts: bool = False
     _facts_later: asyncio.TimerHandle | None = None
 
@@ -57,7 +59,7 @@ class HostChecks(Struct, kw_only=True):
             await self._watch_podman()
 
     async def check_hardware(self) -> None:
-        """Report hotplugged devices, and wake the containers that wait for them."""
+        """Report system updates and hotplugged devices; wake the containers that wait for those."""
         if self.hotplug.has_changed():
             self.report_due.set()
             self.wakeup.request_container_refresh()
@@ -67,6 +69,14 @@ class HostChecks(Struct, kw_only=True):
             self.wakeup.request_container_refresh()
         self.reconciler.check_mounts()
         await self._check_cdi()
+        known = self._system
+        if known and known != self.read_system_info():
+            self.report_due.set()
+
+    def read_system_info(self) -> SystemInfo:
+        """Return the versions of the system software, for the inventory."""
+        self._system = facts.read_system_info(facts.FILESYSTEM_ROOT, self.runtime.podman_version)
+        return self._system
 
     def refresh_facts(self) -> None:
         """Re-read the device's hardware and open ports; postpone it while containers change.

@@ -136,7 +136,8 @@ class StatusReporter:
         )
         drained = self._daemon.failover.failover_loop.drained.record.released
         jobs = self._daemon.reconciler.core.runs.released_jobs(drained)
-        report = structs.replace(report, volumes=stored, released_jobs=jobs)
+        system = self._daemon.host_checks.read_system_info()
+        report = structs.replace(report, volumes=stored, released_jobs=jobs, system=system)
         if backups := self._services.backups.loaded:
             report = structs.replace(report, backups=backups.statuses())
         if (replication := self._services.replication.loaded) is None:

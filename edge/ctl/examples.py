@@ -12,6 +12,7 @@ EXAMPLES = {
     "status": {"": "what needs attention", "-o json": "everything, for scripts"},
     "ps": {"shop --watch": "follow one deployment", "-l site=berlin -o wide": "one site in detail"},
     "get nodes": {"-l role=till": "devices with a label", "--watch": "see devices join"},
+    "get inventory": {"--image nginx:1.25": "where an image runs", "--csv": "for a spreadsheet"},
     "logs": {
         "shop/web -f": "follow a workload",
         "shop --since 1h": "a whole deployment",
@@ -43,5 +44,6 @@ EXAMPLES = {
         "n1": "step by step",
         "n1 --file join.toml --no-wait": "finish it later",
     },
+    "node ssh": {"root@n1": "open a shell", "root@n1 -- -i ops.key uptime": "run a command"},
     "node drain": {"n1 --wait": "before maintenance"},
 }

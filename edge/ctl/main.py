@@ -33,7 +33,7 @@ COMMAND_GROUPS = {
         "status": ("status:status", "Show the state of the fleet on one screen."),
         "ps": ("show:ps", "List replicas."),
         "logs": ("logs:logs", "Print container logs."),
-        "get": ("show:get", "List devices, deployments or images."),
+        "get": ("show:get", "List devices, deployments, images or the inventory."),
         "describe": ("describe:describe", "Show a device or deployment in detail."),
         "exec": ("exec:execute", "Run a command in a container."),
         "restart": ("restart:restart", "Restart containers."),

@@ -113,6 +113,8 @@ class Report(Document, frozen=True, tag="report"):
 
     It is used while the fleet has older devices. `edge.documents.parse` moves the entries back.
     """
+    system: Annotated[model.SystemInfo | None, INFORMATIONAL] = None
+    """Omitted if it equals that of the last report on this connection, unless the hub has asked."""
 
     @property
     def stream(self) -> str:

@@ -28,6 +28,7 @@ from edge.model.status import (
     ReplicaState,
     ReplicaStatus,
     SealedText,
+    SystemInfo,
     VolumeStatus,
 )
 from edge.model.value import INFORMATIONAL, KEEPS_CONTAINER, Since, Value
@@ -148,6 +149,7 @@ __all__ = [
     "Security",
     "Serve",
     "Since",
+    "SystemInfo",
     "Tmpfs",
     "Ulimit",
     "Value",

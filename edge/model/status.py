@@ -155,6 +155,16 @@ class Facts(Value, frozen=True):
     """Why some CDI spec files are unusable, each with a remedy."""
 
 
+class SystemInfo(Value, frozen=True):
+    """The versions of a device's system software, for the inventory; "" if unknown."""
+
+    os: Short = ""
+    kernel: Short = ""
+    podman: Short = ""
+    needs_reboot: bool = False
+    """Whether an installed package update takes effect only after a reboot."""
+
+
 WIFI_PROBLEM = "wifi-link"
 """The kind of `DeviceProblem` of a device on Wi-Fi at a site without a failure timeout."""
 MTU_PROBLEM = "mtu-black-hole"

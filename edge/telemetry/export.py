@@ -25,7 +25,7 @@ _FORMULA_START = re.compile(r'(^|;)(?=[\s"]*[-+=@])')
 
 def point_record(row: SeriesRow, point: PointRow | SeriesPoint) -> dict[str, str | float]:
     """Return the exported fields of a point, with its time in UTC."""
-    at = _format_time(point.at)
+    at = format_time(point.at)
     values = (point.low, point.last, point.high, point.is_approximate, point.seconds)
     return dict(zip(CSV_COLUMNS, (at, row.source, row.sensor, row.metric, *values), strict=True))
 
@@ -55,7 +55,8 @@ def require_zone(name: str) -> tzinfo:
     return zone
 
 
-def _format_time(at: float) -> str:
+def format_time(at: float) -> str:
+    """Format a time as ISO 8601 in UTC; "?" if it is out of range."""
     try:
         return f"{datetime.fromtimestamp(at, UTC):%Y-%m-%dT%H:%M:%SZ}"
     except (OverflowError, ValueError, OSError):  # a hub may send any number

@@ -68,11 +68,17 @@ def owns_deployment(operator: str, deployment: str, ledger: Ledger) -> bool:
 
 def may_read_series(key: str, source: str, node: str, ledger: Ledger) -> bool:
     """Return whether an operator's scope includes the deployment or the device of a series."""
-    is_read_only = key not in ledger.operators
-    if is_read_only or owns_deployment(key, deployment_of(source), ledger):
+    return may_read_device(key, node, ledger) or owns_deployment(key, deployment_of(source), ledger)
+
+
+def may_read_device(key: str, node: str, ledger: Ledger) -> bool:
+    """Return whether an operator's scope includes a device; a read-only operator has no scope."""
+    if key not in ledger.operators:
+        return True
+    scope = ledger.operators[key].scope
+    if authority.is_fleet_wide_scope(scope):
         return True
     device = ledger.word_on(ledger.names.get(node, ""))
-    scope = ledger.operators[key].scope
     return device is not None and authority.scope_covers_device(scope, device.site, device.labels)
 
 

@@ -13,6 +13,7 @@ from typing import TypeVar
 import msgspec
 from msgspec import Struct
 
+from edge.api.inventory import InventoryPage
 from edge.api.nodes import Nodes
 from edge.api.telemetry import DeviceMetricsPage
 from edge.util.async_events import wait_for_event
@@ -38,7 +39,7 @@ PAGE_SNAPSHOT_TTL = 5.0
 """Seconds for which later pages of a list reuse the first page's snapshot."""
 ETAG_HEX_DIGITS = 32
 
-DevicePageT = TypeVar("DevicePageT", Nodes, DeviceMetricsPage)
+DevicePageT = TypeVar("DevicePageT", Nodes, DeviceMetricsPage, InventoryPage)
 
 
 class BodyWithEtag(Struct, frozen=True, kw_only=True):

@@ -33,6 +33,7 @@ from edge.api.broker import BrokerChecks
 from edge.api.cost import Costs
 from edge.api.deployments import Deployments, Revision, RolloutRow, Status
 from edge.api.hub import Challenge, Counters, Events, Hubs, HubWord, Packages, Results, Token
+from edge.api.inventory import InventoryPage
 from edge.api.nodes import Neighbours, Nodes, Replicas, Vouchers
 from edge.api.telemetry import DeviceMetricsPage, Telemetry
 from edge.api.upgrades import UpgradeProgress
@@ -44,6 +45,7 @@ from edge.runs.history import RUN_EVENT_KIND
 from edge.util.rate_limit import RateLimit
 from edge.util.units import DAY
 from hub.api import (
+    inventory_rows,
     openapi,
     packages,
     permissions,
@@ -385,6 +387,23 @@ class Api:
         return await self._poll(
             request, lambda: self._pages.page(after, self._writer.clock(), fill)
         )
+
+    @Route(
+        "GET /v1/inventory",
+        Access.VIEW,
+        "The system and the images of each device in the operator's scope, sorted by name",
+        InventoryPage,
+        parameters=[LIMIT_PARAM, CURSOR_PARAM],
+    )
+    async def list_inventory(self, request: Request) -> Response:
+        after = requests.get_query_param(request, "after")
+        fill = partial(
+            inventory_rows.paginate_inventory,
+            operator_key=request.state.operator,
+            after=after,
+            limit=_page_size(request),
+        )
+        return requests.as_json(self._pages.page(after, self._writer.clock(), fill))
 
     @Route(
         "GET /v1/nodes/{name}/telemetry",

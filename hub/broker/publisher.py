@@ -18,6 +18,7 @@ import msgspec
 from edge import __version__, topics
 from edge.documents import schemas
 from edge.mqtt.events import PublishResult
+from edge.mqtt.messages import Question
 from edge.names import FleetName, NodeName
 from edge.telemetry.series import StoredBatches
 from edge.util.async_events import wait_for_event
@@ -129,6 +130,7 @@ class Publisher:
                 desired += tuple(self._for_home_assistant(state, batch))
                 actions = retained.plan_retained_topic_updates(desired, self.published)
                 direct = self._for_reconnected(state, batch, due.connected)
+                direct += _report_requests(state, due.must_report.intersection(batch.nodes))
                 self._replies.expect_reply(self._must_reply(fleet, actions), now)
             await asyncio.gather(*(self._send_unretained(*each) for each in direct))
             await asyncio.gather(*(self._perform(action) for action in actions))
@@ -297,6 +299,14 @@ def desired_retained_messages(
             desired.append(site_messages.failover_plan_message(source, status, plan, documents))
             desired.append(_device_recovery_request(state, status))
     return tuple(desired)
+
+
+def _report_requests(state: HubState, nodes: Iterable[str]) -> Iterator[tuple[str, bytes]]:
+    """Yield the messages that make devices report; they repeat any request for lost documents."""
+    fleet = FleetName(state.ledger.fleet)
+    for node in sorted(nodes):
+        streams = state.recovery.requested_document_names(state.ledger.names.get(node, ""))
+        yield topics.wanted(fleet, NodeName(node)), msgspec.json.encode(Question(streams=streams))
 
 
 def _device_recovery_request(state: HubState, status: DeviceStatus) -> RetainedMessage:

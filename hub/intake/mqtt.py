@@ -59,6 +59,8 @@ TELEMETRY_RATE_LIMIT = RateLimit(burst=1_000.0, per_second=2.0)
 MAX_DOCUMENT_NAMES_PER_EVENT = 5
 STALE_REPORTS_BEFORE_ALARM = 5
 """How many outdated status reports a device with a restored disk may send before an alarm."""
+SYSTEM_INFO_SCHEMA = 14
+"""The schema version of the first release whose reports have `Report.system`."""
 
 
 class MessageEffects(Struct, frozen=True, kw_only=True):
@@ -68,6 +70,8 @@ class MessageEffects(Struct, frozen=True, kw_only=True):
     """The name of a device whose retained MQTT messages must be brought up to date."""
     connected: str = ""
     """The device that has just connected."""
+    must_report: str = ""
+    """The device to ask for a complete report, because the hub may have missed one."""
     reported: str = ""
     """The id of the device whose report must be stored."""
     needs_decision: bool = False
@@ -213,7 +217,12 @@ class MessageHandler(Struct, kw_only=True):
             return MessageEffects(is_change=came_back)
         at = 0.0 if message.retain else now
         state.heartbeats |= neighbours.newer_heartbeats(state.heartbeats, state.ledger, report, at)
-        return self._accept_report(state, verdict, report, now, came_back=came_back)
+        effects = self._accept_report(state, verdict, report, now, came_back=came_back)
+        # A retained report may have replaced the only one with the device's system information.
+        is_incomplete = message.retain and report.system is None
+        if is_incomplete and state.reports[report.device].schema >= SYSTEM_INFO_SCHEMA:
+            return structs.replace(effects, must_report=node)
+        return effects
 
     def _accept_report(
         self, state: HubState, accepted: Accepted, report: Report, now: float, *, came_back: bool

@@ -25,6 +25,7 @@ class PublishBatch(Struct, frozen=True, kw_only=True):
     """Devices whose messages must be republished even if they seem up to date."""
     connected: frozenset[str] = frozenset()
     """Devices that reconnected, and so may have lost earlier messages."""
+    must_report: frozenset[str] = frozenset()
     is_fleet_due: bool = False
 
     def split(self, size: int) -> Iterator["PublishBatch"]:
@@ -40,6 +41,7 @@ class WorkQueue(Struct):
     nodes: set[str] = field(default_factory=set)
     stale: set[str] = field(default_factory=set)
     connected: set[str] = field(default_factory=set)
+    must_report: set[str] = field(default_factory=set)
     is_fleet_due: bool = False
     revoked_online: set[str] = field(default_factory=set)
     """Revoked devices that are still sending messages."""
@@ -94,6 +96,11 @@ class WorkQueue(Struct):
         self.connected.add(node)
         self.publish(node)
 
+    def queue_report_request(self, node: str) -> None:
+        """Queue the message that makes a device send a complete report."""
+        self.must_report.add(node)
+        self.publish(node)
+
     def queue_fleet_wide_messages(self) -> None:
         """Schedule the publishing of the MQTT messages that go to all devices."""
         self.is_fleet_due = True
@@ -131,11 +138,13 @@ class WorkQueue(Struct):
             nodes=tuple(sorted(self.nodes)),
             stale=frozenset(self.stale),
             connected=frozenset(self.connected),
+            must_report=frozenset(self.must_report),
             is_fleet_due=self.is_fleet_due,
         )
         self.nodes = set()
         self.stale = set()
         self.connected = set()
+        self.must_report = set()
         self.is_fleet_due = False
         self.publish_due.clear()
         return due

@@ -587,6 +587,8 @@ class StateWriter:
             self.backlog.counters[f"telemetry: {reason}"] += 1
         if effects.connected:
             self.queue.queue_reconnected_device(effects.connected)
+        if effects.must_report:
+            self.queue.queue_report_request(effects.must_report)
         if effects.needs_fleet_publish:
             self.queue.queue_fleet_wide_messages()
         row = self.state.device_report_row(effects.reported) if effects.reported else None

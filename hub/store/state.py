@@ -337,6 +337,9 @@ class HubState(Struct, kw_only=True):
         """Store a device's latest status report; keep its earlier system information if omitted."""
         before = self.reports.get(report.device)
         latest_facts = facts or report.facts or (before.facts if before else None)
+        # Another start of the daemon may be another release, or follow a reboot.
+        if report.system is None and before and before.report.instance == report.instance:
+            report = msgspec.structs.replace(report, system=before.report.system)
         self.reports[report.device] = devices.to_received_report(report, at, latest_facts, before)
         instances = self.instances.get(report.device, ())
         self.instances[report.device] = enrolment.record_daemon_start(instances, report.instance)
@@ -363,7 +366,7 @@ class HubState(Struct, kw_only=True):
         return DeviceReportRow(
             device=device,
             envelope=cached.envelope,
-            facts=msgspec.json.encode(latest.facts) if latest.facts else b"",
+            facts=_encode_facts(latest),
             instances=self.instances[device],
             at=latest.received_at,
             backups=msgspec.json.encode(backups).decode() if backups else "",
@@ -493,5 +496,28 @@ def _replay_report(state: HubState, row: DeviceReportRow) -> None:
     if isinstance(verdict, Accepted) and isinstance(verdict.document, Report):
         state.instances[row.device] = row.instances
         state.add_document(verdict)
-        facts = decoding.try_decode(row.facts or b"", model.Facts)  # a later report repairs them
-        state.add_device_report(verdict.document, row.at, facts)
+        facts = decoding.try_decode(row.facts or b"", _StoredFacts)  # a later report repairs them
+        report = verdict.document
+        if facts is None:
+            state.add_device_report(report, row.at, None)
+            return
+        hardware = model.Facts(**{e: getattr(facts, e) for e in model.Facts.__struct_fields__})
+        state.add_device_report(
+            msgspec.structs.replace(report, system=facts.system), row.at, hardware
+        )
+
+
+class _StoredFacts(model.Facts, frozen=True):
+    """What is stored beside a device's last report, which may have omitted it.
+
+    Release 0.5.0 cannot decode `system`, and then takes the hardware details from the report.
+    """
+
+    system: model.SystemInfo | None = None
+
+
+def _encode_facts(latest: ReceivedReport) -> bytes:
+    if latest.facts is None:
+        return b""
+    fields = msgspec.structs.asdict(latest.facts)
+    return msgspec.json.encode(_StoredFacts(**fields, system=latest.report.system))

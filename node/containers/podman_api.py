@@ -110,6 +110,8 @@ class PodmanApi:
     def __init__(self, url: str) -> None:
         """Store the URL (``unix:///run/podman/podman.sock``) without connecting."""
         self.url = url
+        self.version = ""
+        """Podman's version, according to its last response."""
         self._session: APIClient | None = None
 
     def preload_client_library(self) -> None:
@@ -206,6 +208,7 @@ class PodmanApi:
             **more,
         )
         debug("podman", "%s: %s", request, reply.status_code)
+        self.version = reply.headers.get("Libpod-API-Version", self.version)
         try:
             if request.discards_output and reply.status_code < HTTP_BAD_REQUEST:
                 deque(reply.iter_content(CHUNK_BYTES), maxlen=0)

@@ -394,6 +394,11 @@ class PodmanRuntime:
         await self.image_folder()
         return self._registries
 
+    @property
+    def podman_version(self) -> str:
+        """Return the version of the Podman service that responded last, or ""."""
+        return self._api.version
+
     async def info(self) -> Mapping[str, Any]:
         """Return Podman's ``/info`` response, which takes about half a second."""
         info: Mapping[str, Any] = await run_in_thread(self._api.get, "/info")

@@ -16,7 +16,7 @@ import msgspec
 from edge.blobs.podman_store import READABLE_DRIVERS
 from edge.disk_space import FreeSpace
 from edge.errors import RuntimeFailure
-from edge.model import Facts, Port, Protocol
+from edge.model import Facts, Port, Protocol, SystemInfo
 from edge.placement import device_files
 from edge.util.files import read_small_file_or_empty
 from edge.util.units import KIB
@@ -58,6 +58,8 @@ FIRST_EPHEMERAL_PORT = 32_768
 MIN_PODMAN_VERSION = 4
 MIN_PODMAN_VERSION_FOR_NFTABLES = 5
 """The first major version of Podman whose network backend works without iptables."""
+REBOOT_REQUIRED_FILE = "run/reboot-required"
+"""Debian's packages create this file; `unattended-upgrades` does so for a new kernel."""
 ProgramInstalledCheck = Callable[[str], object]
 """Returns a true value if the named program is installed."""
 
@@ -95,6 +97,18 @@ def collect_facts(store: Path, own_ports: Iterable[Port] = ()) -> Facts:
         device_marks=device_files.hash_device_file_names(others),
         unlimited=hardware.missing_cgroup_controllers(FILESYSTEM_ROOT),
         ports=ports_in_use(Path("/proc/net"), own_ports),
+    )
+
+
+def read_system_info(root: Path, podman_version: str) -> SystemInfo:
+    """Return the versions of the system software, and whether an update awaits a reboot."""
+    lines = read_small_file_or_empty(str(root / "etc/os-release")).splitlines()
+    release = dict(line.partition("=")[::2] for line in lines)
+    return SystemInfo(
+        os=release.get("PRETTY_NAME", "").strip("\"'")[: hardware.MAX_SYSFS_TEXT_LENGTH],
+        kernel=os.uname().release,
+        podman=podman_version[: hardware.MAX_SYSFS_TEXT_LENGTH],
+        needs_reboot=os.access(root / REBOOT_REQUIRED_FILE, os.F_OK),
     )
 
 

@@ -370,6 +370,8 @@ class HubConnection(Struct, kw_only=True):
         last, sent_at = self._last_report or (None, 0.0)
         if content == last and now < sent_at + DUPLICATE_REPORT_WINDOW:
             return True
+        if last and last.system == compatible.system:
+            compatible = replace(compatible, system=None)  # the hub keeps it
         try:
             data = documents.sign(compatible, self.agent.device.identity.sign)
         except WireError as error:  # the workloads and failover must outlive a bad report

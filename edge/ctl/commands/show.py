@@ -43,7 +43,7 @@ LabelSelectors = tuple[Mapping[str, str], ...]
 
 @click.group()
 def get() -> None:
-    """List devices, deployments or images."""
+    """List devices, deployments, images or the inventory."""
 
 
 @get.command()
@@ -89,6 +89,41 @@ def images(opts: GlobalOptions) -> None:
     if store.limit and not opts.is_json:
         used, free, limit = map(format_size, (store.used, store.free, store.limit))
         terminal.print_message(f"{used} used, room for {free} more (blobs_max is {limit})")
+
+
+@get.command("inventory")
+@site_option
+@click.option("--image", metavar="TEXT", help="Only images whose NAME:TAG@DIGEST contains TEXT.")
+@click.option("--csv", "is_csv", is_flag=True, help="Print CSV, with a line for each image.")
+@global_options
+def list_inventory(opts: GlobalOptions, site: str, image: str | None, *, is_csv: bool) -> None:
+    """List each device's board, system, kernel, Podman and Tutti versions, and running images.
+
+    Offline devices are listed as of their last report. --image also lists the images that are
+    unknown, because they might match.
+    """
+    from edge.ctl.fleet import inventory
+
+    if image == "":  # an unset shell variable must not select everything
+        raise click.UsageError("--image must not be empty")
+    if is_csv and opts.is_json:
+        raise click.UsageError(f"use either --csv or -o {opts.output}")
+    with open_fleet(opts.context) as fleet:
+        _warn_if_stale(fleet)
+        rows = [row for row in fleet.hub.list_inventory() if site in {"", row.site}]
+        if site and not rows:
+            sites.require_site(fleet.snapshot.nodes(), site)
+            terminal.print_message(f"site {site} has no active device within your scope")
+    if image:
+        rows = list(inventory.select_image(rows, image))
+    for warning in inventory.describe_gaps(rows):
+        terminal.print_message(f"warning: {warning}")
+    if is_csv:
+        terminal.write(inventory.format_csv(rows))
+    elif opts.is_json:
+        opts.print_json(rows)
+    else:
+        terminal.print_data(inventory.format_table(rows, is_wide=opts.is_wide))
 
 
 def _image_cells(row: ImageRow) -> tuple[str, ...]:

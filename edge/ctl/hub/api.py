@@ -28,6 +28,7 @@ from edge.api.calls import Inbound, Outbound
 from edge.api.cost import Costs
 from edge.api.deployments import DeploymentRow, Deployments, Revision, Status
 from edge.api.hub import Error, Event, Events, HubWord, Result, Results
+from edge.api.inventory import InventoryPage, InventoryRow
 from edge.api.links import LinkMade, LinkRow, Links, LinkSeries, LinkWish
 from edge.api.nodes import (
     NeighbourRow,
@@ -358,6 +359,19 @@ class HubClient:
         path = "/v1/audit/exports"
         with _explain_missing_route("exports of secrets"):
             _require_ok(self._authenticated(lambda auth: self._connection.post(path, body, auth)))
+
+    def list_inventory(self) -> Iterator[InventoryRow]:
+        """Yield the system and the images of each device in the operator's scope."""
+        after = ""
+        for _ in range(PAGES_MAX):
+            with _explain_missing_route("the inventory"):
+                reply = self._get(f"/v1/inventory?after={quote(after, safe='')}")
+            page = _decode(reply, InventoryPage)
+            yield from page.devices
+            if not page.next:
+                return
+            after = page.next
+        raise WireError("cannot read the inventory: the hub returns too many pages")
 
     def list_series(self, filters: Mapping[str, str] = NO_FILTERS) -> Iterator[SeriesRow]:
         """Yield the series that match the filters: deployment, source, sensor and metric."""

@@ -63,6 +63,7 @@ EXPECTED = {
         "GET /v1/integrations/revoked",
         "GET /v1/links",
         "GET /v1/neighbours",
+        "GET /v1/inventory",
         "GET /v1/nodes",
         "GET /v1/nodes/{name}/telemetry",
         "GET /v1/series",

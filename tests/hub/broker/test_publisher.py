@@ -167,3 +167,17 @@ async def test_external_broker_resends_all_messages_to_a_reconnected_device(fold
         assert [type(each).__name__ for each in first] == ["Trust", "Revocation"]
         assert recovery.request_has_schema_version(notice)
         assert schemas.decode_schema_announcement(notice).hub == schemas.newest_schema()
+
+
+async def test_a_report_is_requested_once(folder: Path) -> None:
+    async with offline_hub.open_writer(folder) as writer:
+        await offline_hub.adopt_and_enrol(writer, N1, N2)
+        broker = FakePublisher()
+        publisher = Publisher(writer, broker)
+        await publisher.publish_queued_topics()
+        broker.sent.clear()
+        writer.queue.queue_report_request("n1")
+        await publisher.publish_queued_topics()
+        writer.queue.publish("n1")
+        await publisher.publish_queued_topics()
+        assert broker.sent == [f"{ROOT}/nodes/n1/wanted"]
