@@ -41,6 +41,7 @@ BENCHES = {
     "apply": "duration of edgectl apply for 100 unchanged manifests",
     "hub": "hub CPU and memory with 1,000 devices and 50 wall displays",
     "scale": "rollouts, listings, restarts and reconnection storms with up to 10,000 devices",
+    "inventory": "duration of edgectl get inventory for 10,000 devices, compared with status",
     "telemetry": "cost of application metrics for the hub and a device, and their pages",
     "hubs": "recovery time and data loss when the leader hub fails",
     "site": "enrolment and first deploy for a site of 250 devices",

@@ -201,7 +201,7 @@ class Meter:
 
 
 @contextmanager
-def _running_fleet(
+def running_fleet(
     devices: int, per_site: int, handshakes_max: int
 ) -> Iterator[tuple[Meter, SimulatedFleet, str]]:
     """Yield a fleet that runs revision 1, and the name of an image with the tags 1 to 3."""
@@ -228,7 +228,7 @@ def _running_fleet(
 
 
 def _measure_fleet(devices: int, per_site: int, idle_for: float) -> dict[str, Measurement]:
-    with _running_fleet(devices, per_site, HANDSHAKES) as (meter, _, image):
+    with running_fleet(devices, per_site, HANDSHAKES) as (meter, _, image):
         site = meter.site
         _deploy(meter, "change to all", f"{image}:2")
         meter.record_memory("before the waves")
@@ -249,7 +249,7 @@ def _measure_fleet(devices: int, per_site: int, idle_for: float) -> dict[str, Me
 
 
 def _measure_storm(devices: int, per_site: int) -> dict[str, Measurement]:
-    with _running_fleet(devices, per_site, devices) as (meter, fleet, _):
+    with running_fleet(devices, per_site, devices) as (meter, fleet, _):
         meter.settle()
         time.sleep(PROBE_INTERVAL)  # only a connection that has lasted resets the back-off
         with _probing_api(meter):

@@ -32,7 +32,7 @@ from edge.documents import (
     schemas,
 )
 from edge.errors import Unreachable
-from edge.model import Held, Neighbour, ReplicaStatus, Workload
+from edge.model import Held, Neighbour, ReplicaStatus, SystemInfo, Workload
 from edge.model.replication import REPLICATION_FEATURE, VERSIONS_FEATURE
 from edge.mqtt.connection import LastWill, MqttSettings
 from edge.names import FleetName, NodeName
@@ -58,6 +58,7 @@ UNVERIFIED_TLS = tls.unverified_context()
 FEATURES = (REPLICATION_FEATURE, VERSIONS_FEATURE, SECRET_FILES_FEATURE)
 CAPABILITIES = schemas.encode_capabilities(schemas.newest_schema(), features=FEATURES)
 RNG = Random(1)
+SYSTEM = SystemInfo(os="Debian GNU/Linux 13 (trixie)", kernel="6.12.48+deb13-arm64", podman="5.4.2")
 
 
 class Device:
@@ -69,6 +70,7 @@ class Device:
         self._key = SigningKey(a.seed(f"sign {name}"))
         self._id = device_id(self._key.public)
         self._facts = a.facts(serial=name)
+        self._unsent_system: SystemInfo | None = SYSTEM
         self._held: dict[str, Held] = {}
         self._replicas: tuple[ReplicaStatus, ...] = ()
         self.neighbours: tuple[Neighbour, ...] = ()
@@ -142,6 +144,7 @@ class Device:
         self._line.subscribe(topics.for_node(self._fleet, self._name))
         status = topics.status(self._fleet, self._name)
         self._line.publish(status, b'{"state":"online"}', retain=True)
+        self._unsent_system = SYSTEM
         self._report()
 
     def _on_message(self, topic: str, payload: bytes) -> None:
@@ -150,6 +153,8 @@ class Device:
             self._tally["stored"] += len(msgspec.json.decode(payload)["ids"])
             return
         needs_report = leaf in {"reads", "wanted"}  # as in `node.uplink.hub_connection`
+        if leaf == "wanted":
+            self._unsent_system = SYSTEM
         if payload and not needs_report and leaf != "soon":
             needs_report = sum(map(self._store, envelope.unbundle(payload))) > 0
         if needs_report and not self._is_due:
@@ -196,7 +201,9 @@ class Device:
             held=tuple(held for _, held in sorted(self._held.items())),
             neighbours=self.neighbours[:MAX_NEIGHBOURS_PER_REPORT],
             schemas=CAPABILITIES,
+            system=self._unsent_system,
         )
+        self._unsent_system = None
         self._tally["reports"] += self._line.is_up
         topic = topics.report(self._fleet, self._name)
         self._line.publish(topic, _signed(report, self._key), retain=True)

@@ -560,6 +560,17 @@ EXHAUSTIVE_PARTS = {
         integration("package_upgrades"),
         (*PACKAGES, "node/upgrade", "edge/ctl/upgrade"),
     ),
+    "device-access": Part(
+        10,
+        "ssh, rsync and Ansible to a packaged device whose Podman is stopped; the inventory",
+        integration("device_access inventory"),
+        (
+            "node/remote",
+            "edge/remote",
+            "edge/ctl/commands/node_ssh.py",
+            "hub/api/inventory_rows.py",
+        ),
+    ),
     "package-last": Part(
         10,
         "new systemd units after an upgrade from the last release, and its rollback",

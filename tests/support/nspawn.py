@@ -42,12 +42,12 @@ CGROUP_ROOTS = ("/sys/fs/cgroup", "/sys/fs/cgroup/unified", "/sys/fs/cgroup/syst
 """The hierarchies in which systemd tracks processes, on unified and on hybrid hosts."""
 
 
-def cached_root() -> Path:
+def cached_root(*more_packages: str) -> Path:
     """Return a root file system with the dependencies of Tutti's package, built once.
 
     It also provides systemd-nspawn itself, so the host needs no such package.
     """
-    include = ",".join((*INSTALLED, *packages.DEVICE_PACKAGES))
+    include = ",".join((*INSTALLED, *packages.DEVICE_PACKAGES, *more_packages))
     folder = debian.CACHE / f"nspawn-{hashlib.sha256(include.encode()).hexdigest()[:12]}"
     debian.CACHE.mkdir(mode=0o700, parents=True, exist_ok=True)
     with folder.with_suffix(".lock").open("w") as lock:
@@ -68,6 +68,7 @@ class Machine:
     lab: Lab
     name: str
     number: int
+    more_packages: tuple[str, ...] = ()
     process: subprocess.Popen[bytes] | None = None
 
     @property
@@ -112,10 +113,11 @@ class Machine:
         for group in self._cgroups():
             group.mkdir(exist_ok=True)
         join = "".join(f"echo $$ >{group}/cgroup.procs; " for group in self._cgroups())
-        libraries = cached_root() / "usr/lib/x86_64-linux-gnu/systemd"
+        cached = cached_root(*self.more_packages)
+        libraries = cached / "usr/lib/x86_64-linux-gnu/systemd"
         command = (
             *("env", f"LD_LIBRARY_PATH={libraries}", "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1"),
-            *(cached_root() / "usr/bin/systemd-nspawn", "--boot", "--register=no", "--keep-unit"),
+            *(cached / "usr/bin/systemd-nspawn", "--boot", "--register=no", "--keep-unit"),
             *(f"--directory={self.root}", f"--machine={self.name}", "--console=read-only"),
             f"--network-namespace-path=/run/netns/{self.namespace}",
             *("--resolv-conf=off", "--link-journal=no"),
@@ -189,11 +191,11 @@ def _remove_cgroup(folder: Path) -> bool:
 
 
 @contextmanager
-def machine(lab: Lab, name: str, number: int) -> Iterator[Machine]:
+def machine(lab: Lab, name: str, number: int, *more_packages: str) -> Iterator[Machine]:
     """Boot a machine without Tutti on this port of the switch; delete it afterwards."""
-    booted = Machine(lab, name, number)
+    booted = Machine(lab, name, number, more_packages)
     try:
-        subprocess.run(("cp", "-a", cached_root(), booted.root), check=True)
+        subprocess.run(("cp", "-a", cached_root(*more_packages), booted.root), check=True)
         (booted.root / "etc/hostname").write_text(f"{name}\n")
         (booted.root / "etc/hosts").write_text(f"127.0.0.1 localhost\n127.0.1.1 {name}\n")
         for file in ("etc/resolv.conf", "etc/apt/sources.list", "etc/machine-id"):

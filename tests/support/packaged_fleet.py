@@ -103,12 +103,15 @@ def apt_install(device: Device, deb: Path) -> None:
 
 
 @contextmanager
-def packaged_fleet(folder: Path, count: int) -> Iterator[tuple[Lab, list[Device]]]:
+def packaged_fleet(
+    folder: Path, count: int, *more_packages: str
+) -> Iterator[tuple[Lab, list[Device]]]:
     """Start a hub, and machines ``d1``, ``d2``, … that have no Tutti yet."""
     with lab(folder, "--nodes", "1") as fleet, ExitStack() as stack:
         fleet.edgectl("node", "revoke", "n1", "--yes")
         fleet.lab("kill", "n1")
-        machines = (nspawn.machine(fleet, f"d{each}", each) for each in range(1, count + 1))
+        numbers = range(1, count + 1)
+        machines = (nspawn.machine(fleet, f"d{each}", each, *more_packages) for each in numbers)
         yield fleet, [Device(stack.enter_context(each), fleet, "bookworm") for each in machines]
 
 

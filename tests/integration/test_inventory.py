@@ -1,0 +1,73 @@
+"""`edgectl get inventory` with real devices. The tests share one lab and run in order."""
+
+import csv
+import os
+
+import pytest
+
+from edge.documents import Report
+from tests.support import builders, remote_access
+from tests.support.labs import Lab, wait
+
+pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
+WEB = 'name = "web"\n[workload.web]\nimage = "REGISTRY/web:TAG"\nevery = "*"\n'
+
+
+@pytest.fixture(scope="module")
+def lab(lab_pool):
+    with lab_pool.lease(__file__, nodes=2) as lab:
+        deploy(lab, "1")
+        yield lab
+
+
+def deploy(lab: Lab, tag: str, *options: str, code: int | None = 0) -> None:
+    lab.edgectl(
+        "deploy", lab.manifest("web", WEB.replace("TAG", tag)), "--yes", *options, code=code
+    )
+
+
+def tags(lab: Lab, *options: str) -> dict[str, list[str]]:
+    rows = lab.rows_or_none("get", "inventory", *options)
+    return {row["name"]: [each["tag"] for each in row["images"]] for row in rows}
+
+
+def test_the_inventory_agrees_with_the_device(lab):
+    row, _ = lab.rows("get", "inventory", "--site", "lab")
+    assert row["kernel"] == os.uname().release
+    assert row["system"] == lab.run("n1", '. /etc/os-release; echo "$PRETTY_NAME"')
+    assert row["podman"] == lab.run("n1", "podman version -f '{{.Client.Version}}'")
+    (image,) = row["images"]
+    digests = lab.run("n1", "podman image inspect -f '{{.RepoDigests}}' $(podman images -q)")
+    assert f"{image['image']}@{image['digest']}" in digests
+    lines = csv.DictReader(lab.edgectl("get", "inventory", "--csv").stdout.splitlines())
+    assert [each["digest"] for each in lines] == [image["digest"]] * 2
+
+
+def test_bad_filters_are_errors(lab):
+    lab.edgectl("get", "inventory", "--site", "lap", code=3)
+    lab.edgectl("get", "inventory", "--image", "", code=2)
+    lab.edgectl("get", "inventory", "--csv", "-o", "json", code=2)
+
+
+def test_reports_do_not_repeat_the_system(lab):
+    with remote_access.capture_broker_traffic(lab) as capture:
+        deploy(lab, "2")
+
+        def reports() -> list[Report]:
+            lines = (line.split(" ") for line in capture.read_text().split("\n")[:-1])
+            payloads = (payload for topic, payload in lines if topic.endswith("n2/report"))
+            return [builders.decode_unverified(bytes.fromhex(each))[0] for each in payloads]
+
+        wait(lambda: any(e.version == 2 for e in reports()[-1].replicas), "a new report")
+    assert reports()[-1].system is None
+    assert all(row["kernel"] for row in lab.rows("get", "inventory"))
+
+
+def test_an_offline_device_stays_listed_after_a_restart_of_the_hub(lab):
+    lab.lab("kill", "n2")
+    deploy(lab, "1", "--timeout", "1s", code=None)
+    wait(lambda: tags(lab) == {"n1": ["1"], "n2": ["2"]}, "the update of n1")
+    lab.lab("kill", "hub")
+    lab.lab("boot", "hub")
+    wait(lambda: tags(lab, "--image", "web:2") == {"n2": ["2"]}, "the hub")
+    assert [row["kernel"] for row in lab.rows("get", "inventory")] == [os.uname().release] * 2
