@@ -145,3 +145,14 @@ def test_detects_rootless_podman():
 def test_podman_older_than_its_api_version_is_a_problem():
     assert "3.4.4" in facts.find_podman_problem({"version": {"Version": "3.4.4"}}, "arm64", bool)
     assert not facts.find_podman_problem({"version": {"Version": "4.0.0"}}, "arm64", bool)
+
+
+def test_system_info_has_the_distribution_and_a_pending_reboot(tmp_path) -> None:
+    unknown = facts.read_system_info(tmp_path, "")
+    assert (unknown.os, unknown.needs_reboot) == ("", False)
+    for folder in ("etc", "run"):
+        (tmp_path / folder).mkdir()
+    (tmp_path / "etc/os-release").write_text('# a note\nID=debian\nPRETTY_NAME="Debian 13 (x=y)"\n')
+    (tmp_path / "run/reboot-required").touch()
+    system = facts.read_system_info(tmp_path, "5.4.2")
+    assert (system.os, system.podman, system.needs_reboot) == ("Debian 13 (x=y)", "5.4.2", True)
