@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from edge import envelope, names, topics
 from edge.documents import schemas
 from edge.documents.schemas import SCHEMA_VERSION_BY_FEATURE, SchemaFeature
-from edge.model import Held, ReplicaStatus
+from edge.model import Held, ReplicaStatus, SystemInfo
 from netmesh import addresses, netlink
 from node.device import journal
 from tests.support import builders
@@ -97,6 +97,32 @@ async def test_duplicate_report_is_not_sent(tmp_path, monkeypatch):
             assert await link.send_report(builders.report(N1, seq, replicas=replicas))
         received = await messages(hub, 2)
         assert [builders.decode_unverified(data)[0].seq for _, data in received] == [1, 3]
+
+
+async def test_system_is_sent_only_after_a_change_or_a_request(tmp_path):
+    site = long_lived_site(tmp_path)
+    old, new = SystemInfo(kernel="6.1"), SystemInfo(kernel="6.12")
+
+    async def sent(seq: int, system: SystemInfo) -> SystemInfo | None:
+        assert await link.send_report(builders.report(N1, seq, address=str(seq), system=system))
+        ((_, payload),) = await messages(hub, 1)
+        return builders.decode_unverified(payload)[0].system
+
+    async def publish(topic: str, payload: bytes) -> None:
+        link.report_due.clear()
+        await hub.publish(topic, payload)
+        await asyncio.wait_for(link.report_due.wait(), TIMEOUT)
+
+    async with (
+        running(site.mosquitto()),
+        online(site.settings(site.hub()), REPORT) as hub,
+        linked(site) as link,
+    ):
+        await publish(READS, schemas.encode_schema_announcement(schemas.newest_schema()))
+        systems = [await sent(*each) for each in enumerate((old, old, new, new), start=1)]
+        assert systems == [old, None, new, None]
+        await publish(topics.wanted(FLEET, names.NodeName("n1")), b'{"streams":[]}')
+        assert await sent(5, new) == new
 
 
 async def test_device_is_offline_until_it_has_reconnected(tmp_path):

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 from edge.errors import EdgeError
+from edge.model import SystemInfo
 from edge.sim.device import probes
 from edge.sim.device.context import DaemonContext
 from edge.sim.device.disk import FAKE_PATH
@@ -40,7 +41,7 @@ class SimDaemon:
     It stands for `node.services.DaemonParts`, with placeholders for the parts that it lacks.
     """
 
-    host_checks = SimpleNamespace(refresh_facts=lambda: None)
+    host_checks = SimpleNamespace(refresh_facts=lambda: None, read_system_info=SystemInfo)
     network = SimpleNamespace(
         dns=SimpleNamespace(lan_status=""),
         is_loaded=True,
