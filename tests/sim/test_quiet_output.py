@@ -163,7 +163,9 @@ def test_ps_lists_one_workload_or_replica(world):
 
 
 @pytest.mark.parametrize("world", [{"a": 2}], indirect=True)
-@pytest.mark.parametrize("command", ["deploy shop.toml --yes", "move shop/db.1 --to {1}"])
+@pytest.mark.parametrize(
+    "command", ["deploy shop.toml --yes", "node drain {0} --wait", "move shop/db.1 --to {1}"]
+)
 def test_a_standby_is_not_called_offline_just_after_a_restart_of_the_hub(world, command):
     assert deploy(world, {"db": REPLICATED}) == ExitCode.OK
     primary = world.run_for(30).container_runs[-1].node

@@ -170,6 +170,7 @@ def drain(
     """
     with open_fleet(opts.context) as fleet:
         devices = device_actions.find_devices(fleet, names)
+        device_actions.await_reconnects(fleet, names)
         ledger = fleet.snapshot.documents("deployment/")
         rows = fleet.snapshot.replicas()
         node_rows = fleet.snapshot.nodes()
