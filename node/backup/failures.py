@@ -2,7 +2,7 @@
 
 from msgspec import Struct
 
-from edge.errors import EdgeError
+from edge.errors import EdgeError, RuntimeFailure
 from edge.util.text_utils import to_single_line
 
 CAUSE_LENGTH_MAX = 400
@@ -46,6 +46,10 @@ class BackupError(EdgeError):
 
     def as_problem(self, action: str) -> BackupProblem:
         return BackupProblem(self.code, f"cannot {action}: {self}")
+
+
+class InterruptedRestoreError(RuntimeFailure):
+    """The server has failed during a restore, and the files restored so far are worth keeping."""
 
 
 def shared_repository(other_source: str) -> BackupError:

@@ -15,7 +15,7 @@ from edge.errors import RuntimeFailure
 from edge.model.backup_status import REPORTED_BACKUPS_MAX, BackupRecord, BackupStatus
 from edge.placement import slot_kinds
 from node.backup import restore_choice, timing
-from node.backup.failures import BackupError, BackupProblem
+from node.backup.failures import BackupError, BackupProblem, InterruptedRestoreError
 from node.backup.repository import LocalCopy, UnitRepository
 from node.backup.restic import ResticHost
 from node.backup.restore_choice import RestoreChoice, StartEmpty, WaitForBackup
@@ -211,6 +211,8 @@ class BackupManager(OptionalService):
                 text += f"; {restore_choice.OLDER_BACKUP_ADVICE}"
                 now = self._agent.device.clock()
                 self._update(target, maintenance_problem=problem, damaged_at=now)
+            if error.code in {"unreachable", "denied"}:
+                raise InterruptedRestoreError(text) from error
             raise RuntimeFailure(text) from error
         # Until the next upload, a replacement would restore the newest snapshot instead.
         self._delays.pop(target.slot, None)

@@ -33,7 +33,7 @@ FIRST_RETRY_DELAY = 2.0
 MAX_SEARCH_DELAY = 60.0
 FIRST_DOWNLOAD_DELAY = 15.0
 MAX_DOWNLOAD_DELAY = HOUR
-"""The most seconds between attempts to restore; each attempt downloads the backup again."""
+"""The most seconds between attempts to restore; an attempt may download the backup again."""
 REQUEST_POLL_INTERVAL = 0.5
 Activity = Literal["", "upload", "maintenance", "restore"]
 
@@ -45,8 +45,10 @@ class BackupHost(Protocol):
 
     async def local_copy_folder(self, unit: Unit) -> "Path": ...
 
-    async def clear_staging(self, unit: Unit) -> "Path":
-        """Create or empty the unit's staging folder, and return it."""
+    async def open_staging(self, unit: Unit) -> "Path":
+        """Return the unit's staging folder, which is created if it is missing."""
+
+    async def clear_staging(self, unit: Unit) -> None: ...
 
     async def seal_staging(self, unit: Unit) -> Snapshot:
         """Check the copy in the staging folder, and make it durable."""
@@ -172,13 +174,20 @@ class BackupRunner(Struct):
             self._may_have_helpers = False
 
     async def stage(self, inputs: UnitInput, snapshot_id: str) -> Snapshot:
-        """Restore a backup into a unit's staging folder, or raise `EdgeError`."""
+        """Restore a backup into a unit's staging folder, or raise `EdgeError`.
+
+        restic checks the files that an interrupted attempt has left, and downloads only the rest.
+        """
+        from node.backup.failures import InterruptedRestoreError  # noqa: PLC0415 - saves memory
+
         manager = self._manager()
         await manager.remove_helpers()
-        folder = await self.host.clear_staging(inputs.unit)
+        folder = await self.host.open_staging(inputs.unit)
         try:
             await manager.restore(_target(inputs), snapshot_id, str(folder))
             return await self.host.seal_staging(inputs.unit)
+        except InterruptedRestoreError:
+            raise
         except RuntimeFailure:
             await self.host.clear_staging(inputs.unit)  # it may have filled the disk
             raise

@@ -96,7 +96,12 @@ class PointMonitor(Struct):
         coordinator = self.coordinator
         is_promoting = any(each.role == "promoting" for each in coordinator.records.values())
         is_staging = coordinator.reserved or coordinator.backups.uses_staging
-        if not (self._is_cleaned or is_promoting or is_staging):
+        may_resume = not coordinator.is_started or any(
+            each.backup.permit and each.record is None for each in coordinator.inputs.values()
+        )
+        if may_resume and not self._is_cleaned:
+            self._has_staged = True  # a restore continues with its files, so check again later
+        elif not (self._is_cleaned or is_promoting or is_staging):
             await self.run_job(STAGED_FOLDER, DeleteJob())
             self._is_cleaned = True
             self._has_staged = False

@@ -383,12 +383,16 @@ class ReplicationService(OptionalService):
         name = local_copy.folder_name(unit, await self._local_copies())
         return await self.volumes.store_folder() / name
 
-    async def clear_staging(self, unit: Unit) -> Path:
+    async def open_staging(self, unit: Unit) -> Path:
         name = staging_folder(unit)
         await self.points.note_staging()
-        await self.require(name, jobs.DeleteJob())
-        await self.require(name, jobs.MarkJob(None))
-        return await self.volumes.store_folder() / name
+        folder = await self.volumes.store_folder() / name
+        if not folder.exists():  # the job must not trust the files of a partial restore
+            await self.require(name, jobs.MarkJob(None))
+        return folder
+
+    async def clear_staging(self, unit: Unit) -> None:
+        await self.require(staging_folder(unit), jobs.DeleteJob())
 
     async def seal_staging(self, unit: Unit) -> Snapshot:
         snapshot = (await self.require(staging_folder(unit), jobs.SealJob())).snapshot

@@ -4,6 +4,7 @@ The tests build on each other.
 """
 
 import json
+import os
 
 import pytest
 
@@ -15,6 +16,7 @@ from tests.support.labs import wait
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 PASSWORD = "for-the-recorder"
 REPOSITORY = "home/camera-n1"
+STORE = "$(podman info --format '{{.Store.VolumePath}}')/.tutti-replication"
 MANIFEST = """
 name = "camera"
 
@@ -71,8 +73,7 @@ def test_a_deploy_warns_of_a_repository_that_the_server_refuses(lab, server):
 def test_excluded_files_are_neither_copied_nor_uploaded(lab, server):
     shell(lab, FILL)
     saved = restic.run(server.folder / REPOSITORY, PASSWORD, "ls", "--no-lock", back_up(lab)).stdout
-    store = "$(podman info --format '{{.Store.VolumePath}}')/.tutti-replication"
-    for listing in (saved, lab.run("n1", f"find {store} -type f")):
+    for listing in (saved, lab.run("n1", f"find {STORE} -type f")):
         assert "/data/config/settings" in listing
         assert "left-out" not in listing
 
@@ -96,6 +97,34 @@ def test_a_replacement_gets_the_configuration_and_reports_the_rest_as_lost(lab):
     status = lab.edgectl("status", code=None).stdout
     assert "accept-loss camera/clips@n1" in status
     assert "camera/config@n1" not in status
+
+
+def back_up_new_file(lab, server, name):
+    """Return the file's checksum, and the pack that has its data."""
+    folder = server.folder / REPOSITORY / "data"
+    earlier = set(folder.glob("*/*"))
+    checksum = shell(lab, f"head -c 300000 /dev/urandom >/config/{name}; md5sum </config/{name}")
+    back_up(lab)
+    return checksum, max(set(folder.glob("*/*")) - earlier, key=lambda each: each.stat().st_size)
+
+
+def test_a_restore_continues_after_a_power_cut(lab, server):
+    first, first_pack = back_up_new_file(lab, server, "first")
+    second, second_pack = back_up_new_file(lab, server, "second")
+    withheld = second_pack.rename(lab.folder / "withheld")
+    os.mkfifo(second_pack)  # the server hangs when it opens this
+    lab.lab("kill", "n1")
+    finish, _ = install_new_hardware(lab, "n1")
+    lab.edgectl(*finish, "--timeout", "30s", code=None)
+    staged = f"cat {STORE}/staged/*/data/config/first | md5sum"
+    wait(lambda: lab.run("n1", staged).split() == first.split(), "the first file", within=180)
+    lab.lab("kill", "n1")
+    withheld.replace(second_pack)
+    withheld = first_pack.rename(withheld)  # so that it cannot be downloaded again
+    lab.lab("boot", "n1")
+    checksums = "md5sum </config/first; md5sum </config/second"
+    wait(lambda: shell(lab, checksums, None) == first + second, "the restore", within=180)
+    withheld.rename(first_pack)
 
 
 def test_a_final_backup_has_the_writes_from_before_a_wipe(lab, server):

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from edge.errors import RuntimeFailure
 from edge.util.units import DAY, MIB, MINUTE
+from node.backup.failures import InterruptedRestoreError
 from node.backup.restore_choice import StartEmpty, WaitForBackup
 from tests.support import backup_hub, restic
 from tests.support.backup_device import PASSWORD, BackupDevice
@@ -242,6 +243,27 @@ async def test_a_lock_from_the_future_does_not_prevent_pruning_for_good(server, 
     await back_up_daily(device, 5)
     assert first not in server.snapshot_ids("shop")
     assert not device.status.problem
+
+
+@rest_server
+async def test_a_restore_downloads_only_what_an_interrupted_one_lacks(server, device, replacement):
+    rows = os.urandom(MIB).hex()
+    await device.back_up(rows)
+    pack = max((server.folder / "shop/data").glob("*/*"), key=lambda each: each.stat().st_size)
+    earlier = set((server.folder / "shop/data").glob("*/*"))
+    (device.volume / "later").write_bytes(os.urandom(MIB))
+    snapshot = await device.back_up()
+    added = set((server.folder / "shop/data").glob("*/*")) - earlier
+    later_pack = max(added, key=lambda each: each.stat().st_size)
+    withheld = later_pack.rename(server.folder / "withheld")
+    os.mkfifo(later_pack)  # the server hangs when it opens this
+    replacement.timeout = 30
+    with pytest.raises(InterruptedRestoreError):
+        await replacement.restore(snapshot)
+    withheld.replace(later_pack)
+    pack.unlink()
+    assert await replacement.restore(snapshot) == rows
+    assert (replacement.volume / "later").read_bytes() == (device.volume / "later").read_bytes()
 
 
 async def test_an_interrupted_init_is_reported_and_not_deleted(server, device):

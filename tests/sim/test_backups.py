@@ -12,6 +12,8 @@ from edge.sim import network
 from edge.sim.device import restic
 from edge.sim.device.oracle import SiteVolume
 from node.backup.state import BackupTarget
+from node.replication.engine import jobs
+from node.replication.point_monitor import CHECK_INTERVAL, PointMonitor
 from tests.sim.combined import edgectl
 from tests.sim.unattended.operator import Operator
 from tests.sim.unattended.shops import DATABASE, WEB, Shop
@@ -212,6 +214,36 @@ def test_a_blocked_restore_is_reported_with_the_command_that_ends_it():
         site.wait_until(lambda: site.running(WEB))
         site.wait(20)
         assert DATABASE not in site.operator.require("node replace n1 --yes")
+
+
+def test_staged_files_are_kept_only_while_a_restore_may_continue():
+    deleted = []
+
+    async def run_job(folder, job):
+        if isinstance(job, jobs.DeleteJob):
+            deleted.append(folder)
+        return jobs.JobResult()
+
+    async def list_local_copies():
+        return set()
+
+    with backed_up_site() as site:
+        site.wait_until(site.snapshots)
+        site.wait(20)
+        site.backup_server.repositories.clear()
+        site.replace_all_devices()
+        coordinator = site.nodes["n1"].daemon.driver.coordinator
+        site.wait_until(lambda: not coordinator.backups.uses_staging)
+        spawn = coordinator.backups.host.spawn
+        monitor = PointMonitor(coordinator, run_job, spawn, list_local_copies, has_points=True)
+        monitor.check_if_due()
+        site.wait(CHECK_INTERVAL)
+        assert not deleted
+        site.promote(allow_empty=True)
+        site.wait_until(lambda: site.running(WEB))
+        monitor.check_if_due()
+        site.wait(1)
+        assert deleted == [jobs.STAGED_FOLDER]
 
 
 def test_a_promoted_backup_is_uploaded_promptly_even_after_failed_uploads():

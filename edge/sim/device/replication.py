@@ -125,10 +125,11 @@ class SimDriver(OptionalService):
     async def local_copy_folder(self, unit: Unit) -> Path:
         return Path(local_copy.folder_name(unit, self.context.storage.local_copies))
 
-    async def clear_staging(self, unit: Unit) -> Path:
-        folder = role_changes.staging_folder(unit)
-        self.context.storage.copies.pop(folder, None)
-        return Path(folder)
+    async def open_staging(self, unit: Unit) -> Path:
+        return Path(role_changes.staging_folder(unit))
+
+    async def clear_staging(self, unit: Unit) -> None:
+        self.context.storage.copies.pop(role_changes.staging_folder(unit), None)
 
     async def seal_staging(self, unit: Unit) -> Snapshot:
         copy = self.context.storage.copies.get(role_changes.staging_folder(unit), SimCopy())
