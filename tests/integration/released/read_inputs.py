@@ -6,6 +6,7 @@ It takes a JSON list of command lines on standard input, and prints the result o
 
 import json
 import sys
+from itertools import count
 from pathlib import Path
 from unittest import mock
 
@@ -32,8 +33,11 @@ def parse(program: str, *words: str) -> dict[str, object]:
     values = {}
     context = main.cli.make_context(program, list(words))
     while True:
+        positions = count(1)
         for parameter in context.command.params:
-            values[f"{context.info_name} {parameter.opts[-1]}"] = context.params.get(parameter.name)
+            # An argument's name is internal: users know it by its position.
+            label = next(positions) if isinstance(parameter, click.Argument) else parameter.opts[-1]
+            values[f"{context.info_name} {label}"] = context.params.get(parameter.name)
         rest = [*context._protected_args, *context.args]  # noqa: SLF001 - click has no getter
         if not rest or not isinstance(context.command, click.Group):
             return values
