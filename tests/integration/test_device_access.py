@@ -151,8 +151,6 @@ def test_errors_name_their_cause(lab):
     stdio = (*EDGECTL, "node", "ssh", "--stdio")
     assert "port 2222" in run(lab, *stdio, "d1", "--port", "2222", code=1).stderr
     assert "edgectl upgrade" in run(lab, *stdio, "d2", code=1).stderr
-    for unknown in ("d9", "d1.other-fleet", "-oProxyCommand=id"):
-        run(lab, *EDGECTL, "node", "ssh", "--", unknown, code=ExitCode.NOT_FOUND)
 
 
 def test_the_inventory_shows_a_pending_reboot_and_what_an_old_device_lacks(lab, devices):

@@ -43,12 +43,6 @@ def test_the_inventory_agrees_with_the_device(lab):
     assert [each["digest"] for each in lines] == [image["digest"]] * 2
 
 
-def test_bad_filters_are_errors(lab):
-    lab.edgectl("get", "inventory", "--site", "lap", code=3)
-    lab.edgectl("get", "inventory", "--image", "", code=2)
-    lab.edgectl("get", "inventory", "--csv", "-o", "json", code=2)
-
-
 def test_reports_do_not_repeat_the_system(lab):
     with remote_access.capture_broker_traffic(lab) as capture:
         deploy(lab, "2")

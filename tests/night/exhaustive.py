@@ -563,7 +563,7 @@ EXHAUSTIVE_PARTS = {
     "device-access": Part(
         10,
         "ssh, rsync and Ansible to a packaged device whose Podman is stopped; the inventory",
-        integration("device_access inventory"),
+        integration("device_access inventory ctl_device_access"),
         (
             "node/remote",
             "edge/remote",
