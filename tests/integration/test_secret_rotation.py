@@ -32,6 +32,19 @@ PORTS = {"a": 8081, "b": 8082}
 WORKLOADS = "".join(WORKLOAD.format(name=name, port=port) for name, port in PORTS.items())
 STAGED = f'name = "api"\n{WORKLOADS}\n[rollout]\nmax_unavailable = 1\nhealthy_for = "3s"\n'
 REPLICAS = [(node, port) for node in ("n1", "n2") for port in PORTS.values()]
+TILL = """
+name = "till"
+
+[workload.db]
+image = "REGISTRY/web:1"
+every = "site"
+command = ["sh", "-c", 'echo $PW >/d/index.html; exec httpd -f -p 80 -h /d']
+ports = ["8080:80"]
+volumes = ["data:/d"]
+secrets = { pw = "$PW" }
+replicate = { every = "10s", failover_after = "60s" }
+"""
+SET_SECRET = ("secret", "set", "till/pw", "--from-file", "-", "--yes")
 
 
 @pytest.fixture(scope="module")
@@ -80,6 +93,26 @@ def counting_replicas_down(lab: Lab) -> Iterator[list[int]]:
     finally:
         stop.set()
         thread.join()
+
+
+def has_copy(lab: Lab) -> bool:
+    return any(each["state"] == "copy" and each["age"] for each in lab.rows("volumes")["volumes"])
+
+
+@pytest.mark.timeout(900)
+def test_wait_ends_when_the_standby_has_the_new_value(tmp_path):
+    """It loses a device, so it has a lab of its own."""
+    with labs.lab(tmp_path, "--nodes", "2") as lab:
+        lab.edgectl(*SET_SECRET, given="one")
+        lab.edgectl("deploy", lab.manifest("till", TILL), "--yes", "--timeout", "5m")
+        wait(lambda: has_copy(lab), "the standby has a copy", within=180, every=2)
+        (replica,) = lab.rows("ps", "till")
+        (standby,) = {"n1", "n2"} - {replica["node"]}
+        lab.lab("kill", replica["node"])
+        wait(lambda: lab.rows("ps", "till")[0]["state"] == "unknown", "an offline replica", every=1)
+        lab.edgectl(*SET_SECRET, "--wait", given="two")
+        assert standby in {each["node"] for each in lab.rows("ps", "till") if each.get("healthy")}
+        assert wait(lambda: lab.fetch(standby), "an answer") == "two"
 
 
 def test_containers_get_the_values_of_their_site_and_device(fleet):

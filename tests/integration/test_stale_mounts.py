@@ -1,5 +1,6 @@
 """Bind mounts whose source is replaced on the host, on a real Podman."""
 
+import json
 import os
 import shutil
 import stat
@@ -11,10 +12,32 @@ import pytest
 from edge.model import Volume
 from node.containers.stale_mounts import StaleMountWatcher
 from node.reconcile import perform
+from tests.support import packaged_fleet
 from tests.support.hardware import ZERO
 from tests.support.podman_device import SLEEP, replica
 
 pytestmark = pytest.mark.long
+
+KIOSK = """
+name = "kiosk"
+
+[workload.printer]
+image = "REGISTRY/web:user"
+command = ["/bin/sh", "-c", "exec sleep 9999"]
+devices = ["/dev/usb"]
+
+[workload.bus]
+image = "REGISTRY/web:user"
+command = ["/bin/sh", "-c", "exec sleep 9999"]
+volumes = ["/run/bus:/bus"]
+
+[workload.hidden]
+image = "REGISTRY/web:user"
+command = ["/bin/sh", "-c", "exec sleep 9999"]
+volumes = ["/home/kiosk:/kiosk"]
+"""
+REMOVE = "rm -r /dev/usb /run/bus /home/kiosk"
+CREATE = "mkdir /dev/usb /run/bus /home/kiosk; mknod /dev/usb/lp0 c 1 5; touch /run/bus/socket"
 
 
 @pytest.fixture
@@ -116,3 +139,31 @@ async def test_stopped_container_waits_for_its_device_folder(device, web, dev):
     assert (plan.actions, plan.statuses[0].state) == ((), "waiting")
     plug(dev / "lp0")
     assert (await device.running(wanted)).id == before.id
+
+
+@pytest.mark.timeout(1200)
+def test_the_daemon_notices_replaced_folders_from_its_systemd_sandbox(tmp_path: Path) -> None:
+    """The containers' user is not root, so `ProtectProc=` could hide their mount tables."""
+    deb = packaged_fleet.build_package(tmp_path)
+    with packaged_fleet.packaged_fleet(tmp_path, 1) as (lab, (device,)):
+
+        def sees(workload: str, path: str) -> bool:
+            containers = device.containers("kiosk", workload)
+            test = f"sh -c 'test -e {path}'"
+            return any(device.succeeds(f"podman exec {each} {test}") for each in containers)
+
+        def subjects(kind: str) -> list[str]:
+            lines = lab.edgectl("events", "-o", "json").stdout.splitlines()
+            return [each["subject"] for each in map(json.loads, lines) if each["kind"] == kind]
+
+        packaged_fleet.apt_install(device, deb)
+        device.run(CREATE)
+        device.join()
+        device.deploy(KIOSK)
+        hidden = device.pid(device.container("kiosk", "hidden"))
+        device.run(f"{REMOVE}; {CREATE}")
+        device.wait(lambda: sees("printer", "/dev/usb/lp0"), "the printer", 120)
+        device.wait(lambda: sees("bus", "/bus/socket"), "the socket", 120)
+        device.wait(lambda: "kiosk/hidden" in " ".join(subjects("stale-mount")), "an event", 120)
+        assert device.pid(device.container("kiosk", "hidden")) == hidden
+        assert not subjects("restarted")
