@@ -118,11 +118,9 @@ def test_deploy_waits_for_the_failover_from_a_sick_device(world) -> None:
     assert deploy(world, {"db": numbered(2) | data}) == ExitCode.OK
 
 
-@pytest.mark.parametrize(
-    ("kind", "needs"), [("read-only", {}), ("hung-podman", {}), ("hung-podman", {"needs": ["db"]})]
-)
-def test_move_succeeds_although_another_replica_is_on_a_sick_device(world, needs, kind) -> None:
-    workloads = {"db": app(1) | {"failover": "none"}, "web": app(1) | needs}
+@pytest.mark.parametrize("kind", ["read-only", "hung-podman"])
+def test_move_succeeds_although_another_replica_is_on_a_sick_device(world, kind) -> None:
+    workloads = {"db": app(1) | {"failover": "none"}, "web": app(1)}
     assert deploy(world, workloads) == ExitCode.OK
     make_sick(world, "db", kind)
     (free,) = world.nodes.keys() - {each.node for each in world.container_runs}
@@ -131,12 +129,14 @@ def test_move_succeeds_although_another_replica_is_on_a_sick_device(world, needs
     assert [each.node for each in running if each.workload.name == "web"] == [free]
 
 
-def test_move_fails_if_its_replica_waits_for_a_dependency_on_a_sick_device(world) -> None:
+def test_a_replica_keeps_running_instead_of_moving_if_its_dependency_is_sick(world) -> None:
     workloads = {"db": app(1) | {"failover": "none"}, "web": app(1) | {"needs": ["db"]}}
     assert deploy(world, workloads) == ExitCode.OK
     make_sick(world, "db", "read-only")
     (free,) = world.nodes.keys() - {each.node for each in world.container_runs}
-    assert run(world, f"move shop/web --to {free}") == ExitCode.TIMED_OUT
+    assert run(world, f"move shop/web --to {free}") == ExitCode.FAILURE
+    running = (each for each in world.run_for(60).container_runs if each.is_running)
+    assert "web" in {each.workload.name for each in running}
 
 
 def test_move_fails_if_its_target_becomes_sick(world) -> None:

@@ -17,6 +17,7 @@ from edge.documents import Deployment, schemas
 from edge.model import Workload
 from edge.names import NodeName, Slot, deployment_of, slot_order
 from edge.placement import Held, Load, NodeView, colocation, data_moves, slot_kinds, volumes
+from edge.runs import dependencies
 from edge.secrets import secret_values
 from edge.trust import Ledger
 from edge.trust.secrets import withheld
@@ -281,6 +282,23 @@ def sick_source_problem(fleet: PlacementSnapshot, unit: Sequence[Slot]) -> str |
     else:
         remedy = f"run `edgectl node drain {source.name}`, or {repair}"
     return f"{device_problem(fleet, source)}; {remedy}"
+
+
+def sick_dependency_problem(fleet: PlacementSnapshot, unit: Sequence[Slot]) -> str | None:
+    """Return why replicas might not start after a move, if they need one on a sick device.
+
+    A move deploys a revision, and a replica starts only when its dependencies have reached it.
+    """
+    needed = dependencies.needed_at_site(fleet.workloads(unit))
+    site = fleet.device_of(unit[0]).site
+    for slot, held in sorted(fleet.current.items()):
+        if deployment_of(slot) != deployment_of(unit[0]) or held.workload.name not in needed:
+            continue
+        node = fleet.nodes.get(held.node)
+        if node is not None and node.site == site and node.has_resigned:
+            remedy = f"first repair {node.name} as `edgectl doctor` advises"
+            return f"it needs {slot}, and {device_problem(fleet, node)}; {remedy}"
+    return None
 
 
 def _why_not_tried(fleet: PlacementSnapshot, unit: Sequence[Slot]) -> str:
