@@ -11,6 +11,10 @@ IDLE_TOLERANCE = 0.2
 """How much two idle times may differ, as a fraction, and still count as the same timeout."""
 IDLE_TOLERANCE_MIN = 2.0
 """The same in seconds, for short timeouts. A proxy checks its timeouts about once a second."""
+SHORT_IDLE = 25.0
+"""Seconds below which an idle timeout is rare, and its keepalives are expensive."""
+CLOSES_NEEDED = 2
+SHORT_CLOSES_NEEDED = 4
 
 
 class ProxyMonitor(Struct, kw_only=True):
@@ -21,6 +25,8 @@ class ProxyMonitor(Struct, kw_only=True):
     """The shortened MQTT keepalive in seconds; 0 while the proxy has closed no idle connection."""
     _fault_kind: str = ""
     _last_idle: float = 0.0
+    _closes: int = 0
+    """How many connections in a row have ended after about that idle time."""
 
     def report_fault(self, kind: str, summary: str, advice: str) -> None:
         """Report why the proxy cannot be used, instead of the previous reason."""
@@ -42,20 +48,20 @@ class ProxyMonitor(Struct, kw_only=True):
     def record_disconnect(self, event: Disconnected, address: str) -> bool:
         """Record why a connection ended; return whether the keepalive has been shortened.
 
-        A restart of the proxy or the broker also closes an idle connection. So it takes two
-        connections in a row that end after the same idle time.
+        A restart of the proxy or the broker also closes an idle connection. So it takes several
+        connections in a row that end after the same idle time, with no outage between them.
         """
+        idle = event.idle_for
+        previous = self._last_idle
+        self._last_idle = idle
         if error := event.proxy_error:
             self.report_fault(error.kind, error.summary, error.advice)
             return False
         self.resolve_fault()  # the tunnel was open
-        if event.is_unreachable:
-            return False
-        idle = event.idle_for
-        previous = self._last_idle
-        self._last_idle = idle
         tolerance = max(IDLE_TOLERANCE_MIN, IDLE_TOLERANCE * idle)
-        if not (idle and previous) or abs(idle - previous) > tolerance:
+        is_repeated = idle and previous and abs(idle - previous) <= tolerance
+        self._closes = self._closes + 1 if is_repeated else 1
+        if self._closes < (SHORT_CLOSES_NEEDED if idle < SHORT_IDLE else CLOSES_NEEDED):
             return False
         self._last_idle = 0.0
         self.keepalive = max(KEEPALIVE_MIN, round(min(idle, previous) / 2))

@@ -147,7 +147,8 @@ async def test_a_foreign_certificate_in_the_tunnel_is_reported_as_inspection(sit
             assert not link.is_connected
 
 
-@pytest.mark.slow
+@pytest.mark.long
+@pytest.mark.timeout(180)
 async def test_the_keepalive_is_shortened_until_the_proxy_keeps_the_connection(site):
     with run_squid([site.port], idle_timeout=IDLE_TIMEOUT) as squid:
         async with running(site.mosquitto()), uplink(site, squid.setting) as link:
