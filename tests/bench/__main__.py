@@ -50,6 +50,7 @@ BENCHES = {
     "mesh": "mesh traffic, false failure detections and cold start time",
     "sites": "mesh traffic and failure detection time for 2 to 50 devices (simulated)",
     "idle": "memory, CPU and traffic of an idle device",
+    "proxy": "memory that support for HTTP proxies takes on a device without one",
     "sickness": "disk writes and idle CPU of detecting sickness, compared with release 0.5.0",
     "board": "applications and faults on small boards, compared with release 0.3.0",
     "size": "installed size of the packages, compared with release 0.3.0",
@@ -63,7 +64,7 @@ BENCHES = {
     "enrol": "time to enrol 20 devices at once",
     "broker": "time to resync after the broker loses its database",
 }
-IN_PROCESS = frozenset({"drain", "once", "pages", "sites"})
+IN_PROCESS = frozenset({"drain", "once", "pages", "proxy", "sites"})
 """Benchmarks that import the code that they measure instead of starting a program."""
 
 
