@@ -364,6 +364,12 @@ EXHAUSTIVE_PARTS = {
         ),
         (*NETWORK, "hub/relay", "node/uplink", "node/readings"),
     ),
+    "proxied-site": Part(
+        20,
+        "a site behind Squid: pulls, backups, the proxy's faults and its password",
+        integration("proxied_site http_proxy"),
+        ("edge/web", "edge/mqtt", "node/uplink", "node/backup", "node/device", "node/images"),
+    ),
     "floating-address": Part(
         20,
         "the floating address, on a lab and in the simulator",

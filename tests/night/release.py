@@ -117,6 +117,7 @@ RELEASE_PARTS = {
             "floating_address::idle_client_is_reset_and_served_again_without_the_hub",
             "stalls::only_the_first_stall_causes_a_takeover_and_doctor_names_the_link",
             "hub_proxy",
+            "proxied_site::a_fault_is_named_and_the_site_returns[tls-inspection-proxy-tls-TLS]",
             "indirect_reports",
             "lab_changes",
             "mesh::mdns_finds_devices_after_all_addresses_change",

@@ -5,10 +5,12 @@ import hashlib
 import json
 import os
 import shutil
+import signal
 import socket
 import subprocess
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Self
@@ -117,6 +119,16 @@ class BackupServer:
             self._process.kill()
             self._process.wait()
             self._process = None
+
+    @contextmanager
+    def suspended(self) -> Iterator[None]:
+        """Keep the clients waiting."""
+        assert self._process is not None
+        self._process.send_signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            self._process.send_signal(signal.SIGCONT)
 
     def _command(self) -> tuple[str | Path, ...]:
         address = f"--addr={self.host}:{self.port}"
