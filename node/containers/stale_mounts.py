@@ -37,7 +37,11 @@ class StaleMount(Struct, frozen=True, kw_only=True):
     def describe(self) -> str:
         """Describe a mount that is left as it is, for the event log."""
         problem = f"the container still has the old {self.source}, which was deleted on the host"
-        return f"{problem}; `edgectl restart {self.slot}` mounts a new one"
+        restart = f"run `edgectl restart {self.slot}`"
+        if self.new_inode:
+            return f"{problem}; {restart} to mount the new one"
+        # A restart without the path could create a folder in the place of a socket or file.
+        return f"{problem}; once it exists again, {restart} unless the container restarts by itself"
 
 
 class StaleMountWatcher(Struct):
