@@ -135,8 +135,8 @@ def set_secret(  # noqa: PLR0913 - one for each option
         replicas = fleet.snapshot.replicas(owner) if deployment else ()
         secret_actions.submit_secrets(fleet, result)
         _report_if_unused(fleet, values[0].name)
-        if content.endswith(b"\n"):
-            terminal.print_message("warning: the value ends with a newline, which is stored too")
+        if ending := value_sources.describe_line_ending(content):
+            terminal.print_message(f"warning: {ending}")
         if oddity := value_sources.describe_oddity(content.rstrip(b"\r\n")):
             terminal.print_message(f"warning: {oddity}")
         if content and values[1:]:

@@ -66,6 +66,16 @@ def _report_oddities(contents: dict[Path, bytes], warn: Callable[[str], None]) -
         warn(f"warning: {join_truncated(paths, MAX_PROBLEMS_SHOWN)}: {oddity}")
 
 
+def describe_line_ending(content: bytes) -> str:
+    """Describe the line ending at the end of a value; "" if it has none."""
+    if content.rstrip(b"\n").endswith(b"\r"):
+        problem = "the value ends with a carriage return, which even a variable keeps"
+        return f"{problem}; save it without a Windows line ending"
+    if content.endswith(b"\n"):
+        return "the value ends with a newline, which is stored too"
+    return ""
+
+
 def describe_oddity(content: bytes) -> str:
     """Describe what an editor has probably added to a value; "" for clean text or binary data."""
     if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) and b"\0" in content:

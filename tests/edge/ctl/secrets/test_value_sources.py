@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from edge.ctl.secrets.value_sources import read_folder
+from edge.ctl.secrets.value_sources import describe_line_ending, read_folder
 from edge.errors import ConfigError, EdgeError
 
 
@@ -37,3 +37,10 @@ def test_all_bad_files_are_named_at_once(tmp_path):
 def test_folder_without_values_is_refused(tmp_path, name):
     with pytest.raises(EdgeError):
         read_folder(tmp_path / name)
+
+
+def test_a_windows_line_ending_gets_its_own_warning():
+    """A variable loses a line feed, but keeps a carriage return."""
+    plain, unix, windows = map(describe_line_ending, (b"a", b"a\n", b"a\r\n"))
+    assert not plain
+    assert len({plain, unix, windows}) == 3
