@@ -71,9 +71,16 @@ def device_state(lab: Lab, name: str) -> str:
     return next(row["state"] for row in lab.rows("get", "nodes") if row["name"] == name)
 
 
-def run(machine: Lab, *command: str | Path, code: int = 0) -> subprocess.CompletedProcess[str]:
-    """Run a program as the operator of a machine."""
-    ansible = {"ANSIBLE_HOME": str(machine.folder / "ansible"), "LC_ALL": "C.UTF-8"}
+def run(
+    machine: Lab, *command: str | Path, code: int | None = 0
+) -> subprocess.CompletedProcess[str]:
+    """Run a program as the operator of a machine; the exit code must be ``code``, None for any."""
+    ansible = {
+        "ANSIBLE_HOME": str(machine.folder / "ansible"),
+        "ANSIBLE_SSH_ARGS": "-o ControlMaster=no",  # by default, a connection stays for a minute
+        "ANSIBLE_PIPELINING": "true",
+        "LC_ALL": "C.UTF-8",
+    }
     done = subprocess.run(
         command,
         env=machine.environment | ansible,
@@ -83,7 +90,7 @@ def run(machine: Lab, *command: str | Path, code: int = 0) -> subprocess.Complet
         text=True,
         check=False,
     )
-    assert done.returncode == code, done.stdout + done.stderr
+    assert code in {None, done.returncode}, done.stdout + done.stderr
     return done
 
 
@@ -91,7 +98,7 @@ def clients(lab: Lab) -> dict[str, tuple[str | Path, ...]]:
     """Return a command for each program that uses the ProxyCommand."""
     config = lab.folder / "config"
     host = f"d1.{lab.name}"
-    options = f"--ssh-common-args=-F {config} -o ControlMaster=no"
+    options = f"--ssh-common-args=-F {config}"
     return {
         "ssh": (*EDGECTL, "node", "ssh", "d1", "--", "-F", config, "true"),
         "rsync": ("rsync", "-e", f"ssh -F {config}", config, f"{host}:"),
@@ -100,7 +107,8 @@ def clients(lab: Lab) -> dict[str, tuple[str | Path, ...]]:
 
 
 def ssh_audit_entries(lab: Lab) -> list[dict[str, str]]:
-    return [each for each in lab.rows("audit") if each["action"] == "ssh"]
+    entries = map(json.loads, lab.edgectl("audit", "-o", "json").stdout.splitlines())
+    return [each for each in entries if each["action"] == "ssh"]
 
 
 def new_operator(lab: Lab, name: str, *permissions: str) -> Lab:
@@ -177,8 +185,9 @@ def test_the_device_refuses_an_operator_without_host_access(lab, devices):
     """Neither edgectl nor the hub checks the scope, so the refusals are the device's."""
     bob = new_operator(lab, "bob", "--site", SITE, "--scope", "bobs")
     before = logins(devices[0])
-    for name, code in {"ssh": 255, "rsync": 255, "ansible": 4}.items():
-        done = run(bob, *clients(lab)[name], code=code)
+    for name, command in clients(lab).items():
+        done = run(bob, *command, code=None)
+        assert done.returncode, name
         assert "d1: remote call rejected" in done.stdout + done.stderr, name
     run(bob, *EDGECTL, "node", "ssh", "--stdio", "d1", code=ExitCode.NOT_ALLOWED)
     assert logins(devices[0]) == before

@@ -1,6 +1,7 @@
 """`edgectl get inventory` with real devices. The tests share one lab and run in order."""
 
 import csv
+import json
 import os
 
 import pytest
@@ -10,6 +11,7 @@ from tests.support import builders, remote_access
 from tests.support.labs import Lab, wait
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
+MANIFEST = "application/vnd.oci.image.manifest.v1+json"
 WEB = 'name = "web"\n[workload.web]\nimage = "REGISTRY/web:TAG"\nevery = "*"\n'
 
 
@@ -37,8 +39,12 @@ def test_the_inventory_agrees_with_the_device(lab):
     assert row["system"] == lab.run("n1", '. /etc/os-release; echo "$PRETTY_NAME"')
     assert row["podman"] == lab.run("n1", "podman version -f '{{.Client.Version}}'")
     (image,) = row["images"]
-    digests = lab.run("n1", "podman image inspect -f '{{.RepoDigests}}' $(podman images -q)")
-    assert f"{image['image']}@{image['digest']}" in digests
+    # Podman's own digest differs if a neighbour served the image, so compare the image ID.
+    url = f"http://{lab.registry}/v2/web/manifests/{image['digest']}"
+    manifest = json.loads(lab.run("n1", f"curl -sf --noproxy '*' -H 'Accept: {MANIFEST}' {url}"))
+    (container,) = lab.containers("n1", "web")
+    image_id = lab.run("n1", f"podman inspect -f '{{{{.Image}}}}' {container}")
+    assert manifest["config"]["digest"] == f"sha256:{image_id}"
     lines = csv.DictReader(lab.edgectl("get", "inventory", "--csv").stdout.splitlines())
     assert [each["digest"] for each in lines] == [image["digest"]] * 2
 
