@@ -7,7 +7,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge import conditions, health
-from edge.api.alerts import AlertRow
+from edge.api.alerts import RESOLVING_SUFFIX, AlertRow
 from edge.api.deployments import RolloutRow
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.api.series import SeriesRow
@@ -211,12 +211,23 @@ def _list_site_exceptions(overview: Overview) -> Iterator[str]:
 
 
 def _headline(overview: Overview) -> str:
-    parts = [] if overview.ok else ["needs attention"]
+    parts = [] if overview.ok else [f"needs attention{_alerts_as_cause(overview)}"]
     if overview.stale:
         parts.append("device and replica states are stale")
     elif count := overview.series_beyond_limit:
         parts.append(f"{count} series beyond a limit; see `edgectl metrics`")
     return "; ".join(parts) or "OK"
+
+
+def _alerts_as_cause(overview: Overview) -> str:
+    """Explain a failed status whose other sections show nothing wrong; otherwise return ""."""
+    items = (*overview.problems, *overview.devices, *overview.deployments, *overview.rollouts)
+    alerts = [each for each in overview.alerts if not (each.ok or each.duplicate_of)]
+    if not (alerts and all(each.ok for each in items)):
+        return ""
+    if all(each.detail.endswith(RESOLVING_SUFFIX) for each in alerts):
+        return f" because of {pluralise(len(alerts), 'resolving alert')} (usually for 2 minutes)"
+    return f" because of {pluralise(len(alerts), 'alert')}"
 
 
 def _list_items(items: Sequence[Item], command: str, limit: int) -> Iterator[str]:

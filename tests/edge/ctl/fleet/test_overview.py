@@ -2,7 +2,7 @@ import pytest
 from msgspec.structs import replace
 
 from edge import conditions
-from edge.api.alerts import AlertRow
+from edge.api.alerts import RESOLVING_SUFFIX, AlertRow
 from edge.api.conditions import condition_rows
 from edge.api.deployments import RolloutRow, UnitRow, UnplacedRow
 from edge.api.hub import Event
@@ -226,3 +226,16 @@ def test_a_device_that_is_down_shows_when_it_was_last_seen(state):
     node = replace(NODE, state=state, last_seen=a.NOW - 600, reason="says n2")
     (item,) = summarise(nodes=[node]).devices
     assert all(each in item.detail for each in ("10m", "says n2"))
+
+
+@pytest.mark.parametrize("is_resolving", [True, False])
+def test_the_headline_names_alerts_that_are_the_only_cause(is_resolving):
+    text = "web is down" + RESOLVING_SUFFIX * is_resolving
+    alerts = [replace(ALERT, text=text, is_resolving=is_resolving)]
+    result = summarise(alerts=alerts)
+    headline = overview.format_overview(result, 80).splitlines()[0]
+    assert not result.ok
+    assert "alert" in headline
+    assert ("resolving" in headline) == is_resolving
+    broken = summarise(alerts=alerts, replicas=[replace(REPLICA, healthy=False)])
+    assert "alert" not in overview.format_overview(broken, 80).splitlines()[0]
