@@ -77,14 +77,21 @@ def replica_problems(row: ReplicaRow, now: float) -> Iterator[Problem]:
 
 
 def describe_backups(row: ReplicaRow, now: float) -> str:
-    """Return the problems of a replica's backups, or else the age of the last one, or ""."""
+    """Return the problems of a replica's backups, or else the age of the last one, or "".
+
+    For an unreachable device, the age is followed by the problems that it last reported.
+    """
     condition = conditions.find(row, conditions.BACKUP)
     if condition is None:
         return ""
-    if problems := [each.summary for each in replica_problems(row, now) if each.needs_attention]:
-        return "; ".join(problems)
+    problems = list(replica_problems(row, now))
+    if current := [each.summary for each in problems if each.needs_attention]:
+        return "; ".join(current)
     age = format_duration(max(0.0, now - _parse_time(condition.values.get("since", ""))))
-    return "no backup yet" if condition.code == "none" else f"last backup {age} ago"
+    text = "no backup yet" if condition.code == "none" else f"last backup {age} ago"
+    if reported := [each.summary for each in problems if each.kind is not Kind.BACKUP_STALE]:
+        text += f"; at its device's last report, {'; '.join(reported)}"
+    return text
 
 
 def _parse_time(text: str) -> int:

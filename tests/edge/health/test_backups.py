@@ -5,7 +5,7 @@ import pytest
 from edge import conditions
 from edge.ctl.deploy.revisions import overrides
 from edge.health import backups
-from edge.model import VolumeStatus
+from edge.model import Volume, VolumeStatus
 from edge.model.backup_status import BackupStatus
 from edge.model.replication import DataStatus, Replicate
 from hub.api import rows
@@ -103,3 +103,21 @@ def test_a_restore_shows_the_error_that_restic_is_retrying():
     status = BackupStatus(DB, ("data",), problem="connection refused")
     hub.report("n1", replicas=(waiting,), backups=(status,))
     assert status.problem in replica(hub).reason
+
+
+def test_an_offline_device_is_described_with_the_failure_that_it_last_reported():
+    hub = BackupHub().runs(last=record(), problem="401 Unauthorized")
+    hub.set_online("n1", is_online=False)
+    assert "401" in backups.describe_backups(replica(hub), NOW)
+
+
+@pytest.mark.parametrize("is_wiped", [True, False])
+def test_a_wipe_is_no_loss_and_keeps_the_record_of_the_backup(is_wiped):
+    mounts = (Volume("data", "/data"), Volume("clips", "/clips"))
+    hub = BackupHub(volumes=mounts, backup=builders.backup(exclude=("clips",)))
+    hub.runs(last=record())
+    stored = () if is_wiped else (VolumeStatus("notes", "clips", DB),)
+    hub.report("n1", volumes=stored)
+    hub.replace("n1")
+    assert [each.volume for each in hub.state.losses.volumes] == ([] if is_wiped else ["clips"])
+    assert [*hub.permits().values()] == [record()]
