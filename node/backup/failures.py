@@ -27,6 +27,10 @@ REMEDIES = {
     "append-only": 'set keep = "all", and prune on the server',
     "failed": "check the server's log, its free space, and that the repository is writable",
 }
+LOSS_CODES = frozenset(
+    {"unreachable", "missing", "no-bucket", "half-initialised", "wrong-password", "damaged"}
+)
+"""The failures that a lost server, repository or password can cause."""
 
 
 class BackupProblem(Struct, frozen=True):

@@ -266,7 +266,7 @@ class BackupRunner(Struct):
         await manager.maintain(target)
 
     async def _restore(self, work: _UnitWork, inputs: UnitInput) -> None:
-        from node.backup import restore_choice, snapshots  # noqa: PLC0415 - saves memory
+        from node.backup import failures, restore_choice, snapshots  # noqa: PLC0415 - saves memory
 
         permit = inputs.backup.permit
         record = permit.record if permit else None
@@ -276,7 +276,11 @@ class BackupRunner(Struct):
                 text = "found no backup, so its volumes start empty"
                 work.progress = RestoreProgress(text, starts_empty=True)
             elif isinstance(choice, restore_choice.WaitForBackup):
-                self._retry_later(work, choice.reason, FIRST_RETRY_DELAY, MAX_SEARCH_DELAY)
+                may_be_lost = choice.code in failures.LOSS_CODES
+                work.progress = RestoreProgress(
+                    choice.reason, is_blocked=True, may_be_lost=may_be_lost
+                )
+                self._retry_later(work, FIRST_RETRY_DELAY, MAX_SEARCH_DELAY)
             else:
                 name = choice.snapshot.id[: snapshots.SHORT_ID_LENGTH]
                 work.progress = RestoreProgress(f"restoring its volumes from backup {name}")
@@ -284,10 +288,13 @@ class BackupRunner(Struct):
                 text = f"restored its volumes from backup {name}; later writes are lost"
                 work.progress = RestoreProgress(text, staged=staged)
         except (OSError, EdgeError) as error:
-            self._retry_later(work, str(error), FIRST_DOWNLOAD_DELAY, MAX_DOWNLOAD_DELAY)
+            cause = error.__cause__
+            code = cause.code if isinstance(cause, failures.BackupError) else "local"
+            may_be_lost = code in failures.LOSS_CODES
+            work.progress = RestoreProgress(str(error), is_blocked=True, may_be_lost=may_be_lost)
+            self._retry_later(work, FIRST_DOWNLOAD_DELAY, MAX_DOWNLOAD_DELAY)
 
-    def _retry_later(self, work: _UnitWork, reason: str, shortest: float, longest: float) -> None:
-        work.progress = RestoreProgress(reason, is_blocked=True)
+    def _retry_later(self, work: _UnitWork, shortest: float, longest: float) -> None:
         work.retry_delay = min(max(2 * work.retry_delay, shortest), longest)
         work.retry_at = self.loop.clock() + work.retry_delay
 

@@ -114,6 +114,8 @@ class RestoreProgress(Struct, frozen=True):
 
     text: str = ""
     is_blocked: bool = False
+    may_be_lost: bool = False
+    """Whether the cause of the block suggests that the backups are lost."""
     starts_empty: bool = False
     staged: Snapshot | None = None
     """The backup, once it is complete and durable in the staging folder."""

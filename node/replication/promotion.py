@@ -139,6 +139,8 @@ def _promote_original(
             raise _refusal(inputs, f"the files of volume {volumes} have vanished; {advice}")
         text += "; the standbys keep their copies as diverged"
         return RecordChange(standby.new_primary(inputs), text)
+    if request.allow_empty:
+        text += "; nothing was emptied, because --empty only replaces missing data"
     if device := outdated.newer_device(inputs, history):
         text += f"; any newer data on {inputs.name(device)} will be kept as diverged"
     return RecordChange(primary.with_highest_generation(inputs, new), text)

@@ -3,6 +3,7 @@
 from msgspec.structs import replace
 
 from edge import conditions
+from edge.util.text_utils import join_truncated
 from node.replication.inputs import RecordChange, UnitDecision, UnitInput
 from node.replication.models import Marks, Snapshot, Unit, VolumeSpec
 from node.replication.records import UnitRecord
@@ -34,15 +35,23 @@ def step_restore(inputs: UnitInput, new: UnitRecord) -> RecordChange | UnitDecis
             return RecordChange(new, progress.text)
     code = "blocked" if progress.is_blocked else "running"
     reason = progress.text or SEARCHING
-    if progress.is_blocked:
-        command = inputs.promotion(option="--empty").command
-        reason += f"; if the backups are lost for good, run `{command}`"
+    if progress.may_be_lost:
+        reason += f"; if the backups are lost for good, {_empty_start_advice(inputs)}"
     return UnitDecision(
         wait=reason,
         recovery=conditions.create(conditions.RESTORE, code),
         is_waiting=True,
         is_restoring=True,
     )
+
+
+def _empty_start_advice(inputs: UnitInput) -> str:
+    """Name all volumes that go without their backup, because the command takes only one."""
+    saved = sorted({*inputs.unit.volumes}.difference(inputs.backup.exclude))
+    promotion = inputs.promotion(option="--empty")
+    if saved:
+        promotion = replace(promotion, volume=f"{inputs.unit.deployment}/{saved[0]}")
+    return f"start with {join_truncated(saved) or 'its volumes'} empty: `{promotion.command}`"
 
 
 def usable_volumes(unit: Unit, backup: Snapshot) -> tuple[VolumeSpec, ...]:

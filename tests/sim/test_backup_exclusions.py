@@ -6,6 +6,7 @@ import pytest
 
 from edge.remote.bodies import VolumeVersion
 from edge.sim.device import restic
+from node.backup.failures import BackupError
 from node.replication import restoring
 from tests.sim.test_backups import MANIFEST, backed_up_site
 from tests.sim.unattended.shops import DATABASE
@@ -82,3 +83,20 @@ def test_promoting_a_backup_leaves_an_excluded_volume_in_place():
         coordinator.reserved.clear()
         site.wait_until(lambda: site.diverged_volumes() and site.running(DATABASE))
         assert node.storage.volumes["shop", "clips"].identity == clips.identity
+
+
+@pytest.mark.parametrize("code", ["missing", "local"])
+def test_an_empty_start_is_advised_only_if_the_backups_may_be_lost(monkeypatch, code):
+    async def fail(_restic):
+        raise BackupError(code, "invented failure")
+
+    with backed_up_site(has_backup=False) as site:
+        deploy(site, ["clips"])
+        site.wait_until(site.snapshots)
+        site.wait(20)
+        monkeypatch.setattr(restic.SimRestic, "read_id", fail)
+        assert not site.replace_all_devices()
+        text = site.operator.require(f"why {DATABASE}")
+        assert "invented failure" in text
+        assert ("promote shop/data@n1 --empty" in text) == (code == "missing")
+        assert "promote shop/clips" not in text

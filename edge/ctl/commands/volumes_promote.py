@@ -218,6 +218,11 @@ def _describe_choice(
 ) -> list[str]:
     """Return what the promotion loses, and which other copies may lose less."""
     notes = [_describe_loss(listing, request, node, holders)]
+    originals = [each for each in holders if each.is_primary]
+    if [(each.node, each.hold) for each in originals] == [(node, "")]:
+        notes = [f"{node} already has the original, and its data stays as it is"]
+        if request.allow_empty:
+            notes.append("--empty only replaces missing data, and deletes nothing")
     copies = [row.id for row in volumes.rows_for_volume(listing.volumes, request) if row.is_copy]
     if len(copies) > 1:
         advice = "compare them with `edgectl volumes`, and choose one with --from"
