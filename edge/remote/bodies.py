@@ -11,7 +11,16 @@ from msgspec import Meta
 
 from edge.errors import WireError
 from edge.model import PortNumber, Value
-from edge.names import Counter, Digest, Name, Seconds, ServiceName, Short, SlotName, Text
+from edge.names import (
+    Counter,
+    Digest,
+    Name,
+    Seconds,
+    ServiceName,
+    Short,
+    SlotName,
+    Text,
+)
 from edge.replication_fields import MAX_UNIT_REPLICAS, MAX_UNIT_VOLUMES, PointReason
 from edge.util import decoding
 
@@ -97,6 +106,15 @@ class VolumeRequest(Value, frozen=True):
     def title(self) -> str:
         """Return the volume's name for messages."""
         return f"volume {self.reference}"
+
+
+class CheckRepositoryRequest(VolumeRequest, frozen=True):
+    """Test the backup repository of a volume's unit."""
+
+    secrets: Annotated[dict[Text, Counter], Meta(max_length=256)] = msgspec.field(
+        default_factory=dict
+    )
+    """The versions of the secrets that were just sent, which may arrive after it."""
 
 
 class CopyVolumeRequest(VolumeRequest, frozen=True):

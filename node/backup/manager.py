@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
-from msgspec import Struct
+from msgspec import Struct, json
 
 from edge import backups
 from edge.errors import RuntimeFailure
@@ -110,6 +110,7 @@ class BackupManager(OptionalService):
             state.last is not None
             and (state.history, state.last.address) == (history, self._address(target))
             and {*target.volumes} <= {*state.last.volumes}
+            and self._store.has_used_access(target, self._access(target))
         )
         if has_backup and not state.problem:
             now = self._agent.device.clock()
@@ -131,6 +132,7 @@ class BackupManager(OptionalService):
     async def upload(self, target: BackupTarget, copy: LocalCopy) -> bool:
         """Return whether a snapshot was stored. A failure is reported, and delays the next try."""
         settings = self._settings(target)
+        access = self._access(target)
         taken_at = float(int(self._agent.device.earliest_time()))  # restic takes whole seconds
         try:
             async with self._open(target) as repository:
@@ -138,6 +140,7 @@ class BackupManager(OptionalService):
         except BackupError as error:
             self._fail_upload(target, error, settings)
             return False
+        self._store.record_access(target, access)
         self._delays.pop(target.slot, None)
         return True
 
@@ -275,6 +278,14 @@ class BackupManager(OptionalService):
 
     def _settings(self, target: BackupTarget) -> object:
         return target.backup, self._address(target), self._agent.device.secret_versions()
+
+    def _access(self, target: BackupTarget) -> str:
+        """Return a hash that changes with the login, so that a wrong one is noticed at once."""
+        helper = backups.helper_on_device(target.workload, self._agent.device_status())
+        versions = self._agent.device.secret_versions()
+        used = {name: versions.get(f"{target.deployment}/{name}") for name in helper.secrets}
+        settings = json.encode((helper.env, helper.files, helper.secrets, used), order="sorted")
+        return hashlib.sha256(settings).hexdigest()[:HASH_LENGTH]
 
     def _address(self, target: BackupTarget) -> str:
         address = backups.repository_on_device(target.workload, self._agent.device_status())

@@ -80,6 +80,7 @@ class SeenLocks(Struct, frozen=True):
 
 
 LOCKS_FILE = StateFile("backup-locks.json", dict[str, SeenLocks], on_damage="ignore")
+ACCESS_FILE = StateFile("backup-access.json", dict[str, str], on_damage="ignore")
 STATES_FILE = StateFile("backups.json", dict[str, BackupState], on_damage="set-aside")
 LISTINGS_FILE = StateFile(
     "backup-snapshots.json", dict[str, list[BackupSnapshot]], on_damage="ignore", max_bytes=16 * MIB
@@ -92,6 +93,8 @@ class BackupStore:
     def __init__(self, folder: StateFolder) -> None:
         self._folder = folder
         self._states = folder.load(STATES_FILE) or {}
+        self._access = folder.load(ACCESS_FILE) or {}
+        """A hash of the settings and secret versions of each unit's last upload."""
 
     def get(self, target: BackupTarget) -> BackupState:
         return self._states.get(self._find_slot(target), BackupState())
@@ -100,6 +103,22 @@ class BackupStore:
         self._states[target.slot] = replace(self.get(target), volumes=target.volumes, **changes)
         with suppress(StoreError):
             self._folder.save_if_changed(STATES_FILE, self._states)
+
+    def has_used_access(self, target: BackupTarget, access: str) -> bool:
+        """Return whether the last upload had this hash. Assume so if none was recorded."""
+        slot = self._find_slot(target)
+        if slot not in self._access:
+            self._save_access(slot, access)
+        return self._access[slot] == access
+
+    def record_access(self, target: BackupTarget, access: str) -> None:
+        self._save_access(self._find_slot(target), access)
+
+    def _save_access(self, slot: str, access: str) -> None:
+        self._access = {k: v for k, v in self._access.items() if k in self._states}
+        self._access[slot] = access
+        with suppress(StoreError):
+            self._folder.save_if_changed(ACCESS_FILE, self._access)
 
     def load_listing(self, target: BackupTarget) -> list[BackupSnapshot]:
         """Listings are large and rarely needed, so they are not kept in memory."""

@@ -10,6 +10,7 @@ from types import MappingProxyType
 
 from edge.remote.bodies import (
     BackUpVolumeRequest,
+    CheckRepositoryRequest,
     CopyVolumeRequest,
     PromoteVolumeRequest,
     RemoveFilesRequest,
@@ -111,7 +112,9 @@ HANDLERS: Mapping[str, HandlerSpec] = MappingProxyType(
             serve=volume_copy.save_volume, targets_container=False, volume=VolumeRequest
         ),
         "volume-test-backup": HandlerSpec(
-            serve=volume_admin.check_repository, targets_container=False, volume=VolumeRequest
+            serve=volume_admin.check_repository,
+            targets_container=False,
+            volume=CheckRepositoryRequest,
         ),
         "volume-upload": HandlerSpec(
             serve=volume_admin.upload_backup, targets_container=False, volume=VolumeRequest

@@ -319,3 +319,24 @@ def test_a_revocation_shows_the_age_of_the_last_backup():
         site.nodes["n1"].cut_power()
         site.wait(120)
         assert f"{DATABASE}: last backup 2" in site.operator.require("node revoke n1 --yes")
+
+
+@pytest.mark.parametrize("is_off", [False, True])
+def test_a_new_secret_is_used_without_waiting_for_the_schedule(is_off):
+    with backed_up_site() as site:
+        site.wait_until(site.snapshots)
+        site.wait(30)
+        site.operator.require("secret set shop/unrelated --from-file key --yes")
+        site.nodes["n1"].reboot()
+        site.wait(150)
+        assert len(site.snapshots()) == 1
+        if is_off:
+            site.nodes["n1"].cut_power()
+            site.wait(30)
+        Path("key").write_text("another")
+        site.operator.require("secret set shop/key --from-file key --yes")
+        if is_off:
+            site.nodes["n1"].boot()
+        site.wait_until(lambda: len(site.snapshots()) == 2, seconds=150)
+        site.wait(150)
+        assert len(site.snapshots()) == 2

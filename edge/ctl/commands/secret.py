@@ -36,7 +36,7 @@ from edge.ctl.secrets import (
 from edge.ctl.secrets.distribution import SecretChanges, SecretDistributor
 from edge.ctl.secrets.sealed import PlainSecret
 from edge.ctl.secrets.targets import ValueSelector
-from edge.ctl.waiting import watch
+from edge.ctl.waiting import repository_check, watch
 from edge.ctl.waiting.deploy import Rotation
 from edge.ctl.waiting.rotation_failover import RotationFailover
 from edge.documents import Deployment, Secret
@@ -149,6 +149,10 @@ def set_secret(  # noqa: PLR0913 - one for each option
                 terminal.print_message(f"{deployment.name}: {summary}")
                 fleet.snapshot.refresh_rows()
             _warn_about_offline_recipients(fleet, values, result)
+            for line in repository_check.check_repositories(
+                fleet, deployment, deployment, replicas, result.documents
+            ):
+                terminal.print_message(line)
 
 
 def _confirm_new_passwords(

@@ -159,12 +159,14 @@ def wait_for_deploy(  # noqa: PLR0913 - three are options of the steps
         changed_site=changed_site,
     )
     status = watch.wait_for_revision(fleet, steps, timeout, is_verbose=fleet.is_verbose)
-    if draft.plan.is_new_version and any(each.backup for each in draft.deployment.workloads):
+    secrets = draft.secret_changes.documents
+    is_changed = draft.plan.is_new_version or secrets
+    if is_changed and any(each.backup for each in draft.deployment.workloads):
         from edge.ctl.waiting import repository_check  # rarely needed
 
-        rows = status.replicas
+        before = draft.running if draft.plan.is_new_version else draft.deployment
         for line in repository_check.check_repositories(
-            fleet, draft.deployment, draft.running, rows
+            fleet, draft.deployment, before, status.replicas, secrets
         ):
             fleet.ui.print_message(line)
     return status

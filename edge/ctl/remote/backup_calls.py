@@ -12,7 +12,7 @@ from edge.ctl.remote.stream import DeviceStream
 from edge.documents import Deployment
 from edge.errors import EdgeError
 from edge.placement import data_moves
-from edge.remote.bodies import VolumeRequest
+from edge.remote.bodies import CheckRepositoryRequest
 from edge.status import legacy_status
 from edge.util.units import KIB
 
@@ -26,6 +26,8 @@ class BackedUpReplica(Struct, frozen=True, kw_only=True):
     volumes: frozenset[str]
     """The named volumes that its backups contain."""
     excluded: tuple[str, ...]
+    new_secrets: dict[str, int] = {}
+    """See `CheckRepositoryRequest.secrets`."""
 
     @property
     def title(self) -> str:
@@ -73,7 +75,10 @@ def _open(fleet: Fleet, replica: BackedUpReplica, call: str) -> DeviceStream:
     row = replica.row
     if not (row.node and replica.volumes):
         raise EdgeError(f"it does not run on any device; see `edgectl why {row.slot}`")
-    request = VolumeRequest(deployment=row.deployment, volume=min(replica.volumes))
+    # Without secrets, it is encoded like the `VolumeRequest` of the other calls.
+    request = CheckRepositoryRequest(
+        deployment=row.deployment, volume=min(replica.volumes), secrets=replica.new_secrets
+    )
     return call_client.open_call(fleet, row.node, call, request)
 
 

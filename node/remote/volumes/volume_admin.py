@@ -1,20 +1,28 @@
 """Handles the calls that promote, upload and remove volumes, and finds a volume's users."""
 
+import asyncio
+from collections.abc import Mapping
+
 import msgspec
 
 from edge import image_volumes
-from edge.errors import ConfigError, TrustError
+from edge.errors import ConfigError, RuntimeFailure, TrustError
 from edge.remote.bodies import (
+    CheckRepositoryRequest,
     PromoteVolumeRequest,
     VolumeRequest,
 )
 from edge.util.text_utils import join_truncated
 from node.containers import podman_api, stored_volumes
 from node.containers.podman_api import PodmanRequest
+from node.device.device import Device
 from node.remote import call as calls
 from node.remote.call import HandlerContext, RemoteCall
 from node.remote.stream import CallStream
 from node.remote.volumes import helper_containers
+
+SECRET_POLL_INTERVAL = 0.5
+SECRET_POLLS = 40
 
 
 async def promote_volume(call: RemoteCall, stream: CallStream) -> None:
@@ -38,8 +46,20 @@ async def upload_backup(call: RemoteCall, stream: CallStream) -> None:
 
 async def check_repository(call: RemoteCall, stream: CallStream) -> None:
     """Respond with the reason why a volume's backup repository cannot be used, or with nothing."""
-    if problem := await call.context.copies().check_repository(call.decode_body(VolumeRequest)):
+    request = call.decode_body(CheckRepositoryRequest)
+    await _wait_for_secrets(call.context.agent.device, request.secrets)
+    if problem := await call.context.copies().check_repository(request):
         await stream.send(problem.encode())
+
+
+async def _wait_for_secrets(device: Device, wanted: Mapping[str, int]) -> None:
+    """Wait for secrets that are on their way, because a test of the old values proves nothing."""
+    for _ in range(SECRET_POLLS):
+        versions = device.secret_versions()
+        if all(versions.get(name, 0) >= version for name, version in wanted.items()):
+            return
+        await asyncio.sleep(SECRET_POLL_INTERVAL)
+    raise RuntimeFailure("its new secrets have not arrived")
 
 
 async def remove_volume(call: RemoteCall, _stream: CallStream) -> None:

@@ -92,8 +92,11 @@ def _repository_warnings(inputs: ImpactInput, owner: Workload, backup: Backup) -
         advice = f'write {name} = {{ per = "site" }} under [secret]'
         yield f"all sites share one backup password, so a stolen device exposes them all; {advice}"
     previous = [each.backup for each in inputs.old_workloads.values() if each.backup]
-    if previous and _access(backup) not in map(_access, previous):
-        yield "its backup repository or login changes; a new address gets a new, empty repository"
+    if previous and all(each.repository != backup.repository for each in previous):
+        effect = "no backups are copied, and an unused address gets an empty repository"
+        yield f"its backup repository changes; {effect}"
+    elif previous and _access(backup) not in map(_access, previous):
+        yield "the login or other settings for its backup repository change"
     if any(e.repository == backup.repository and _password(e) != (name, per) for e in previous):
         yield f"its backup password changes, {backups.OLD_PASSWORD_WARNING}"
     for slot, held in sorted(inputs.others.items()):

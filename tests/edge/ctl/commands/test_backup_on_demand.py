@@ -1,17 +1,26 @@
 """`volumes backup` without a file, `node revoke --backup`, and the test after a deploy."""
 
+import asyncio
 import io
 import json
+from contextlib import nullcontext
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
+import msgspec
 import pytest
 
+from edge.ctl.deploy import submission
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.output import terminal
 from edge.ctl.remote import call_client
-from edge.ctl.waiting import repository_check
+from edge.ctl.secrets.distribution import SecretChanges
+from edge.ctl.waiting import repository_check, watch
 from edge.errors import RuntimeFailure
 from edge.model import Volume, VolumeStatus
 from edge.model.backup_status import BackupStatus
+from edge.remote.bodies import CheckRepositoryRequest
+from node.remote.volumes import volume_admin
 from tests.support import builders as a
 from tests.support import scripted_site
 from tests.support.scripted_site import DATA, DB, DEVICES, FakeCall, data_status, db
@@ -33,6 +42,7 @@ def site(tmp_path, monkeypatch, capsysbinary):
 
         def open_call(_fleet, node, name, body, site=site):
             site.calls.append((node, name))
+            site.body = body
             if name == "wipe":
                 return FakeCall(json.dumps({"id": body.id, "has_ended": True}).encode())
             return site.answer
@@ -137,3 +147,56 @@ def test_a_problem_from_before_the_start_needs_no_second_test(site):
     (warning,) = warnings_after_deploy(site)
     assert "no answer" in warning
     assert not site.calls
+
+
+def test_a_new_password_is_tested_once_the_device_has_it(site, tmp_path):
+    site.answer = FakeCall(b"wrong password")
+    (tmp_path / "value").write_text("invented")
+    assert site.run("secret set shop/other --from-file value --yes") == 0
+    assert not site.calls
+    assert site.run("secret set shop/backup-password --from-file value --yes") == 0
+    assert "wrong password" in site.err
+    assert site.calls == [("n1", "volume-test-backup")]
+    sent = site.ledger.secrets["shop/backup-password"][DEVICES["n1"].id]
+    assert site.body.secrets == {"shop/backup-password": sent}
+
+
+@pytest.mark.parametrize(("secret", "is_tested"), [("backup-password", True), ("other", False)])
+def test_an_unchanged_revision_tests_a_new_login(site, monkeypatch, secret, is_tested):
+    site.answer = FakeCall(b"401 Unauthorized")
+    draft = SimpleNamespace(
+        deployment=site.revision,
+        before=site.revision,
+        running=site.revision,
+        is_compose=True,
+        plan=SimpleNamespace(is_new_version=False),
+        secret_changes=SecretChanges(documents=[a.secret(f"shop/{secret}", DEVICES["n1"])]),
+    )
+    with open_fleet() as fleet:
+        status, _ = fleet.hub.status("shop")
+        monkeypatch.setattr(watch, "wait_for_revision", lambda *_, **__: status)
+        submission.wait_for_deploy(fleet, draft, None, allow_unplaced=False)
+    assert (b"401" in site.capture.readouterr().err) == is_tested
+
+
+@pytest.mark.parametrize("arrives", [True, False])
+def test_a_device_never_tests_the_old_login(monkeypatch, arrives):
+    monkeypatch.setattr(volume_admin, "SECRET_POLL_INTERVAL", 0)
+    versions = iter([1, 1, 2] if arrives else [])
+    device = SimpleNamespace(secret_versions=lambda: {"shop/login": next(versions, 1)})
+    copies = SimpleNamespace(check_repository=AsyncMock(return_value=""))
+    request = CheckRepositoryRequest(deployment="shop", volume="data", secrets={"shop/login": 2})
+    call = SimpleNamespace(
+        decode_body=lambda kind: msgspec.json.decode(msgspec.json.encode(request), type=kind),
+        context=SimpleNamespace(agent=SimpleNamespace(device=device), copies=lambda: copies),
+    )
+    with nullcontext() if arrives else pytest.raises(RuntimeFailure):
+        asyncio.run(volume_admin.check_repository(call, None))
+    assert copies.check_repository.called == arrives
+
+
+def test_promoting_the_original_announces_no_loss(site):
+    site.answer = FakeCall(json.dumps({"volumes": [scripted_site.LISTED]}).encode())
+    assert site.run("volumes promote shop/data@n1 --empty") == 1  # not confirmed
+    assert "stays as it is" in site.err
+    assert "lacks" not in site.err

@@ -38,6 +38,7 @@ def test_one_device_gets_its_disk_space_and_no_warning(workload):
     [
         ({}, "no longer"),
         ({"backup": a.backup(repository="rest:https://backup.example/typo")}, "empty repository"),
+        ({"backup": a.backup(env={"RESTIC_REST_USERNAME": "other"})}, "login"),
         ({"backup": a.backup(exclude=("data/cache",))}, "data/cache"),
         ({"backup": a.backup(password_secret="other")}, "restic key add"),
         ({"backup": a.backup(values=("host",))}, "@{host}"),
