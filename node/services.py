@@ -29,7 +29,7 @@ from node.network import link_checks, peers
 from node.network.manager import NetworkManager
 from node.reconcile.loop import Reconciler
 from node.replication import triggers as replication_triggers
-from node.settings import PODMAN_ENVIRONMENT_FILE, Settings
+from node.settings import NETWORK_TRIAL_FILE, PODMAN_ENVIRONMENT_FILE, Settings
 from node.telemetry.loop import MetricsReporter
 from node.upgrade import triggers as upgrade_triggers
 from node.upgrade.exchange import Exchange
@@ -43,6 +43,7 @@ if TYPE_CHECKING:
     from node.floating.service import FloatingAddressService
     from node.images.sharing.service import SharingService
     from node.logs.forwarding.service import LogForwarder
+    from node.network_trial import NetworkTrialService
     from node.readings.collect import ReadingCollector
     from node.readings.service import ReadingsService
     from node.reboot.coordinator import Coordinator
@@ -167,6 +168,9 @@ class ServiceRegistry:
             self._create_proxy_limits,
             is_needed=lambda: daemon.agent.device.proxy is not None,
             wakes_on=("timer",),
+        )
+        self.network_trials = LazyService(
+            self._create_network_trials, has_stored_state=self._has_network_trial
         )
 
     async def run(self) -> None:
@@ -325,6 +329,21 @@ class ServiceRegistry:
             emit_event=self._daemon.agent.emit_event,
         )
 
+    def _has_network_trial(self) -> bool:
+        return (self._daemon.settings.run / NETWORK_TRIAL_FILE).exists()
+
+    def _create_network_trials(self) -> "NetworkTrialService":
+        from node.network_trial import NetworkTrialService
+        from node.reboot.coordinator import Coordinator
+
+        daemon = self._daemon
+        prober = daemon.reconciler.health_checks.prober
+        downtime = Coordinator(failover=daemon.failover, prober=prober, purpose="network trial")
+        downloader = self._create_release_downloader()
+        return NetworkTrialService(
+            daemon.settings, daemon.hub, downtime, lambda: downloader.check(None)
+        )
+
     def _has_replication_state(self) -> bool:
         store = self._daemon.failover.failover_loop.store
         return store.has_replication() or store.disk.exists(
@@ -446,6 +465,7 @@ class ServiceRegistry:
             on_volumes_changed=daemon.reporter.report_volumes,
             require_report=daemon.hub.require_report,
             reboot=self._serve_reboot,
+            network_trial=lambda call, stream: self.network_trials.load().serve(call, stream),
             copies=self._create_copy_commands,
             has_copies=lambda: self.replication.loaded is not None,
             list_backups=lambda: self.backups.loaded.list_backups() if self.backups.loaded else (),

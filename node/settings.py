@@ -21,6 +21,8 @@ from edge.util.settings import (
 )
 
 DEFAULT_SETTINGS_FILE = Path("/etc/tutti/node.toml")
+NETWORK_TRIAL_FILE = "network-trial.toml"
+"""The file in the run folder that an image uses in place of ``network.toml`` during a trial."""
 UPDATER_FOLDER = "tutti-upgrade"
 """The updater's state folder, beside the daemon's. The daemon's sandbox cannot write to it."""
 ENV_PREFIX = "EDGE_NODE_"

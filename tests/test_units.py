@@ -43,6 +43,7 @@ HIGHEST_IN_IMAGE = {
     "edge-console.service": 1.7,
     "edge-firstboot.service": 1.6,
     "edge-import@.service": 1.2,
+    "edge-network.service": 1.4,
     "edge-wifi@.service": 2.7,
 }
 HIGHEST_WITH_DROP_INS = 3.0

@@ -40,6 +40,10 @@ EXAMPLES = {
         "--site rome --uses 10 --file join.toml": "ten",
     },
     "node label": {"n1 role=till": "set a label", "n1 role-": "remove it"},
+    "node network": {
+        "n1 --proxy http://till@proxy:3128": "asks for the password",
+        "n1 network.toml": "on a firmware image",
+    },
     "node replace": {
         "n1": "step by step",
         "n1 --file join.toml --no-wait": "finish it later",

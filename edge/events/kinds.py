@@ -101,6 +101,9 @@ EVENT_KINDS: Mapping[str, EventKind] = {
     "moved": EventKind(
         "device", "The device learned that a replica moved between two other devices at its site."
     ),
+    "network-trial": EventKind(
+        "device", "The device tried new network settings, kept them, or returned to the old ones."
+    ),
     "old password": EventKind("device", "An MQTT broker has not loaded a rotated password."),
     "orphan": EventKind("device", "A container that Podman lost track of was killed."),
     "paused": EventKind(

@@ -35,11 +35,13 @@ A folder without that file has version 1.
 """
 
 
-def write(path: Path, content: bytes, *, mode: int = PRIVATE_MODE) -> None:
+def write(
+    path: Path, content: bytes, *, mode: int = PRIVATE_MODE, may_be_fat: bool = False
+) -> None:
     """Atomically replace a file, with fsync; raise `StoreError` on failure."""
     try:
         make_folder(path.parent)
-        _replace(path, content, mode)
+        _replace(path, content, mode, _rename_on_fat if may_be_fat else Path.replace)
     except OSError as error:
         raise StoreError(f"cannot write {path}: {describe_write_error(error)}") from error
 
@@ -254,6 +256,12 @@ def rename_no_replace(
             raise
     else:
         temporary.unlink()
+
+
+def _rename_on_fat(temporary: Path, path: Path) -> None:
+    """Sync the file before its folder: on FAT, only that points the entry to the new content."""
+    temporary.replace(path)
+    sync_file(path)
 
 
 def _replace(

@@ -4,6 +4,8 @@ Runs before the network is up. It reads ``network.toml`` from the configuration 
 TUTTI) and writes configuration files below /run. A missing, damaged or invalid partition never
 stops the boot: the device then uses DHCP, and the console shows the problem. It is started as
 ``python -m node.boot.firstboot``, which is faster than `edge-node` on a slow board.
+
+edge-network.service runs it again at the start and at the failure of a trial of new settings.
 """
 
 import hashlib
@@ -25,6 +27,8 @@ from node.boot import network_config
 from node.device import hardware
 
 CONFIG_PARTITION_DIR = "run/tutti/card"
+TRIAL_FILE = "run/tutti-node/network-trial.toml"
+"""See `node.network_trial`. The file never exists at boot."""
 HOSTNAME_FILE = "var/lib/tutti-firstboot/name"
 CONFIG_STATUS_FILE = "run/tutti/card.json"
 """The file that reports a problem with the configuration partition to the console."""
@@ -44,9 +48,15 @@ def write_boot_config(root: Path, is_mounted: Callable[[Path], bool] = Path.is_m
     with suppress(OSError):  # on a worn-out card, even stat() can fail
         if is_mounted(card):
             network, problem = read_network_settings(card)
+    with suppress(OSError, ValueError, ConfigError):
+        network = networkfile.parse((root / TRIAL_FILE).read_text(encoding="utf-8"))
+        problem = ""
     name = network.hostname or default_hostname(root)
-    for path, text in network_config.render_network_files(network, name).items():
+    rendered = network_config.render_network_files(network, name)
+    for path, text in rendered.items():
         _write(root / "run" / path, text)
+    for path in network_config.OPTIONAL_FILES - rendered.keys():
+        (root / "run" / path).unlink(missing_ok=True)
     _write(root / CONFIG_STATUS_FILE, json.dumps({"problem": problem}))
     return name
 
@@ -84,7 +94,13 @@ def default_hostname(root: Path) -> str:
 
 
 def _write(path: Path, text: str) -> None:
-    """Write a file atomically; it is world-readable unless it holds Wi-Fi credentials."""
+    """Write a file atomically; it is world-readable unless it holds Wi-Fi credentials.
+
+    An unchanged file is left alone, or networkd would reconfigure its interfaces.
+    """
+    with suppress(OSError, ValueError):
+        if path.read_text(encoding="utf-8") == text:
+            return
     path.parent.mkdir(parents=True, exist_ok=True)
     temporary = path.with_name(f".{path.name}.new")
     temporary.unlink(missing_ok=True)

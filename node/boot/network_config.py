@@ -13,6 +13,7 @@ ETHERNET_FILE = "systemd/network/70-tutti-ethernet.network"
 TIMESYNCD_FILE = "systemd/timesyncd.conf.d/tutti.conf"
 WIFI_FILE = "tutti/wpa/wpa_supplicant.conf"
 """The wpa_supplicant configuration for every Wi-Fi interface, whatever its name."""
+OPTIONAL_FILES = frozenset({ETHERNET_FILE, TIMESYNCD_FILE, WIFI_FILE})
 REGISTRIES_FILE = "tutti/registries.conf"
 NODE_SETTINGS_FILE = "tutti/node.toml"
 PROXY_FILE = "/run/tutti/card/proxy.toml"

@@ -41,4 +41,4 @@ def save(path: Path, proxy: ProxySetting | None) -> None:
     if proxy is None:
         files.remove(path)
     else:
-        files.write(path, proxyfile.render(proxy).encode())
+        files.write(path, proxyfile.render(proxy).encode(), may_be_fat=True)

@@ -1,4 +1,4 @@
-"""Tracks the planned downtime of a site's devices: a reboot, or the trial of an upgrade.
+"""Tracks the planned downtime of a site's devices: a reboot, an upgrade or a network trial.
 
 A device gossips a `DowntimeNotice`, and its neighbours save and acknowledge it. Until the notice is
 withdrawn or expires, the device's replicas with data do not fail over, and the device takes over
@@ -23,6 +23,7 @@ from node.failover.models import DOWNTIME_GOSSIP_KEY, FailoverInput
 from node.failover.owners import OwnershipTable
 
 MAX_DOWNTIME = 48 * HOUR
+MAX_GRACE = 120
 MAX_IMAGE_VOLUMES, MAX_ACKS = 16, 4  # a gossip entry holds 128 bytes
 GOSSIP_SETTLE_TIME = 2.0
 """Seconds for which a neighbour must be reachable before a missing notice counts as withdrawn."""
@@ -40,6 +41,8 @@ class DowntimeNotice(Struct, frozen=True, array_like=True):
     """The duration, which each device counts from when it sees the notice; 0 once it expired."""
     image_volumes: tuple[int, ...] = ()
     """Hashes of the replicas whose data is in an image's ``VOLUME``, which no manifest shows."""
+    grace: Annotated[int, Meta(ge=0, le=MAX_GRACE)] = 0
+    """The first seconds, in which replicas without data wait too. Release 0.5.0 ignores it."""
 
 
 class GossipBody(Struct, frozen=True, array_like=True):
@@ -54,7 +57,12 @@ class SavedDowntime(Struct, frozen=True):
 
     notices: dict[str, DowntimeNotice] = {}
     purpose: str = ""
-    """What this device's own downtime is for: ``upgrade`` or ``reboot``."""
+    """What this device's own downtime is for: ``upgrade``, ``reboot`` or ``network trial``."""
+
+    @property
+    def is_for_call(self) -> bool:
+        """Return whether the downtime belongs to an operator's call, which a restart ends."""
+        return self.purpose not in {"", "upgrade"}
 
 
 class DowntimeTimers(Struct, frozen=True):
@@ -133,15 +141,24 @@ class DowntimeTracker(Struct, kw_only=True):
         self.saved = replace(self.saved, notices=notices)
         self.timers = replace(self.timers, deadlines=deadlines)
         if own := notices.get(self.me):
-            is_back = self.saved.purpose == "reboot" and not self.timers.has_begun_this_boot
+            is_back = self.saved.is_for_call and not self.timers.has_begun_this_boot
             is_overdue = now >= deadlines[self.me][1] - own.seconds + RECOVERY_TIMEOUT
             if not own.seconds or (is_back and (are_replicas_healthy or is_overdue)):
                 self.end()
+
+    def _is_in_grace(self, device: str, now: float) -> bool:
+        notice = self.saved.notices[device]
+        if not notice.grace:
+            return False
+        _, deadline = self.timers.deadlines[device]
+        return now < deadline - notice.seconds + notice.grace
 
     def apply(self, inputs: FailoverInput, ownership: OwnershipTable, now: float) -> FailoverInput:
         """Add to the failover input the replicas that wait for a device or are handed over."""
         volumes = {device: notice.image_volumes for device, notice in self.active.items()}
         held = handover.held_replicas(inputs, ownership, volumes)
+        in_grace = {device for device in volumes if self._is_in_grace(device, now)}
+        held |= {slot for slot in inputs.movable if ownership.owner_device_id(slot) in in_grace}
         inputs = replace(inputs, held=inputs.held | held, in_downtime=frozenset(volumes))
         if self.is_handing_over:
             takers = self.acknowledged_by(inputs.view)

@@ -43,7 +43,7 @@ class DowntimeExchange:
         """The input of the last failover step."""
         self._written = (self.tracker.saved, self.tracker.timers)
         self._writes = TokenBucket(WRITE_RATE_LIMIT)
-        if self.tracker.saved.purpose == "reboot" and self.tracker.timers.has_begun_this_boot:
+        if self.tracker.saved.is_for_call and self.tracker.timers.has_begun_this_boot:
             self.tracker.end()  # only the daemon has restarted, and the operator's call is lost
 
     @property

@@ -49,11 +49,13 @@ class Coordinator(Struct, kw_only=True):
     failover: FailoverService
     prober: Prober
     purpose: str
-    """``upgrade`` or ``reboot``. One cannot end the other's downtime."""
+    """``upgrade``, ``reboot`` or ``network trial``. One cannot end another's downtime."""
     request: str = ""
     """Identifies the upgrade or the call. A new one restarts the limit of the busy probes."""
     is_forced: bool = False
     """Whether to go down whatever objects."""
+    grace: int = 0
+    """See `DowntimeNotice.grace`."""
 
     async def find_blocker(self, *, reboots: bool) -> str:
         """Return why the device must not go down now, or "". Poll this only while it wants to."""
@@ -93,7 +95,8 @@ class Coordinator(Struct, kw_only=True):
         if before := self.site.tracker.active.get(self.site.tracker.me):
             hashes.update(before.image_volumes)
         volumes = tuple(sorted(hashes)[: downtime.MAX_IMAGE_VOLUMES])
-        notice = DowntimeNotice(secrets.randbits(32), min(seconds, downtime.MAX_DOWNTIME), volumes)
+        seconds = min(seconds, downtime.MAX_DOWNTIME)
+        notice = DowntimeNotice(secrets.randbits(32), seconds, volumes, self.grace)
         self.site.tracker.begin(notice, self.purpose)
         self._step()
 

@@ -18,7 +18,7 @@ def neighbour_blocker(inputs: FailoverInput, me: str, now: float) -> str:
     """Allow one device of a site to be down at a time. A failed device does not count."""
     for device, peer in sorted(inputs.view.peers.items()):
         if device in inputs.in_downtime and device != me:
-            return f"waiting for {peer.name}, which is rebooting or upgrading"
+            return f"waiting for {peer.name}, which is rebooting, upgrading or changing its network"
         is_unseen = peer.state == "unknown" and now - peer.since < NEVER_SEEN_PEER_TIMEOUT
         if peer.state == "suspect" or is_unseen:
             return f"checking whether {peer.name} is up"

@@ -84,6 +84,8 @@ class HandlerContext:
     """Called after a call that may have created or removed a volume."""
     reboot: "Callable[[RemoteCall, CallStream], Awaitable[None]]"
     """Handles ``reboot``, which needs the layers above this one."""
+    network_trial: "Callable[[RemoteCall, CallStream], Awaitable[None]]"
+    """Handles ``network-trial`` and ``network-confirm``, which need the layers above this one."""
     copies: Callable[[], Copies]
     """Loads the replication code, which needs the layers above this one."""
     has_copies: Callable[[], bool]

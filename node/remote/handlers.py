@@ -53,6 +53,10 @@ async def _reboot(call: RemoteCall, stream: CallStream) -> None:
     await call.context.reboot(call, stream)
 
 
+async def _network_trial(call: RemoteCall, stream: CallStream) -> None:
+    await call.context.network_trial(call, stream)
+
+
 HANDLERS: Mapping[str, HandlerSpec] = MappingProxyType(
     {
         "copy-in": HandlerSpec(serve=copy_handler.copy_into_container),
@@ -69,6 +73,12 @@ HANDLERS: Mapping[str, HandlerSpec] = MappingProxyType(
         ),
         "log": HandlerSpec(serve=logs_handler.serve_replica_log),
         "logs": HandlerSpec(serve=logs_handler.serve_device_logs, targets_container=False),
+        "network-trial": HandlerSpec(
+            serve=_network_trial, targets_container=False, targets_host=True
+        ),
+        "network-confirm": HandlerSpec(
+            serve=_network_trial, targets_container=False, targets_host=True
+        ),
         "port-forward": HandlerSpec(serve=port_forward_handler.serve),
         "reach": HandlerSpec(serve=ping_handler.serve_connectivity_test),
         "reboot": HandlerSpec(serve=_reboot, targets_container=False, targets_host=True),

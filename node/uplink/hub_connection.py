@@ -164,6 +164,11 @@ class HubConnection(Struct, kw_only=True):
         return self._broker is not None and self._broker.is_connected
 
     @property
+    def connection_count(self) -> int:
+        """Return how often the device has connected to the broker."""
+        return self._broker.counters["connected"] if self._broker else 0
+
+    @property
     def accepts_series(self) -> bool:
         """Return whether the hub has announced a version that stores application metrics."""
         return bool(self._reads_parts) and self._reads.hub >= SERIES_SCHEMA

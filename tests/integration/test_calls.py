@@ -84,6 +84,7 @@ def ask(box, container):
                 reconciler=None,
                 on_volumes_changed=lambda: None,
                 reboot=None,
+                network_trial=None,
                 copies=None,
                 has_copies=lambda: False,
                 failure_log=None,

@@ -620,6 +620,12 @@ EXHAUSTIVE_PARTS = {
         integration("reboot journal"),
         ("node/reboot",),
     ),
+    "network-trials": Part(
+        15,
+        "changes of a device's proxy: right, wrong, and with a power cut",
+        integration("network_trials"),
+        ("node/network_trial.py", "edge/ctl/actions/network_trials.py"),
+    ),
     "tutorials": Part(
         12,
         "tutorials and README",
@@ -822,6 +828,12 @@ EXHAUSTIVE_PARTS = {
         15, "a new system at a site, under requests", firmware("upgrade_site"), UPDATER
     ),
     "image-devices": Part(30, "faults on booted images", firmware("image"), IMAGES),
+    "image-network": Part(
+        30,
+        "changes of network.toml: right, wrong, and with a power cut",
+        firmware("network_trials"),
+        (*IMAGES, "node/network_trial.py"),
+    ),
     "image-boards": Part(20, "Wi-Fi and USB on a booted image", firmware("boards"), IMAGES),
     "image-arm64": Part(20, "the arm64 image, emulated", ("image-test-arm64",), IMAGES),
     "arm64-package": Part(

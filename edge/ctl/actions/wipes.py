@@ -6,7 +6,7 @@ from collections.abc import Collection
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode, exit_code_for
 from edge.ctl.remote import call_client
-from edge.ctl.remote.reboot import CONNECTION_ERRORS
+from edge.ctl.remote.progress import CONNECTION_ERRORS
 from edge.ctl.waiting import loop
 from edge.ctl.waiting.operation import Precondition
 from edge.errors import EdgeError

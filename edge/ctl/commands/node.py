@@ -7,6 +7,7 @@ import click
 from edge import control_labels, placement
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.actions import devices as device_actions
+from edge.ctl.commands.node_network import network
 from edge.ctl.commands.node_replace import replace_node
 from edge.ctl.commands.node_ssh import ssh
 from edge.ctl.commands.shared.revocation_advice import (
@@ -48,6 +49,7 @@ def node() -> None:
     """Approve, label, drain, reboot, replace or revoke devices."""
 
 
+node.add_command(network)
 node.add_command(replace_node)
 node.add_command(ssh)
 

@@ -10,20 +10,17 @@ from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.failover.takeovers import FailureSimulator, SiteSnapshot
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
-from edge.ctl.output.exits import CommandExit, ExitCode, exit_code_for
+from edge.ctl.output.exits import exit_code_for
 from edge.ctl.remote import call_client
+from edge.ctl.remote.progress import CONNECTION_ERRORS, read_progress
 from edge.errors import EdgeError
 from edge.names import NodeName
 from edge.placement import volumes
 from edge.remote.bodies import RebootProgress, RebootRequest
-from edge.util import decoding
 from edge.util.text_utils import join_truncated
 
-SILENCE_TIMEOUT = 6.0
-"""Seconds without progress after which the call is opened again; a device reports every 2 s."""
 DOWNTIME_SCHEMA = 11
 """The schema version of the first release that leaves a rebooting neighbour's data alone."""
-CONNECTION_ERRORS = frozenset({ExitCode.UNREACHABLE, ExitCode.TIMED_OUT})
 
 
 def describe_downtime(fleet: Fleet, node: NodeRow, rows: Collection[NodeRow]) -> Iterator[str]:
@@ -79,7 +76,8 @@ def request_reboot(
     has_answered = False
     while True:
         try:
-            for progress in _read_progress(fleet, node, request):
+            stream = call_client.open_call(fleet, node, "reboot", request)
+            for progress in read_progress(stream, node, RebootProgress):
                 has_answered = True
                 has_started = progress.state in {"rebooting", "recovering"}
                 request = replace(request, has_started=has_started)
@@ -88,18 +86,3 @@ def request_reboot(
             if not has_answered or exit_code_for(error) not in CONNECTION_ERRORS:
                 raise
         yield None
-
-
-def _read_progress(fleet: Fleet, node: str, request: RebootRequest) -> Iterator[RebootProgress]:
-    rest = b""
-    with call_client.open_call(fleet, node, "reboot", request) as stream:
-        try:
-            while (chunk := stream.take(SILENCE_TIMEOUT)) is not None:
-                *lines, rest = (rest + chunk).split(b"\n")
-                for line in lines:
-                    yield decoding.decode(line, RebootProgress, f"cannot read the reply of {node}")
-        except TimeoutError:
-            return
-        except CommandExit:
-            if not stream.was_cancelled:
-                raise

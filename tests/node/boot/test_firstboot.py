@@ -37,6 +37,21 @@ def test_applies_the_cards_network_settings(root):
     assert (root / "run" / network_config.TIMESYNCD_FILE).exists()
 
 
+def test_a_trial_replaces_the_cards_settings_until_its_file_is_removed(root):
+    (root / firstboot.CONFIG_PARTITION_DIR / "network.toml").write_text('ntp = ["10.0.0.1"]\n')
+    trial = root / settings.Settings().run.relative_to("/") / settings.NETWORK_TRIAL_FILE
+    trial.parent.mkdir()
+    trial.write_text('[ethernet]\naddress = "10.0.0.9/24"\n[[wifi]]\nssid = "shop"\n')
+
+    def written() -> set[str]:
+        firstboot.write_boot_config(root, Path.is_dir)
+        return {each for each in network_config.OPTIONAL_FILES if (root / "run" / each).exists()}
+
+    assert written() == {network_config.ETHERNET_FILE, network_config.WIFI_FILE}
+    trial.unlink()
+    assert written() == {network_config.TIMESYNCD_FILE}
+
+
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_accepts_a_byte_order_mark_and_crlf(root, encoding):
     card = root / firstboot.CONFIG_PARTITION_DIR / "network.toml"

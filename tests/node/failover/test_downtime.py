@@ -1,5 +1,7 @@
 """Downtime notices, and which replicas wait for their device."""
 
+from types import SimpleNamespace
+
 import msgspec
 import pytest
 
@@ -11,7 +13,7 @@ from node.desired.site_config import MovableReplica
 from node.failover import claims, downtime, handover
 from node.failover.claims import OwnershipClaim
 from node.failover.downtime import DowntimeNotice, DowntimeTracker, GossipBody
-from node.failover.models import DOWNTIME_GOSSIP_KEY, replica_hash
+from node.failover.models import DOWNTIME_GOSSIP_KEY, FailoverInput, replica_hash
 from tests.support import builders
 
 DATA = (Volume(source="data", target="/data"),)
@@ -51,6 +53,18 @@ def test_an_expired_notice_does_not_start_again_while_it_is_still_gossiped():
     assert active == [True, True, False, False]
 
 
+def test_a_replica_without_data_waits_only_during_the_grace_period():
+    tracker = DowntimeTracker(me="n1")
+    gossip = view(msgspec.msgpack.encode(GossipBody(DowntimeNotice(7, 300, grace=45))))
+    inputs = FailoverInput(view=gossip, movable={"a/app.1": replica()}, nodes={})
+    ownership = SimpleNamespace(owner_device_id=lambda _: "n2")
+    held = []
+    for now in (10, 54, 55):
+        tracker.update(gossip, now, are_replicas_healthy=True)
+        held.append(tracker.apply(inputs, ownership, now).held)
+    assert held == [{"a/app.1"}, {"a/app.1"}, set()]
+
+
 @pytest.mark.parametrize("notice", [(1, float("inf")), (1, float("nan")), (1, -1), "x", (1,)])
 def test_ignores_a_malformed_or_endless_notice(notice):
     tracker = DowntimeTracker(me="n1")
@@ -60,7 +74,9 @@ def test_ignores_a_malformed_or_endless_notice(notice):
 
 def test_the_largest_notice_fits_a_gossip_entry():
     largest = 2**32 - 1
-    notice = DowntimeNotice(largest, 0.1, (largest,) * downtime.MAX_IMAGE_VOLUMES)
+    notice = DowntimeNotice(
+        largest, 0.1, (largest,) * downtime.MAX_IMAGE_VOLUMES, downtime.MAX_GRACE
+    )
     body = GossipBody(notice, (largest,) * downtime.MAX_ACKS)
     assert len(msgspec.msgpack.encode(body)) <= wire.GOSSIP_BODY_MAX
 

@@ -84,6 +84,7 @@ class FakeDevice:
             traffic=SimpleNamespace(drain=_drain, cancel_drain=_cancel_drain),
             on_volumes_changed=lambda: None,
             reboot=None,
+            network_trial=None,
             copies=None,
             has_copies=lambda: False,
             failure_log=self.agent.device.store.folder / "failure.log",

@@ -1,0 +1,83 @@
+"""Changes a device's network settings, and confirms them over the new connection."""
+
+import time
+from http import HTTPStatus
+
+import msgspec
+
+from edge.ctl.actions import devices
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.output.exits import CommandExit, ExitCode, exit_code_for
+from edge.ctl.remote import call_client
+from edge.ctl.remote.progress import CONNECTION_ERRORS, read_progress
+from edge.documents.operator_signed import COMMAND_BODY_MAX
+from edge.errors import ConfigError, EdgeError, RequestError, WireError
+from edge.remote.network import NetworkProgress, NetworkRequest
+
+RETRY_INTERVAL = 2.0
+START_TIMEOUT = 60.0
+"""Seconds for a slow device to load the code, and to get its neighbours' acknowledgements."""
+RETURN_TIMEOUT = 300.0
+"""Seconds after the trial's deadline for the device to return, perhaps from a power cut."""
+
+
+def change_network(fleet: Fleet, name: str, request: NetworkRequest, *, has_secret: bool) -> None:
+    """Try the settings on a device; raise unless it keeps them."""
+    if len(msgspec.json.encode(request)) > COMMAND_BODY_MAX:
+        raise ConfigError("cannot send the settings: they are too long; remove some comments")
+    (device,) = devices.find_devices(fleet, (name,))
+    if has_secret and fleet.was_never_approved(device):
+        problem = f"cannot send a password to {name}, which is not approved"
+        raise CommandExit(ExitCode.NOT_ALLOWED, f"{problem}; run `edgectl node approve {name}`")
+    _start_trial(fleet, name, request)
+    fleet.ui.print_message(
+        f"{name}: trying the new settings; it returns to the old ones"
+        f" unless this command confirms them within {request.timeout:g} s"
+    )
+    result = _confirm_trial(fleet, name, request)
+    if result.state == "reverted":
+        problem = f"{name} has returned to its old network settings: {result.reason}"
+        raise CommandExit(ExitCode.ROLLOUT_FAILED, problem)
+    if result.reason:
+        fleet.ui.print_message(f"warning: {result.reason}")
+    fleet.ui.print_message(f"{name}: network settings confirmed and saved")
+
+
+def _start_trial(fleet: Fleet, name: str, request: NetworkRequest) -> None:
+    last = ""
+    stream = call_client.open_call(fleet, name, "network-trial", request)
+    for progress in read_progress(stream, name, NetworkProgress, START_TIMEOUT):
+        if progress.state == "trying":
+            return
+        if progress.reason != last:
+            fleet.ui.print_message(f"{name}: {progress.reason}")
+            last = progress.reason
+    problem = f"{name} stopped answering, and keeps its old network settings; try again"
+    raise CommandExit(ExitCode.UNREACHABLE, problem)
+
+
+def _confirm_trial(fleet: Fleet, name: str, request: NetworkRequest) -> NetworkProgress:
+    """Call the device until it reports the end of the trial."""
+    deadline = time.monotonic() + request.timeout + RETURN_TIMEOUT
+    while time.monotonic() < deadline:
+        try:
+            stream = call_client.open_call(fleet, name, "network-confirm", request)
+            for progress in read_progress(stream, name, NetworkProgress):
+                if progress.state in {"kept", "reverted"}:
+                    return progress
+                if time.monotonic() > deadline:
+                    break
+        except EdgeError as error:
+            if not _is_temporary(error):
+                raise
+        time.sleep(RETRY_INTERVAL)
+    problem = f"{name} has not confirmed the new network settings, and has not returned yet"
+    advice = f"`edgectl events -l name={name}` will show which settings it uses"
+    raise CommandExit(ExitCode.ROLLOUT_FAILED, f"{problem}; {advice}")
+
+
+def _is_temporary(error: EdgeError) -> bool:
+    if isinstance(error, RequestError):
+        return error.status >= HTTPStatus.INTERNAL_SERVER_ERROR
+    has_lost_frames = isinstance(error, WireError)  # the device reconnected during the call
+    return has_lost_frames or exit_code_for(error) in CONNECTION_ERRORS
