@@ -23,7 +23,7 @@ def test_revoking_a_voter_names_its_replacement_and_changes_the_plan(site, comma
     site.deploy(db(failover="strict"))
     assert site.run(f"{command} --yes") == 0
     assert f"edgectl site voters home --remove {DEVICES['n2'].id}" in site.err
-    assert site.run("rollout undo shop --to 1 --yes") == 0
+    assert site.run("rollout undo shop --to 1 --yes -o wide") == 0
     assert "cannot fail over if n1 or n3" in site.err
 
 
@@ -46,7 +46,7 @@ def test_undo_reports_no_rollback_after_a_move(site):
     assert b"n2" in site.out
     assert site.run("rollout undo shop --yes") == 1
     assert site.revision.version == 2
-    assert site.run("rollout undo shop --to 1 --yes") == 0
+    assert site.run("rollout undo shop --to 1 --yes -o wide") == 0
     assert "nothing to roll back" in site.err
 
 
