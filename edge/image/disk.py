@@ -100,7 +100,12 @@ def configure_image(
 def _rewrite_card(raw: Path, change: ConfigPartitionUpdate, now: float) -> ConfigPartitionFiles:
     table = read_partition_table(raw)
     replaces_all = change.join is not None and change.network is not None
-    before = ConfigPartitionFiles() if replaces_all else read_config_partition(raw, table)
+    try:
+        before = read_config_partition(raw, table)
+    except ImageError:
+        if not replaces_all:
+            raise
+        before = ConfigPartitionFiles()
     join = before.join if change.join is None else change.join
     network = before.network if change.network is None else change.network
     if not join and change.hubs:

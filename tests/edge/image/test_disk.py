@@ -135,3 +135,12 @@ def test_rejects_a_truncated_image(image):
         file.truncate(disk.read_partition_table(image)[gpt.ROOT_B_PARTITION_NAME].start)
     with pytest.raises(ImageError, match="cannot use"):
         disk.read_partition_table(image)
+
+
+def test_the_proxy_stays_if_both_other_files_are_replaced(image):
+    table = disk.read_partition_table(image)
+    volume = fat.fat_volume_in_partition(image, table[gpt.CONFIG_PARTITION_NAME], 0)
+    setting = 'proxy = "http://proxy.example:3128"\n'
+    fat.write_files(volume, {card.PROXY_FILE: setting.encode()})
+    configure(image, join=images.join_text("other"), network=NETWORK)
+    assert disk.read_config_partition(image, table).proxy == setting
