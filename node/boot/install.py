@@ -64,7 +64,8 @@ def install(options: InstallOptions) -> int:
     if not options.dry_run:
         system.require_root("install a device")
     system.require_pip_extra("node")
-    extra_files = (*_settings_file(options), *_proxy_file(options))
+    proxy_files = _proxy_file(options)
+    extra_files = (*_settings_file(options), *proxy_files)
     needs = _requirements(_read_join_file(options), extra_files)
     is_adopted = NODE_STORE.is_adopted(Path(system.python_environment_path(PROGRAM)), PROGRAM)
     if is_adopted:  # the updater manages the units, until pip installs another version
@@ -73,9 +74,11 @@ def install(options: InstallOptions) -> int:
     pending = steps.plan_install(needs, system.inspect_system(needs))
     starts = tuple(each for each in pending if isinstance(each, StartSystemdUnit))
     before = [each for each in pending if each not in starts]
-    if reset:
-        restarts = (StartSystemdUnit(each, restart=True) for each in needs.services)
-        starts = (*(each for each in starts if each.unit not in needs.services), *restarts)
+    has_new_proxy = any(steps.WriteFile(each) in pending for each in proxy_files)
+    if reset or has_new_proxy:
+        units = needs.services if reset else (UNIT_NAME,)
+        restarts = (StartSystemdUnit(each, restart=True) for each in units)
+        starts = (*(each for each in starts if each.unit not in units), *restarts)
     if options.join is not None and options.join.is_file() and str(options.join) != JOIN_FILE:
         before.append(RemoveFile(str(options.join.absolute())))  # a secret, and already copied
     # Reload on every run: an earlier run may have stopped right after writing the rules.

@@ -67,7 +67,12 @@ def test_files_in_etc_are_conffiles(installed):
     package, root = installed
     listed = root / "DEBIAN" / "conffiles"
     paths = (
-        (apparmor.APPARMOR_RULES_FILE.path, debian.NODE_APT_PIN.path, packages.PODMAN_CONFIG.path)
+        (
+            apparmor.APPARMOR_RULES_FILE.path,
+            debian.NODE_APT_HOOK.path,
+            debian.NODE_APT_PIN.path,
+            packages.PODMAN_CONFIG.path,
+        )
         if package is NODE_PACKAGE
         else ()
     )
