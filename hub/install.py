@@ -59,7 +59,8 @@ def install(options: InstallOptions) -> None:
     is_new = not identity.hub_identity_exists(DEFAULT_STATE_FOLDER)
     edits = () if is_new else _save_shared_port(options.settings)
     if edits:  # the router restarts with the hub
-        pending = (steps.StartSystemdUnit(UNIT_NAME, restart=True), *pending)
+        others = (each for each in pending if each != steps.StartSystemdUnit(UNIT_NAME))
+        pending = (steps.StartSystemdUnit(UNIT_NAME, restart=True), *others)
     init_step = f"create the hub's keys and database in {DEFAULT_STATE_FOLDER}"
     starts = tuple(each for each in pending if isinstance(each, steps.StartSystemdUnit))
     before = tuple(each for each in pending if each not in starts)

@@ -48,7 +48,7 @@ backend api
     server hub {api.host}:{api.port} send-proxy
 
 backend broker
-    server broker {broker_host}:{broker_port}
+    server broker {broker.host}:{broker.port}
 """
 
 
@@ -61,8 +61,6 @@ def render_config(settings: Settings, *, has_ipv6: bool) -> str:
     hosts = [settings.api_address.host or ANY_IPV4]
     if has_ipv6 and not settings.api_address.host:
         hosts.append(ANY_IPV6)
-    is_builtin = settings.has_builtin_broker
-    broker = settings.builtin_broker_address if is_builtin else settings.broker_address
     return TEMPLATE.format(
         connections_max=CONNECTIONS_MAX,
         address_max=ADDRESS_MAX,
@@ -72,6 +70,5 @@ def render_config(settings: Settings, *, has_ipv6: bool) -> str:
         binds=",".join(f"{host}:{settings.shared_port}" for host in hosts),
         mqtt=ALPN_MQTT,
         api=api,
-        broker_host=broker.local_host,
-        broker_port=broker.port,
+        broker=settings.broker_address,
     )

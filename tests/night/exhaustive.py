@@ -23,6 +23,7 @@ SICKNESS = ("node/device/sickness.py", "node/disk", "node/failover", "node/repli
 PACKAGES = ("edge/image/package", "edge/install", "node/systemd", "hub/systemd")
 IMAGES = ("edge/image", "firmware-images", "node/boot")
 FORMATS = ("edge/documents", "edge/model", "edge/api", "node/device", "hub/store")
+HTTP_PROXY = ("edge/web/tunnel.py", "node/uplink", "hub/router")
 UPDATER = ("node/upgrade", "edge/image/layout", "firmware-images")
 
 EXHAUSTIVE_PARTS = {
@@ -560,6 +561,12 @@ EXHAUSTIVE_PARTS = {
         firmware_with("bridge", "failed"),
         (*UPDATER, "edge/ctl/upgrade"),
     ),
+    "image-proxy": Part(
+        15,
+        "an image behind a proxy that allows only port 443",
+        firmware("proxy"),
+        (*HTTP_PROXY, "node/boot"),
+    ),
     "package-upgrades": Part(
         25,
         "`edgectl upgrade` of packaged devices under systemd",
@@ -756,6 +763,12 @@ EXHAUSTIVE_PARTS = {
         "a replicated database through a reboot and power cuts on two Debian 13 devices",
         stock(None, "replication"),
         (*REPLICATION, "node/systemd"),
+    ),
+    "stock-13-proxy": Part(
+        30,
+        "Debian 13 behind a proxy that allows only port 443",
+        stock(None, "proxy"),
+        (*HTTP_PROXY, "edge/ctl/fleet/join_command.py", "edge/image/package", "node/systemd"),
     ),
     "stock-12-sick": Part(
         20,
