@@ -41,8 +41,8 @@ EXAMPLES = {
     },
     "node label": {"n1 role=till": "set a label", "n1 role-": "remove it"},
     "node network": {
-        "n1 --proxy http://till@proxy:3128": "asks for the password",
-        "n1 network.toml": "on a firmware image",
+        "n1 --proxy http://me@proxy:3128": "asks for a password",
+        "n1 network.toml": "on an image",
     },
     "node replace": {
         "n1": "step by step",

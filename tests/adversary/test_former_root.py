@@ -100,7 +100,7 @@ def test_a_device_that_loses_both_copies_of_the_rotation_still_refuses(
 
 def test_a_certificate_renewal_learns_no_fork(agent, monkeypatch):
     hub = SimpleNamespace(fetch_trusted_key_lists=lambda _: ATTACK)
-    monkeypatch.setattr(enrol, "HubApi", lambda *_: hub)
+    monkeypatch.setattr(enrol, "HubApi", lambda *_, **_options: hub)
     learned = []
     with pytest.raises(TrustError):  # this fleet has no CA
         enrol.renew_certificate(agent.device, URL, learned)

@@ -632,7 +632,7 @@ def test_the_data_of_a_hung_disk_never_wins_after_a_takeover(delay, failover, re
 @pytest.mark.parametrize("shop", ["three", "three-strict"])
 def test_a_moved_dependant_starts_although_the_podman_of_its_database_hangs(shop):
     result = scenario.play_script(shop, "hung-podman:db:100+move")
-    assert set(result.codes) == {"command-failed"}  # the database cannot take the new revision
+    assert not result.codes
 
 
 def test_a_device_that_boots_with_a_hung_podman_is_sick_when_its_first_listing_fails():

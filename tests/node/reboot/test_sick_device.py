@@ -2,7 +2,7 @@
 
 import asyncio
 import shutil
-from contextlib import contextmanager
+from contextlib import nullcontext
 from types import SimpleNamespace
 
 import msgspec
@@ -85,13 +85,14 @@ class Device:
     def run_for(self, seconds):
         self.loop.run_until_complete(asyncio.sleep(seconds))
 
-    @contextmanager
     def _open_call(self, _fleet, _node, _name, request):
         assert self.calls <= MAX_CALLS
         self.calls += 1
         lines = self.loop.run_until_complete(self._serve(request))
         delivered = (e for e in lines if msgspec.json.decode(e)["state"] not in self.dropped_states)
-        yield SimpleNamespace(take=lambda _: next(delivered, None))
+        stream = nullcontext()
+        stream.take = lambda _: next(delivered, None)
+        return stream
 
     async def _serve(self, request):
         lines = []
