@@ -1,4 +1,4 @@
-"""`edgectl node ssh` and the inventory, in the sandbox of the real systemd unit.
+"""`edgectl node ssh`, `node network` and the inventory, in the sandbox of the real systemd unit.
 
 The tests share one fleet: d1 runs this checkout with Podman stopped, and d2 the release 0.5.0.
 """
@@ -11,6 +11,7 @@ import subprocess
 from collections.abc import Iterator
 from importlib import metadata
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import pytest
 from packaging.utils import canonicalize_name
@@ -219,3 +220,19 @@ def test_the_device_refuses_a_support_key(lab, devices, monkeypatch):
         return "support key helpdesk" in str(refusal.value)
 
     devices[0].wait(is_refused_as_support_key, "the device to know the key", 60)
+
+
+def test_the_daemon_stores_a_new_proxy_from_its_sandbox(lab, devices):
+    """The hub is exempt from the proxy, so the trial passes without one."""
+    stored = "test -s /etc/tutti/proxy.toml"
+    hub = urlsplit(lab.rows("fleet", "show")["hub"]).hostname
+    lab.edgectl("node", "network", "d1", "--proxy", "http://127.0.0.1:9", "--no-proxy", hub)
+    assert devices[0].succeeds(stored)
+    assert devices[0].run("stat -c %a /etc/tutti/proxy.toml") == "600"
+    lab.edgectl("node", "network", "d1", "--proxy", "none")
+    assert not devices[0].succeeds(stored)
+
+
+def test_an_older_device_refuses_a_change_of_its_proxy(lab):
+    done = run(lab, *EDGECTL, "node", "network", "d2", "--proxy", "none", code=ExitCode.FAILURE)
+    assert "0.6" in done.stderr
