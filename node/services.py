@@ -50,8 +50,8 @@ if TYPE_CHECKING:
     from node.remote.call import RemoteCall
     from node.remote.dispatcher import CallDispatcher
     from node.remote.stream import CallStream
-    from node.replication.calls import CopyCommands
-    from node.replication.service import ReplicationService
+    from node.replication.runtime.calls import CopyCommands
+    from node.replication.runtime.service import ReplicationService
     from node.upgrade.download import ReleaseDownloader
     from node.upgrade.service import UpgradeService
 
@@ -361,7 +361,7 @@ class ServiceRegistry:
         )
 
     def _create_replication(self) -> "ReplicationService":
-        from node.replication.service import ReplicationService
+        from node.replication.runtime.service import ReplicationService
 
         daemon = self._daemon
         loop = daemon.failover.failover_loop
@@ -397,7 +397,7 @@ class ServiceRegistry:
         self._daemon.wakeup.request_container_refresh()
 
     def _create_copy_commands(self) -> "CopyCommands":
-        from node.replication.calls import CopyCommands
+        from node.replication.runtime.calls import CopyCommands
 
         return CopyCommands(self.replication.load())
 

@@ -28,7 +28,7 @@ from node.images.garbage_collection import PULLED_IMAGES_FILE
 from node.remote.stream import run_in_background
 from node.remote.wipe_handler import WIPE_FILE
 from node.replication.engine import jobs
-from node.replication.process import ReplicationProcess
+from node.replication.runtime.process import ReplicationProcess
 from node.settings import Settings
 
 KEPT_FILES = (

@@ -34,7 +34,7 @@ class SetAside(Struct, frozen=True, kw_only=True, omit_defaults=True):
     is_partial: bool = False
     """Whether the unit's other volumes stayed in use, as in the restore of one volume."""
     seed: str = ""
-    """With the fields below: as in `node.replication.models.VolumeSpec`."""
+    """With the fields below: as in `node.replication.model.models.VolumeSpec`."""
     slot: str = ""
     path: str = ""
     revision: int = 0

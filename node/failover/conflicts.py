@@ -31,7 +31,7 @@ stays. All devices compute the same answer from the same claims, without negotia
 - ``keep_taker``: the highest term;
 - ``keep_longest``: the copy with the longest uninterrupted run. A partition then restarts nothing
   that never stopped, and a rebooted device yields to its replacement. For replicated data, the
-  side of the split that clients could reach comes first (`node.replication.sides`).
+  side of the split that clients could reach comes first (`node.replication.rules.sides`).
 """
 
 import hashlib

@@ -22,7 +22,7 @@ class CurrentCopy(Struct, frozen=True, array_like=True):
     """A standby whose copy is at most ``max_lag`` seconds behind the original."""
 
     device: int
-    """A `node.replication.notices.device_hash`."""
+    """A `node.replication.model.notices.device_hash`."""
     min_rank: tuple[int, int, int]
     """A recent `Snapshot.rank` of that copy. A copy with a lower rank is from a restored disk."""
 

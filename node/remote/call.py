@@ -32,7 +32,7 @@ from node.remote.stream import CallStream
 
 
 class Copies(Protocol):
-    """The device's copies of replicated volumes (`node.replication.calls`)."""
+    """The device's copies of replicated volumes (`node.replication.runtime.calls`)."""
 
     def list_copies(self) -> Iterable[ListedVolume]:
         """Return each volume of the copies."""

@@ -12,7 +12,7 @@ from node.uplink.hub_connection import HubConnection
 
 if TYPE_CHECKING:
     from node.reboot.coordinator import Coordinator
-    from node.replication.service import ReplicationService
+    from node.replication.runtime.service import ReplicationService
     from node.upgrade.download import ReleaseDownloader
 
 

@@ -29,7 +29,7 @@ from random import Random
 
 from edge.image.package.debian import NODE_PACKAGE
 from edge.util.units import MIB
-from node.replication.process import COMMAND
+from node.replication.runtime.process import COMMAND
 from tests.bench import measure, packages, takeover
 from tests.bench.measure import BenchFailed, Measurement, Report, Target
 from tests.support.disks_and_cgroups import Cgroup, LoopDisk

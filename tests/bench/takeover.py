@@ -14,8 +14,8 @@ from edge.image.package.debian import NODE_PACKAGE
 from node.replication.engine import jobs
 from node.replication.engine.copy_store import CopyStore
 from node.replication.engine.points.spare import PREPARED_FILE
-from node.replication.process import COMMAND
-from node.replication.restore_points import MAX_SERIES
+from node.replication.model.restore_points import MAX_SERIES
+from node.replication.runtime.process import COMMAND
 from tests.bench import fleet as fleets
 from tests.bench import measure, packages
 from tests.bench.fleet import Fleet

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from node.replication.link import LinkState
-from node.replication.link_probe import LinkProbe
+from node.replication.runtime.link import LinkState
+from node.replication.runtime.link_probe import LinkProbe
 
 pytestmark = pytest.mark.integration
 

@@ -19,9 +19,9 @@ from edge.lab.board.limits import CPU_CORES
 from edge.lab.registry import images
 from edge.names import deployment_of
 from edge.util.units import KIB, MIB, MINUTE
-from node.replication import local_copy
 from node.replication.engine.copy_store import SNAPSHOT_FILE
 from node.replication.engine.jobs import STORE_FOLDER
+from node.replication.rules import local_copy
 from tests.support import busy_site, restic
 from tests.support.busy_site import DEVICES, PORTS, REPLICATED, VerdictWatcher
 from tests.support.labs import Lab, wait

@@ -11,12 +11,12 @@ from pathlib import Path
 import pytest
 
 from edge.util.units import MIB
-from node.replication import process
 from node.replication.engine import jobs, snapshots
 from node.replication.engine.jobs import JobRequest
 from node.replication.engine.points.catalogue import BASE_CHANGED, DISK_FULL
-from node.replication.problem_codes import NO_POINT
-from node.replication.process import ReplicationProcess
+from node.replication.model.problem_codes import NO_POINT
+from node.replication.runtime import process
+from node.replication.runtime.process import ReplicationProcess
 from tests.support.disks_and_cgroups import Cgroup, freezer_roots, tmpfs
 from tests.support.labs import wait
 from tests.support.replication import (

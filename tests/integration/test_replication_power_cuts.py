@@ -17,10 +17,10 @@ from random import Random
 
 import pytest
 
-from node.replication import process
 from node.replication.engine import jobs
 from node.replication.engine.copy_store import JOURNAL_FILE, PARTIAL_JOURNAL_FILE
 from node.replication.engine.points.spare import PREPARED_FILE
+from node.replication.runtime import process
 from tests.support import seeds
 from tests.support.disks_and_cgroups import FORGETFUL, Cgroup, LoopDisk
 from tests.support.live_databases import DATABASES, LiveDatabase

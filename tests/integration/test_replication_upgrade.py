@@ -7,7 +7,7 @@ import pytest
 
 from edge.lab.layout import HUB_MACHINE_NAME
 from node.replication.engine.points.catalogue import BASE_CHANGED
-from node.replication.problem_codes import NO_POINT
+from node.replication.model.problem_codes import NO_POINT
 from tests.integration.test_upgrade import RELEASE_0_3, Mixed, release  # noqa: F401 - fixture
 from tests.support import labs, postgres_image
 from tests.support.labs import Lab, wait

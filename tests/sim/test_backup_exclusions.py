@@ -7,7 +7,7 @@ import pytest
 from edge.remote.bodies import VolumeVersion
 from edge.sim.device import restic
 from node.backup.failures import BackupError
-from node.replication import restoring
+from node.replication.rules import restoring
 from tests.sim.test_backups import MANIFEST, backed_up_site
 from tests.sim.unattended.shops import DATABASE
 

@@ -13,7 +13,7 @@ from edge.sim.device import restic
 from edge.sim.device.oracle import SiteVolume
 from node.backup.state import BackupTarget
 from node.replication.engine import jobs
-from node.replication.point_monitor import CHECK_INTERVAL, PointMonitor
+from node.replication.runtime.point_monitor import CHECK_INTERVAL, PointMonitor
 from tests.sim.combined import edgectl
 from tests.sim.unattended.operator import Operator
 from tests.sim.unattended.shops import DATABASE, WEB, Shop

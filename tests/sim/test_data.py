@@ -23,8 +23,8 @@ from edge.sim.scenario import faults, generators
 from edge.sim.scenario.faults import SimFault
 from edge.sim.scenario.scenario import Scenario
 from edge.sim.simulation import Simulation
-from node.replication import calls
-from node.replication.orders import DemoteOrder, OrderResult
+from node.replication.model.orders import DemoteOrder, OrderResult
+from node.replication.runtime import calls
 from tests.sim.data_helpers import (
     MODES,
     NODES,

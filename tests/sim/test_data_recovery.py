@@ -9,9 +9,9 @@ from edge.model import Run
 from edge.remote.bodies import PromoteVolumeRequest, VolumeVersion
 from edge.sim.device import replication
 from edge.sim.scenario import faults, generators
-from node.replication import role_changes
-from node.replication.models import VolumeSpec
-from node.replication.orders import CheckOrder, OrderResult, SendOrder
+from node.replication.model.models import VolumeSpec
+from node.replication.model.orders import CheckOrder, OrderResult, SendOrder
+from node.replication.runtime import role_changes
 from tests.sim.data_helpers import (
     MODES,
     NODES,

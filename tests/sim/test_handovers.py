@@ -12,8 +12,8 @@ from edge.ctl.output.exits import ExitCode
 from edge.sim import network
 from edge.sim.results import runner
 from edge.sim.simulation import Simulation
-from node.replication.calls import CopyCommands
-from node.replication.orders import ReceiveOrder
+from node.replication.model.orders import ReceiveOrder
+from node.replication.runtime.calls import CopyCommands
 from tests.sim import test_commands
 from tests.sim.data_helpers import running
 from tests.sim.test_commands import CRASH, SERVICE, deploy, run

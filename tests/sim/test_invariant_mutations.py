@@ -22,8 +22,8 @@ from node.failover.state_machine import FailoverStateMachine
 from node.lease import protocol
 from node.reconcile import holds
 from node.reconcile.core import ReconcilerCore
-from node.replication import constraints, divergence
-from node.replication.models import VolumeSpec
+from node.replication.model.models import VolumeSpec
+from node.replication.rules import constraints, divergence
 from node.rollout import revision_choice
 from tests.sim import data_helpers
 from tests.sim.combined import scenario

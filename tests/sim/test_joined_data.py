@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from edge.sim.device.oracle import SiteVolume
 from edge.sim.simulation import Simulation
-from node.replication import notices
+from node.replication.model import notices
 from tests.sim.combined.scenario import CombinedRun
 from tests.sim.combined.script import Fault
 from tests.sim.data_helpers import writer

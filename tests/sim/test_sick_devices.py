@@ -28,7 +28,7 @@ from hub.api import health_rows
 from node.containers.podman_api import REPLY_TIMEOUT
 from node.device.sickness import SicknessMonitor
 from node.lease.protocol import KILL_BEFORE_EXPIRY_SECONDS
-from node.replication.moves import Move
+from node.replication.rules.moves import Move
 from tests.sim.unattended import scenario
 from tests.sim.unattended.checks import SICKNESS_DELAY, SICKNESS_DELAY_MAX
 from tests.sim.unattended.shops import SHOPS, Shop

@@ -2,7 +2,7 @@
 
 import pytest
 
-from node.replication import standby
+from node.replication.rules import standby
 from tests.sim.unattended import events, scenario
 from tests.sim.unattended.shops import SHOPS
 

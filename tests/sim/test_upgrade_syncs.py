@@ -8,7 +8,7 @@ from edge.sim import fleet
 from edge.sim.device.replication import SimDriver
 from edge.sim.scenario.scenario import Scenario
 from edge.sim.simulation import simulation_with_files
-from node.replication.orders import OrderResult, SendOrder
+from node.replication.model.orders import OrderResult, SendOrder
 from tests.sim.data_helpers import database
 from tests.sim.upgrade_scenarios import SYSTEMS, release
 from tests.support import builders

@@ -13,11 +13,11 @@ from pathlib import Path
 
 import msgspec
 
-from node.replication import process
 from node.replication.engine import jobs, main
 from node.replication.engine.jobs import Job, JobRequest, JobResult, PauseNotice, Writer
-from node.replication.lineage import Lineage, Position
-from node.replication.models import Marks, Snapshot, SyncMode, Unit, VolumeSpec
+from node.replication.model.lineage import Lineage, Position
+from node.replication.model.models import Marks, Snapshot, SyncMode, Unit, VolumeSpec
+from node.replication.runtime import process
 
 KEY, VOLUME, COPY_NAME = bytes(range(32)), "data", "unit"
 EXPORT_NAME = f"{jobs.STAGED_FOLDER}/{COPY_NAME}"

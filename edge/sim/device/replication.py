@@ -17,11 +17,13 @@ from edge.sim.device.context import DaemonContext
 from edge.sim.device.volumes import SimCopy
 from node.containers.stored_volumes import StoredVolume
 from node.lazy_service import OptionalService
-from node.replication import local_copy, orders, restore_points, role_changes, standbys
-from node.replication.coordinator import DataCoordinator
-from node.replication.models import Snapshot, Unit, VolumeSpec
-from node.replication.orders import Order, OrderResult, SendOrder
-from node.replication.problem_codes import NO_SPACE
+from node.replication.model import orders, restore_points
+from node.replication.model.models import Snapshot, Unit, VolumeSpec
+from node.replication.model.orders import Order, OrderResult, SendOrder
+from node.replication.model.problem_codes import NO_SPACE
+from node.replication.rules import local_copy, standbys
+from node.replication.runtime import role_changes
+from node.replication.runtime.coordinator import DataCoordinator
 
 STEP_SECONDS = (0.01, 0.6)
 """Range of seconds for each step of an order."""

@@ -20,9 +20,9 @@ from node.failover.service import FailoverService
 from node.failover.state_store import FailoverStore
 from node.floating.lan import Lan
 from node.floating.service import FloatingAddressService
-from node.replication.backups import BackupRunner
-from node.replication.coordinator import DataCoordinator
-from node.replication.link import LinkState, LinkTracker
+from node.replication.runtime.backups import BackupRunner
+from node.replication.runtime.coordinator import DataCoordinator
+from node.replication.runtime.link import LinkState, LinkTracker
 from node.reporter import StatusReporter
 from node.services import DaemonParts, ServiceRegistry
 from node.upgrade import triggers

@@ -1,6 +1,6 @@
 """The volumes, copies and restore points of a simulated device. They survive a power cut.
 
-The role changes follow `node.replication.role_changes`, but each is atomic.
+The role changes follow `node.replication.runtime.role_changes`, but each is atomic.
 """
 
 from collections.abc import Iterable, Iterator
@@ -11,12 +11,12 @@ from msgspec.structs import replace
 
 from edge.placement import data_moves
 from node.containers.stored_volumes import StoredVolume
-from node.replication.lineage import Position
-from node.replication.models import Snapshot, Unit, VolumeSpec
-from node.replication.orders import CheckOrder, CompareOrder, DiskCheck, PromoteOrder
-from node.replication.records import Cause, Regrouping, Replacement
-from node.replication.restore_points import RestorePoint
-from node.replication.role_changes import staging_folder
+from node.replication.model.lineage import Position
+from node.replication.model.models import Snapshot, Unit, VolumeSpec
+from node.replication.model.orders import CheckOrder, CompareOrder, DiskCheck, PromoteOrder
+from node.replication.model.records import Cause, Regrouping, Replacement
+from node.replication.model.restore_points import RestorePoint
+from node.replication.runtime.role_changes import staging_folder
 
 NO_CAUSE = Cause()
 

@@ -32,8 +32,8 @@ from node.replication.engine.operations import (
     Operation,
     Put,
 )
-from node.replication.models import Snapshot
-from node.replication.problem_codes import NO_SPACE, CodedError
+from node.replication.model.models import Snapshot
+from node.replication.model.problem_codes import NO_SPACE, CodedError
 
 SNAPSHOT_FILE = "snapshot.json"
 JOURNAL_FILE = "journal"

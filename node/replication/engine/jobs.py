@@ -7,9 +7,9 @@ neighbour. The process replies with a `PauseNotice` around each pause, and ends 
 from msgspec import Struct
 
 from edge.replication_fields import PointReason
-from node.replication.lineage import Position
-from node.replication.models import Snapshot, SyncMode, Unit, VolumeSpec
-from node.replication.problem_codes import ProblemCode
+from node.replication.model.lineage import Position
+from node.replication.model.models import Snapshot, SyncMode, Unit, VolumeSpec
+from node.replication.model.problem_codes import ProblemCode
 
 STORE_FOLDER = ".tutti-replication"
 """Holds the copies. It is among Podman's volumes, so that a rename turns a copy into a volume."""

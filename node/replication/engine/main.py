@@ -34,7 +34,6 @@ from msgspec import Struct, field
 
 from edge.errors import EdgeError, TemporaryError, Unreachable, WireError
 from edge.util import files
-from node.replication import problem_codes
 from node.replication.engine import (
     copy_store,
     file_removal,
@@ -54,6 +53,7 @@ from node.replication.engine.points import exporting, freezing, preparing
 from node.replication.engine.points.store import PointStore
 from node.replication.engine.snapshots import PauseError, SnapshotTaker
 from node.replication.engine.transfer import ReceiverState, Sender, SenderState
+from node.replication.model import problem_codes
 
 SYSTEMD_SOCKET = 3
 """The descriptor of the listening socket under systemd."""

@@ -24,7 +24,7 @@ from node.replication.engine.jobs import MARKERS_FOLDER, CheckJob, CompareJob, J
 from node.replication.engine.operations import BLOCK_BYTES
 from node.replication.engine.slot_file import SlotFile
 from node.replication.engine.snapshots import SnapshotTaker
-from node.replication.lineage import Position
+from node.replication.model.lineage import Position
 
 TRANSIENT_SUFFIXES = (b".pid", b".lock")
 """Programs remove such files when they stop."""

@@ -16,7 +16,7 @@ from node.device.state_files import StateFile, StateFolder
 from node.replication.engine.copy_store import CopyStore
 from node.replication.engine.jobs import RegroupJob
 from node.replication.engine.points.folder import PointFolder
-from node.replication.models import Snapshot, Unit, VolumeSpec
+from node.replication.model.models import Snapshot, Unit, VolumeSpec
 
 DAMAGED_CHECKSUM = -1
 """No tree has this checksum, so a damaged copy stays damaged."""

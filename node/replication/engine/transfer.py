@@ -21,7 +21,6 @@ from msgspec.structs import replace
 from edge.errors import EdgeError, Unreachable, WireError
 from edge.sealed_socket import SealedChannel
 from edge.util import decoding
-from node.replication import problem_codes
 from node.replication.engine import freezer, markers, operations, snapshots
 from node.replication.engine.copy_store import CopyStore
 from node.replication.engine.index import CopyIndex
@@ -31,8 +30,9 @@ from node.replication.engine.points.folder import STORAGE_ERRORS
 from node.replication.engine.points.store import PointStore
 from node.replication.engine.points.taking import PointTaker
 from node.replication.engine.snapshots import SnapshotTaker, seconds_since_boot
-from node.replication.lineage import Position
-from node.replication.problem_codes import CodedError
+from node.replication.model import problem_codes
+from node.replication.model.lineage import Position
+from node.replication.model.problem_codes import CodedError
 
 OPEN, RESET, LISTING, READY, CHANGES, END, DONE, ERROR = (bytes([each]) for each in b"oslrcedx")
 """The kinds of frames."""

@@ -14,7 +14,7 @@ from edge.documents.compatible import RUNS_COPY_REASON
 from edge.model import Failure, Neighbour
 from edge.mqtt.events import MQTT5_REQUIRED_MESSAGE
 from edge.status import legacy_status
-from node.replication import waiting
+from node.replication.rules import waiting
 from tests.support import builders as a
 
 N1 = a.Device("n1")

@@ -7,13 +7,14 @@ from edge.errors import StoreError
 from netmesh.wire import GOSSIP_BODY_MAX
 from node.device.state_files import RunFolder, StateFolder
 from node.failover.state_store import FailoverStore
-from node.replication import notices, record_files
-from node.replication.lineage import EPOCH_LIMIT, MAX_ANCESTORS, Lineage, Position
-from node.replication.models import Unit
-from node.replication.notices import Notice, NoticeDetails
-from node.replication.record_files import RECORDS_FILE
-from node.replication.records import History, UnitRecord
-from node.replication.restore_points import RestorePoint, by_priority
+from node.replication.model import notices
+from node.replication.model.lineage import EPOCH_LIMIT, MAX_ANCESTORS, Lineage, Position
+from node.replication.model.models import Unit
+from node.replication.model.notices import Notice, NoticeDetails
+from node.replication.model.records import History, UnitRecord
+from node.replication.model.restore_points import RestorePoint, by_priority
+from node.replication.runtime import record_files
+from node.replication.runtime.record_files import RECORDS_FILE
 
 UNIT = Unit(id="shop/db.1", slots=("shop/db.1",), volumes=("data",))
 RECORD = UnitRecord(unit=UNIT, role="primary", sync=9, history=History(marker="m", newer_on="n2"))

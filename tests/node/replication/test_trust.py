@@ -14,11 +14,11 @@ from edge.model.replication import Replicate
 from edge.sim import fleet
 from edge.sim.scenario.generators import fake_workload
 from edge.trust import Accepted, Ledger, judge
-from node.replication import admission, units
-from node.replication.handshake import Session
-from node.replication.lineage import Lineage, Position
-from node.replication.models import Snapshot, Unit, VolumeSpec
-from node.replication.orders import SyncOffer
+from node.replication.model.lineage import Lineage, Position
+from node.replication.model.models import Snapshot, Unit, VolumeSpec
+from node.replication.model.orders import SyncOffer
+from node.replication.runtime.handshake import Session
+from node.replication.site import admission, units
 
 DEVICES = {e.name: e for e in fleet.device_specs({"a": 4, "b": 1}, {"n4": {"disk": "none"}})}
 DB = fake_workload(

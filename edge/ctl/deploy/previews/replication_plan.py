@@ -27,7 +27,7 @@ from edge.util.units import format_duration
 
 MAX_SITES_SHOWN = 3
 MIN_BOOT_WAIT = 10.0
-"""Seconds after a boot without a takeover; see `node.replication.waiting.MIN_UPTIME`."""
+"""Seconds after a boot without a takeover; see `node.replication.rules.waiting.MIN_UPTIME`."""
 NOT_APPROVED = "not approved by an operator"
 TOO_MANY_DIVERGED = "too many diverged volumes"
 STANDBY_SPACE = (

@@ -11,11 +11,11 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.util.units import DAY
-from node.replication import problem_codes, restore_points
 from node.replication.engine.jobs import PointInfo
 from node.replication.engine.points.delta_file import Delta
-from node.replication.models import Snapshot, VolumeSpec
-from node.replication.restore_points import RestorePoint
+from node.replication.model import problem_codes, restore_points
+from node.replication.model.models import Snapshot, VolumeSpec
+from node.replication.model.restore_points import RestorePoint
 
 REPORT_DURATION = DAY
 """Seconds for which a point that was dropped early is still listed."""

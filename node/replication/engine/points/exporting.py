@@ -13,7 +13,7 @@ from node.replication.engine.points.catalogue import Chain, Layer
 from node.replication.engine.points.delta_file import DamagedDeltaError
 from node.replication.engine.points.folder import STORAGE_ERRORS, PointFolder
 from node.replication.engine.points.trees import TreeWriter
-from node.replication.models import VolumeSpec
+from node.replication.model.models import VolumeSpec
 
 
 def export(

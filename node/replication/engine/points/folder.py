@@ -21,7 +21,6 @@ from msgspec.structs import replace
 from edge.errors import EdgeError
 from edge.util import decoding, files
 from edge.util.units import MIB
-from node.replication import restore_points
 from node.replication.engine import copy_store, snapshots
 from node.replication.engine.copy_store import Growth
 from node.replication.engine.jobs import DATA_FOLDER, POINTS_FOLDER
@@ -32,6 +31,7 @@ from node.replication.engine.points.delta_file import DamagedDeltaError, Delta, 
 from node.replication.engine.points.delta_index import DeltaIndex
 from node.replication.engine.points.spare import FOLDER_PREFIX, Purpose, Spare
 from node.replication.engine.slot_file import SlotFile
+from node.replication.model import restore_points
 
 CATALOGUE_FILE = "catalogue"
 BOOT_ID_PATH = "/proc/sys/kernel/random/boot_id"

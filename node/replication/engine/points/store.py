@@ -9,7 +9,6 @@ from typing import TypeVar
 import msgspec
 
 from edge.util.units import HOUR
-from node.replication import restore_points
 from node.replication.engine import copy_store
 from node.replication.engine.applier import sync_file_system
 from node.replication.engine.copy_store import CopyStore, Growth, NoSpaceError
@@ -18,6 +17,7 @@ from node.replication.engine.points import catalogue, trees
 from node.replication.engine.points.catalogue import Catalogue, Chain
 from node.replication.engine.points.folder import STORAGE_ERRORS, PointFolder
 from node.replication.engine.points.spare import ROOM_TO_KEEP
+from node.replication.model import restore_points
 
 CLOCK_INTERVAL = HOUR
 """Seconds between two writes of an idle catalogue, and between two checks of the frozen bases."""

@@ -12,7 +12,6 @@ from msgspec.structs import replace
 
 from edge.errors import StoreError
 from edge.util.units import MIB
-from node.replication import restore_points
 from node.replication.engine import copy_store, path_patterns, snapshots
 from node.replication.engine.copy_store import CopyStore, Growth, NoSpaceError
 from node.replication.engine.jobs import ReceiveJob
@@ -23,9 +22,10 @@ from node.replication.engine.points.catalogue import Catalogue, Layer
 from node.replication.engine.points.delta_file import DamagedDeltaError, Delta
 from node.replication.engine.points.folder import STORAGE_ERRORS
 from node.replication.engine.points.store import PointStore, drop_unusable
-from node.replication.models import Snapshot, VolumeSpec
-from node.replication.problem_codes import NO_POINT, CodedError
-from node.replication.restore_points import RestorePoint
+from node.replication.model import restore_points
+from node.replication.model.models import Snapshot, VolumeSpec
+from node.replication.model.problem_codes import NO_POINT, CodedError
+from node.replication.model.restore_points import RestorePoint
 
 
 class NoPointError(CodedError, StoreError):

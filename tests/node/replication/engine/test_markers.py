@@ -11,7 +11,7 @@ from edge.errors import StoreError
 from node.replication.engine import jobs, markers
 from node.replication.engine.copy_store import CopyStore
 from node.replication.engine.slot_file import SlotFile
-from node.replication.lineage import Position
+from node.replication.model.lineage import Position
 from tests.support.replication import VOLUME, Pair, change_times
 
 

@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from node.replication.engine import jobs
-from node.replication.models import Snapshot, Unit, VolumeSpec
+from node.replication.model.models import Snapshot, Unit, VolumeSpec
 from tests.support.replication import COPY_NAME, EXPORT_NAME, VOLUME, tree
 from tests.support.restore_points import History, killed_after, new_history
 

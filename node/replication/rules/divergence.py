@@ -1,0 +1,253 @@
+"""Classifies the data of a primary that another primary has replaced.
+
+- *Unchanged* since the sync from which its successor started: it becomes a copy.
+- A *tail*: it has only the writes that an automatic takeover may lose.
+- *Replaced*: the same, but an operator promoted the copy. It is never removed automatically.
+- A *fork*: anything else, including data of which too little is known.
+
+Data counts as a tail only with two proofs. The successor announces the `Takeover` by which it got
+the data, and the former primary has stored ``is_fork = False``. That flag is written only when it
+changes.
+"""
+
+from math import ceil
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from edge.model.replication import Replicate
+from node.containers.set_aside import Tail
+from node.lease.copy_notes import CopyList
+from node.replication.model.inputs import PeerData, RecordChange, UnitInput
+from node.replication.model.lineage import Lineage, Position, Takeover, epoch_hash
+from node.replication.model.models import Snapshot
+from node.replication.model.orders import OrderResult, SyncOffer
+from node.replication.model.records import Divergence, History, UnitRecord
+from node.replication.rules.standbys import StandbySchedule
+
+MAX_TAKEOVERS = 6
+"""The takeovers that fit into a gossip entry. A device that missed more returns with a fork."""
+REJOIN_GRACE = 30.0
+"""Seconds that a device gets to find its successor and stop, after its link returns."""
+REPLACED = "current until an operator promoted another version"
+
+
+class ForkDetector(Struct):
+    """Watches whether a primary writes more than a takeover may lose."""
+
+    wake_at: float | None = None
+    _has_majority: bool = False
+    _alone_since: float = float("-inf")
+    _unplugged_at: float = float("-inf")
+    _exposed_at: float = float("-inf")
+    """When the replicas last ran while another device may have run them too."""
+    _unsynced_for: float = 0.0
+    """The seconds for which the replicas have run since the last sync."""
+    _running_at: float | None = None
+
+    def observe(
+        self, inputs: UnitInput, record: UnitRecord, schedule: StandbySchedule
+    ) -> UnitRecord:
+        """Return the record with its fork flag set, or cleared by a later sync."""
+        if (settings := inputs.settings) is None:
+            self.wake_at = None
+            return record.with_divergence(is_fork=True) if inputs.local.is_running else record
+        has_successor = inputs.primary is not None and inputs.primary.is_successor
+        if inputs.is_store_failing or has_successor:
+            # Such replicas cannot write, or have lost their clients to the successor.
+            self._running_at = self.wake_at = None
+            return record
+        return self._observe_writes(inputs, record, schedule, settings)
+
+    def _observe_writes(
+        self, inputs: UnitInput, record: UnitRecord, schedule: StandbySchedule, settings: Replicate
+    ) -> UnitRecord:
+        now = inputs.now
+        synced_at = schedule.newest_sync_at(record.standbys)
+        if self._running_at is not None:
+            self._unsynced_for += now - self._running_at
+        self._unsynced_for = min(self._unsynced_for, now - synced_at)
+        self._running_at = now if inputs.local.is_running else None
+        if self._is_exposed(inputs, settings.failover_after):
+            self._exposed_at = now
+            return record.with_divergence(is_fork=True)
+        if self._unsynced_for > settings.lag_limit:
+            return record.with_divergence(is_fork=True)
+        is_undisputed = inputs.primary is None and inputs.reachable <= inputs.in_contact
+        if not is_undisputed:
+            return record
+        if synced_at > self._exposed_at:
+            return record.with_divergence(is_fork=False)
+        schedule.expedite(self._exposed_at)  # until then, the next failure would leave a fork
+        return record
+
+    def _is_exposed(self, inputs: UnitInput, failover_after: float) -> bool:
+        """Return whether clients may be writing both here and on a successor."""
+        now = inputs.now
+        has_majority = 2 * (len(inputs.reachable) + 1) > len(inputs.names)
+        if self._has_majority and not has_majority:
+            self._alone_since = now - max((e.tolerated_for for e in inputs.peers), default=0.0)
+        self._has_majority = has_majority
+        if not inputs.has_link:
+            self._unplugged_at = now
+        self.wake_at = None
+        is_rejoining = now < self._unplugged_at + REJOIN_GRACE
+        if inputs.failover != "available" or not inputs.local.is_running or is_rejoining:
+            return False
+        if inputs.primary and inputs.primary.notice.is_running:
+            return True
+        if has_majority or not inputs.has_met_peers:
+            return False
+        if now < self._alone_since + failover_after:
+            self.wake_at = self._alone_since + failover_after
+        return self.wake_at is None
+
+
+def note_current_copies(record: UnitRecord, copies: CopyList) -> UnitRecord:
+    """Store the lowest rank of a copy whose takeover would leave only a tail here.
+
+    A primary may continue to sync without having learned of a takeover.
+    """
+    if not copies.current:
+        return record
+    return record.with_divergence(min_rank=min(each.min_rank for each in copies.current))
+
+
+def note_standby_change(inputs: UnitInput, old: UnitRecord, change: RecordChange) -> RecordChange:
+    """Classify a copy that is set aside, or record the takeovers of one that is promoted."""
+    new = change.record
+    if new is None or new.role != "promoting" or new.snapshot is None:
+        return note_diverging_copy(
+            change, inputs.primary.details.takeovers if inputs.primary else ()
+        )
+    takeovers = old.history.divergence.takeovers
+    if change.lag is not None:
+        takeover = describe_takeover(new.snapshot, ceil(change.lag))
+        takeovers = (*takeovers, takeover)[-MAX_TAKEOVERS:]
+    new = new.with_divergence(takeovers=takeovers, is_fork=inputs.settings is None)
+    return replace(change, record=new)
+
+
+def describe_takeover(copy: Snapshot, lag: int | None = None) -> Takeover:
+    epoch = epoch_hash(copy.lineage.generation, copy.lineage.epoch)
+    return Takeover(epoch, copy.sync, lag, max(0, int(copy.taken_at)))
+
+
+def note_offer(change: RecordChange, offer: SyncOffer) -> RecordChange:
+    """Add the takeovers in a sender's offer to the record change with which a standby answers."""
+    record = change.record
+    if record and record.role == "copy":
+        return replace(change, record=record.with_divergence(takeovers=offer.takeovers))
+    return note_diverging_copy(change, offer.takeovers)
+
+
+def note_diverging_copy(change: RecordChange, takeovers: tuple[Takeover, ...]) -> RecordChange:
+    """Classify a copy that is set aside: it is no fork if an operator replaced its original."""
+    record = change.record
+    if record is None or record.role != "diverging" or record.snapshot is None:
+        return change
+    lineage = record.snapshot.lineage
+    if Takeover(epoch_hash(lineage.generation, lineage.epoch)) not in takeovers:
+        return replace(change, cause="fork")
+    return replace(change, record=record.with_divergence(is_replaced=True), cause="replaced")
+
+
+def find_takeover(
+    lineage: Lineage, sync: int, winner: PeerData
+) -> tuple[Takeover, Position] | None:
+    """Return the takeover by which a winner got this original's data, and the common sync.
+
+    Return None if there is no such takeover, or if a restored disk lacks that sync.
+    """
+    epochs = (*(each.epoch for each in lineage.ancestors), lineage.epoch)
+    by_hash = {epoch_hash(lineage.generation, each): each for each in epochs}
+    for takeover in winner.details.takeovers:
+        if takeover.epoch in by_hash and takeover.sync:
+            position = Position(by_hash[takeover.epoch], takeover.sync)
+            if lineage.descends_from(position, sync):
+                return takeover, position
+    return None
+
+
+def demote_replaced(inputs: UnitInput, record: UnitRecord) -> RecordChange:
+    """Give up an original in favour of the version that an operator chose."""
+    return _set_aside(_demoting(inputs, record, REPLACED).with_divergence(is_replaced=True))
+
+
+def demote_unused(record: UnitRecord, copy: Snapshot, winner: PeerData) -> RecordChange:
+    """Undo the promotion of a copy on which nothing has run."""
+    history = History(
+        is_linked=True, newer_on=winner.device, newer_generation=winner.notice.generation
+    )
+    new = UnitRecord(unit=record.unit, role="demoting", snapshot=copy, history=history)
+    text = "nothing has run on the promoted data, so it becomes a copy again"
+    return RecordChange(new, text, cause="unchanged")
+
+
+def demote_loser(inputs: UnitInput, record: UnitRecord, winner: PeerData) -> RecordChange | None:
+    """Give up an original; return None while the winner's takeovers may still arrive."""
+    history = record.history
+    lineage = record.lineage
+    reason = (
+        f"the original on {inputs.name(inputs.me)} until {inputs.name(winner.device)} took over"
+    )
+    if history.vanished:
+        return _set_aside(_demoting(inputs, record, f"{reason}, after files had vanished"))
+    new = _demoting(inputs, record, reason)
+    if (match := find_takeover(lineage, record.sync, winner)) is None:
+        is_known = winner.device in inputs.heard or inputs.settings is None
+        return _set_aside(new) if is_known else None
+    takeover, position = match
+    common = Snapshot(
+        unit=record.unit,
+        volumes=(),
+        lineage=lineage.rewind(position.epoch),
+        sync=position.sync,
+        marks=history.marks,
+    )
+    tail = None
+    is_recent = common.rank >= history.divergence.min_rank
+    is_within_limit = is_recent and not history.divergence.is_fork
+    is_replaced = is_within_limit and takeover.lag is None
+    if is_within_limit and takeover.lag is not None:
+        tail = Tail(new.history.cause.group, inputs.next_tail, takeover.lag, takeover.taken_at)
+    history = replace(
+        new.history,
+        marker=history.marker,
+        newer_on=winner.device,
+        newer_generation=winner.notice.generation,
+        divergence=Divergence(common=common, tail=tail, is_replaced=is_replaced),
+    )
+    return RecordChange(new.with_history(history))
+
+
+def after_comparison(inputs: UnitInput, record: UnitRecord, result: OrderResult) -> RecordChange:
+    """Continue a demotion, given how the volumes compare with the successor's first state."""
+    if (unchanged := result.snapshot) is None:
+        # Without a lease, containers keep writing while the daemon is down and cannot set the fork
+        # flag.
+        settings = inputs.settings if inputs.failover != "strict" else None
+        # A write that has waited for a hung disk is dated to the end of the sickness.
+        was_sick = inputs.primary is not None and inputs.primary.is_successor
+        if settings and result.unsynced_for > settings.lag_limit and not was_sick:
+            record = record.with_divergence(tail=None, is_replaced=False)
+        return _set_aside(record.with_divergence(common=None))
+    record = record.with_divergence(common=None, tail=None, is_replaced=False)
+    new = replace(record, snapshot=unchanged)
+    text = "the takeover lost no writes, so the data here becomes a copy"
+    return RecordChange(new, text, cause="unchanged")
+
+
+def _demoting(inputs: UnitInput, record: UnitRecord, reason: str) -> UnitRecord:
+    history = History(is_linked=True, cause=inputs.cause(reason))
+    return UnitRecord(unit=record.unit, role="demoting", history=history)
+
+
+def _set_aside(record: UnitRecord) -> RecordChange:
+    cause = record.history.classified_cause
+    text = f"the data here is kept as diverged: it was {cause.reason}"
+    if cause.tail:
+        text += f"; it is a tail, with the last {cause.tail.lag} s before contact was lost"
+        text += " and any later writes"
+        return RecordChange(record, text, cause="tail")
+    return RecordChange(record, text, cause="replaced" if cause.is_replaced else "fork")

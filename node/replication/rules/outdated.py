@@ -1,0 +1,132 @@
+"""What a device knows about data that is newer than its own, and whether it may still start.
+
+A neighbour's notice can prove that newer data exists. A later owner of the replicas is only a
+suspicion: it may or may not have written, and its own notice settles that once it is reachable.
+Both proof and suspicion are stored, because all neighbours may be off after the next boot.
+"""
+
+from msgspec.structs import replace
+
+from node.replication.model.inputs import PeerData, UnitInput
+from node.replication.model.lineage import Lineage
+from node.replication.model.models import Snapshot
+from node.replication.model.records import History, UnitRecord
+
+
+def learn_as_primary(inputs: UnitInput, record: UnitRecord) -> History:
+    """Return an original's history, updated with what this step shows about newer data."""
+    history = record.history
+    newer = newer_peers(inputs, record)
+    generation = record.lineage.generation
+    if not inputs.local.is_running:
+        for peer in newer:
+            if peer.notice.generation > generation or peer.device not in history.unheard:
+                history = _note_newer(history, peer)
+    elif inputs.local.is_assigned:
+        # The failover rules decide between replicas that both run, so only present owners count.
+        history = replace(
+            history,
+            newer_on="",
+            newer_generation=0,
+            later_owners=(),
+            is_chosen=False,
+            unheard=_unheard(inputs, history, {each.device for each in newer}),
+        )
+    return _note_owners(inputs, history, generation)
+
+
+def learn_as_copy(inputs: UnitInput, record: UnitRecord, copy: Snapshot) -> History:
+    """Return a copy's history, updated with what this step shows about newer data."""
+    history = record.history
+    primary = inputs.primary
+    lineage = copy.lineage
+    is_in_sync = primary and primary.notice.rank[:2] == (lineage.generation, lineage.epoch)
+    if primary and is_in_sync and not primary.notice.is_checking:
+        return as_current(inputs, history)
+    if history.newer_generation <= lineage.generation:
+        history = replace(history, newer_on="", newer_generation=0)
+    for peer in inputs.peers:
+        if peer.notice.generation > lineage.generation:
+            history = _note_newer(history, peer)
+    return _note_owners(inputs, history, lineage.generation, record.peer)
+
+
+def as_current(inputs: UnitInput, history: History) -> History:
+    """Return the history of data that is the newest, whichever owners are on record now."""
+    former = tuple(sorted(inputs.other_owners))
+    return replace(history, newer_on="", newer_generation=0, later_owners=(), former_owners=former)
+
+
+def with_former_owner(record: UnitRecord, device: str) -> UnitRecord:
+    """Return a renamed original's record, given the device that had the original before.
+
+    A hub that has missed the takeover assigns the renamed replicas to that device. It must not
+    count as a later owner for that reason.
+    """
+    history = record.history
+    if record.role != "primary" or not device or device in history.later_owners:
+        return record
+    return record.with_history(replace(history, former_owners=(*history.former_owners, device)))
+
+
+def newer_peers(inputs: UnitInput, record: UnitRecord) -> list[PeerData]:
+    """Return the neighbours whose data is newer than this device's original."""
+    return [each for each in inputs.peers if _is_newer(each, record.lineage, record.sync)]
+
+
+def newer_device(inputs: UnitInput, history: History) -> str:
+    """Return the device that has newer data, or may have it and cannot be asked; or ""."""
+    absent = (each for each in history.later_owners if each not in inputs.reachable)
+    return history.newer_on or next(absent, "")
+
+
+def awaits_owner(inputs: UnitInput, history: History) -> bool:
+    """Return whether a later owner has yet to announce which data it has."""
+    return not all(_has_answered(inputs, each) for each in history.later_owners)
+
+
+def next_generation(inputs: UnitInput, own: int) -> int:
+    """Return a generation above all known ones, and any that unreachable later owners may have."""
+    history = inputs.record.history if inputs.record else History()
+    unknown = sum(each not in inputs.reachable for each in history.later_owners)
+    return max(inputs.highest_generation, history.newer_generation, own) + unknown + 1
+
+
+def _unheard(inputs: UnitInput, history: History, newer: set[str]) -> tuple[str, ...]:
+    """Return the devices that had not answered when the replicas ran after a boot."""
+    devices = set(history.unheard)
+    if history.marks.is_unverified:
+        devices |= inputs.names.keys() - inputs.reachable - {inputs.me}
+    silent = (e for e in devices if e in inputs.names and not _has_answered(inputs, e))
+    return tuple(sorted({*silent, *newer}))
+
+
+def _is_newer(peer: PeerData, lineage: Lineage, sync: int) -> bool:
+    notice = peer.notice
+    if notice.role != "copy":
+        return notice.generation > lineage.generation
+    is_ancestor = lineage.descends_from(notice.position, sync)
+    return notice.generation >= lineage.generation and not is_ancestor
+
+
+def _note_newer(history: History, peer: PeerData) -> History:
+    if peer.notice.generation <= history.newer_generation:
+        return history
+    return replace(history, newer_on=peer.device, newer_generation=peer.notice.generation)
+
+
+def _note_owners(inputs: UnitInput, history: History, generation: int, sender: str = "") -> History:
+    former = inputs.other_owners.intersection(history.former_owners)
+    later = set(inputs.other_owners - former - {sender})
+    for device in history.later_owners:
+        notice = inputs.notice_of(device)
+        if not _has_answered(inputs, device) or (notice and notice.generation > generation):
+            later.add(device)
+    return replace(history, later_owners=tuple(sorted(later)), former_owners=tuple(sorted(former)))
+
+
+def _has_answered(inputs: UnitInput, device: str) -> bool:
+    notice = inputs.notice_of(device)
+    if notice is None:
+        return device in inputs.heard
+    return device in inputs.in_contact and (notice.role == "primary" or not notice.is_checking)

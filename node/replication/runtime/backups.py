@@ -1,0 +1,318 @@
+"""Starts and cancels the uploads and restores that the units' decisions ask for.
+
+Unlike orders, uploads and restores take hours, so they run alongside a unit's syncs. `node.backup`
+is imported only when a unit needs it.
+"""
+
+import asyncio
+from collections.abc import Callable, Collection, Coroutine
+from functools import partial
+from typing import TYPE_CHECKING, Any, Literal, Protocol
+
+from msgspec import Struct, field
+from msgspec.structs import replace
+
+from edge.errors import ConfigError, EdgeError, RuntimeFailure
+from edge.util.units import HOUR
+from node.failover.loop import FailoverLoop
+from node.replication.model.inputs import BackupInput, RestoreProgress, UnitDecision, UnitInput
+from node.replication.model.models import Snapshot, Unit
+from node.replication.model.orders import SendOrder
+from node.replication.rules import backup_requests, promotion
+from node.replication.rules.backup_requests import BackupRequest
+from node.replication.rules.constraints import DecidedUnit
+
+if TYPE_CHECKING:
+    from asyncio import Task
+    from pathlib import Path
+
+    from node.backup.manager import BackupManager
+    from node.backup.state import BackupTarget
+
+FIRST_RETRY_DELAY = 2.0
+MAX_SEARCH_DELAY = 60.0
+FIRST_DOWNLOAD_DELAY = 15.0
+MAX_DOWNLOAD_DELAY = HOUR
+"""The most seconds between attempts to restore; an attempt may download the backup again."""
+REQUEST_POLL_INTERVAL = 0.5
+Activity = Literal["", "upload", "maintenance", "restore"]
+
+
+class BackupHost(Protocol):
+    """The background tasks and folders that backups need. Coroutines raise `EdgeError`."""
+
+    def spawn(self, work: Coroutine[Any, Any, None]) -> "Task[None]": ...
+
+    async def local_copy_folder(self, unit: Unit) -> "Path": ...
+
+    async def open_staging(self, unit: Unit) -> "Path":
+        """Return the unit's staging folder, which is created if it is missing."""
+
+    async def clear_staging(self, unit: Unit) -> None: ...
+
+    async def seal_staging(self, unit: Unit) -> Snapshot:
+        """Check the copy in the staging folder, and make it durable."""
+
+
+class _UnitWork(Struct):
+    task: "Task[None] | None" = None
+    activity: Activity = ""
+    is_cancelled: bool = False
+    progress: RestoreProgress = RestoreProgress()
+    settings: object = None
+    """The settings of the last attempt to restore. If they change, the next one starts at once."""
+    table: object = None
+    retry_delay: float = 0.0
+    retry_at: float = 0.0
+    requests: list[BackupRequest] = []
+    is_copying: bool = False
+    """Whether the local copy is being updated."""
+
+    def end_requests(self, until: float, *, snapshot: str = "", problem: str = "") -> None:
+        """Give a result to the requests that were made up to a time."""
+        for request in (each for each in self.requests if each.at <= until):
+            request.snapshot = snapshot
+            request.problem = problem
+        self.requests = [each for each in self.requests if not each.has_ended]
+
+    def cancel(self) -> None:
+        if self.task and not self.is_cancelled:  # a second cancel would interrupt its clean-up
+            self.is_cancelled = True
+            self.task.cancel()
+
+
+class BackupRunner(Struct):
+    """Runs at most one operation for each unit."""
+
+    loop: FailoverLoop
+    host: BackupHost
+    load_manager: Callable[[], "BackupManager"]
+    _work: dict[Unit, _UnitWork] = field(default_factory=dict)
+    _is_used: bool = False
+    _may_have_helpers: bool = True
+
+    @property
+    def uses_staging(self) -> bool:
+        return any(e.activity == "restore" or e.progress.staged for e in self._work.values())
+
+    def activities(self, unit: Unit) -> set[Activity]:
+        """Return the backup activities on a unit's volumes, even under an earlier unit ID."""
+        return {v.activity for k, v in self._work.items() if v.task and k.overlaps(unit)}
+
+    def observe(self, inputs: UnitInput, *, is_reserved: bool) -> BackupInput:
+        """Complete a unit's `BackupInput` with the state of its work."""
+        backup = inputs.backup
+        record = inputs.record
+        activities = self.activities(inputs.unit)
+        backup = replace(backup, is_uploading="upload" in activities)
+        if is_reserved or not backup.is_enabled:
+            return backup
+        work = self._work.get(inputs.unit)
+        if record and record.role == "primary" and inputs.local.is_assigned and not activities:
+            if work and work.requests:
+                return replace(backup, due_at=inputs.now, is_requested=True)
+            history = _history_id(record.history.marks.history)
+            wait = self._manager().seconds_until_due(_target(inputs), history)
+            return replace(backup, due_at=inputs.now + wait)
+        if work is None or (work.progress.starts_empty and work.settings != self._settings(inputs)):
+            return backup
+        return replace(backup, restore=work.progress)
+
+    def follow(self, decided: Collection[DecidedUnit], reserved: Collection[str]) -> None:
+        """Act on one step's decisions. The ``reserved`` units are left to an operator's command."""
+        own = [each for each in decided if _is_responsible(each.inputs)]
+        if own or self._is_used:
+            self._manager().keep_only(_target(each.inputs) for each in own)
+        active = {e.inputs.unit: e for e in own if e.inputs.unit.id not in reserved}
+        for unit in [each for each in self._work if each not in active]:
+            self._work[unit].cancel()
+            problem = "cannot back up: its workload or data has moved or changed meanwhile"
+            self._work[unit].end_requests(self.loop.clock(), problem=problem)
+            if self._work[unit].task is None:
+                del self._work[unit]
+        for unit, each in active.items():
+            work = self._work.setdefault(unit, _UnitWork())
+            order = each.machine.order
+            work.is_copying = isinstance(order, SendOrder) and order.local is not None
+            self._follow_upload(work, each.inputs, each.machine.decision)
+            self._follow_restore(work, each.inputs, each.machine.decision)
+
+    async def back_up(self, inputs: UnitInput) -> str:
+        """Back up a unit's present data; return the snapshot's ID, or raise `EdgeError`.
+
+        An upload of older data finishes first. The backup goes on if the caller is cancelled.
+        """
+        work = self._work.get(inputs.unit)
+        refusal = backup_requests.find_refusal(inputs)
+        if refusal or work is None:
+            raise ConfigError(f"cannot back up: {refusal or promotion.BUSY}")
+        request = BackupRequest(self.loop.clock())
+        work.requests.append(request)
+        self.loop.wakeup.set()
+        active_at = request.at
+        while not request.has_ended:
+            if work.is_copying or self.activities(inputs.unit):
+                active_at = self.loop.clock()
+            elif self.loop.clock() >= active_at + backup_requests.START_TIMEOUT:
+                cause = "its data is being checked, copied or moved; see `edgectl ps`"
+                work.end_requests(request.at, problem=f"cannot back up now: {cause}")
+            await asyncio.sleep(REQUEST_POLL_INTERVAL)
+        if request.problem:
+            raise RuntimeFailure(request.problem)
+        return request.snapshot
+
+    async def check_repository(self, inputs: UnitInput) -> str:
+        """Return why a unit's repository cannot be used, or ""."""
+        if not _is_responsible(inputs):
+            raise ConfigError("its workload does not run on this device")
+        return await self._manager().check_repository(_target(inputs))
+
+    async def remove_stale_helpers(self) -> None:
+        """Remove restic containers left by the previous daemon, before their folder changes."""
+        if self._is_used and self._may_have_helpers:
+            await self._manager().remove_helpers()
+            self._may_have_helpers = False
+
+    async def stage(self, inputs: UnitInput, snapshot_id: str) -> Snapshot:
+        """Restore a backup into a unit's staging folder, or raise `EdgeError`.
+
+        restic checks the files that an interrupted attempt has left, and downloads only the rest.
+        """
+        from node.backup.failures import InterruptedRestoreError  # noqa: PLC0415 - saves memory
+
+        manager = self._manager()
+        await manager.remove_helpers()
+        folder = await self.host.open_staging(inputs.unit)
+        try:
+            await manager.restore(_target(inputs), snapshot_id, str(folder))
+            return await self.host.seal_staging(inputs.unit)
+        except InterruptedRestoreError:
+            raise
+        except RuntimeFailure:
+            await self.host.clear_staging(inputs.unit)  # it may have filled the disk
+            raise
+
+    def _manager(self) -> "BackupManager":
+        self._is_used = True
+        return self.load_manager()
+
+    def _follow_upload(self, work: _UnitWork, inputs: UnitInput, decision: UnitDecision) -> None:
+        if decision.backup_problem:
+            self._manager().record_failure(_target(inputs), decision.backup_problem)
+            work.end_requests(inputs.now, problem=f"cannot back up: {decision.backup_problem}")
+        if decision.upload and not self.activities(inputs.unit):
+            upload = self._upload(work, inputs, decision.upload, decision.upload_taken_at)
+            self._start(work, "upload", upload)
+        elif work.activity == "upload" and not decision.upload:
+            work.cancel()
+
+    def _follow_restore(self, work: _UnitWork, inputs: UnitInput, decision: UnitDecision) -> None:
+        table = _target(inputs).backup if decision.is_restoring else None
+        if table is None or table != work.table:
+            work.table = table
+            work.settings = None
+            work.progress = RestoreProgress()
+            if work.activity == "restore":
+                work.cancel()
+        if table is None or work.progress.staged or self.activities(inputs.unit):
+            return
+        if (settings := self._settings(inputs)) != work.settings:
+            work.settings = settings
+            work.progress = RestoreProgress()
+            work.retry_delay = 0.0
+        elif work.progress.starts_empty or inputs.now < work.retry_at:
+            return
+        work.retry_at = inputs.now + FIRST_RETRY_DELAY
+        self._start(work, "restore", self._restore(work, inputs))
+
+    def _settings(self, inputs: UnitInput) -> object:
+        backup = inputs.backup
+        return backup.workload, backup.permit, self.loop.agent.device.secret_versions()
+
+    def _start(self, work: _UnitWork, activity: Activity, run: Coroutine[Any, Any, None]) -> None:
+        work.activity = activity
+        work.is_cancelled = False
+        self._may_have_helpers = True  # Podman may fail to remove this task's helper
+        work.task = self.host.spawn(run)
+        work.task.add_done_callback(partial(self._end, work))
+
+    def _end(self, work: _UnitWork, _task: object) -> None:
+        work.task = None
+        work.activity = ""
+        self.loop.wakeup.set()
+
+    async def _upload(
+        self, work: _UnitWork, inputs: UnitInput, copy: Snapshot, taken_at: float
+    ) -> None:
+        from node.backup.repository import LocalCopy  # noqa: PLC0415 - saves memory
+
+        manager = self._manager()
+        target = _target(inputs)
+        folder = await self.host.local_copy_folder(copy.unit)
+        history = _history_id(copy.marks.history)
+        local = LocalCopy(folder=str(folder), history=history, revision=copy.marks.applied)
+        try:
+            is_stored = await manager.upload(target, local)
+        except (OSError, EdgeError) as error:
+            manager.record_failure(target, str(error))
+            is_stored = False
+        status = manager.status(target)
+        if not (is_stored and status.last):
+            work.end_requests(taken_at, problem=status.problem)
+            return
+        work.end_requests(taken_at, snapshot=status.last.snapshot)
+        work.activity = "maintenance"
+        self.loop.wakeup.set()
+        await manager.maintain(target)
+
+    async def _restore(self, work: _UnitWork, inputs: UnitInput) -> None:
+        from node.backup import failures, restore_choice, snapshots  # noqa: PLC0415 - saves memory
+
+        permit = inputs.backup.permit
+        record = permit.record if permit else None
+        try:
+            choice = await self._manager().find_restore(_target(inputs), record)
+            if isinstance(choice, restore_choice.StartEmpty):
+                text = "found no backup, so its volumes start empty"
+                work.progress = RestoreProgress(text, starts_empty=True)
+            elif isinstance(choice, restore_choice.WaitForBackup):
+                may_be_lost = choice.code in failures.LOSS_CODES
+                work.progress = RestoreProgress(
+                    choice.reason, is_blocked=True, may_be_lost=may_be_lost
+                )
+                self._retry_later(work, FIRST_RETRY_DELAY, MAX_SEARCH_DELAY)
+            else:
+                name = choice.snapshot.id[: snapshots.SHORT_ID_LENGTH]
+                work.progress = RestoreProgress(f"restoring its volumes from backup {name}")
+                staged = await self.stage(inputs, choice.snapshot.id)
+                text = f"restored its volumes from backup {name}; later writes are lost"
+                work.progress = RestoreProgress(text, staged=staged)
+        except (OSError, EdgeError) as error:
+            cause = error.__cause__
+            code = cause.code if isinstance(cause, failures.BackupError) else "local"
+            may_be_lost = code in failures.LOSS_CODES
+            work.progress = RestoreProgress(str(error), is_blocked=True, may_be_lost=may_be_lost)
+            self._retry_later(work, FIRST_DOWNLOAD_DELAY, MAX_DOWNLOAD_DELAY)
+
+    def _retry_later(self, work: _UnitWork, shortest: float, longest: float) -> None:
+        work.retry_delay = min(max(2 * work.retry_delay, shortest), longest)
+        work.retry_at = self.loop.clock() + work.retry_delay
+
+
+def _is_responsible(inputs: UnitInput) -> bool:
+    """Return whether this device has a backed-up unit's original, or waits for it."""
+    has_original = inputs.record is not None and inputs.record.role in {"primary", "promoting"}
+    return inputs.backup.is_enabled and (has_original or inputs.local.is_assigned)
+
+
+def _target(inputs: UnitInput) -> "BackupTarget":
+    from node.backup.state import BackupTarget  # noqa: PLC0415 - saves memory
+
+    backup = inputs.backup
+    assert backup.workload is not None  # noqa: S101 - it is enabled
+    saved = tuple(each for each in inputs.unit.volumes if each not in backup.exclude)
+    return BackupTarget(slot=backup.slot, workload=backup.workload, volumes=saved)
+
+
+def _history_id(history: int) -> str:
+    return f"{history:016x}"

@@ -1,0 +1,11 @@
+"""Turns the signed documents, the gossip and the containers into the input of the rules.
+
+These modules may read the agent, but they write nothing.
+
+* `units`: which replicas form a unit, and which moves are requested.
+* `site_units`: which units this device decides about.
+* `regrouping`: which history belongs to which volumes after the manifest has changed.
+* `observation`: the input for one unit's decision.
+* `admission`: which neighbours may get a unit's data, and whether this device has room for it.
+* `offers`: whether this device accepts a neighbour's offer of a sync.
+"""
