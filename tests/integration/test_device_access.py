@@ -11,7 +11,6 @@ import subprocess
 from collections.abc import Iterator
 from importlib import metadata
 from pathlib import Path
-from urllib.parse import urlsplit
 
 import pytest
 from packaging.utils import canonicalize_name
@@ -223,10 +222,10 @@ def test_the_device_refuses_a_support_key(lab, devices, monkeypatch):
 
 
 def test_the_daemon_stores_a_new_proxy_from_its_sandbox(lab, devices):
-    """The hub is exempt from the proxy, so the trial passes without one."""
+    """The hub and its broker are exempt from the proxy, so the trial passes without one."""
     stored = "test -s /etc/tutti/proxy.toml"
-    hub = urlsplit(lab.rows("fleet", "show")["hub"]).hostname
-    lab.edgectl("node", "network", "d1", "--proxy", "http://127.0.0.1:9", "--no-proxy", hub)
+    servers = f"{lab.prefix}.0/24"
+    lab.edgectl("node", "network", "d1", "--proxy", "http://127.0.0.1:9", "--no-proxy", servers)
     assert devices[0].succeeds(stored)
     assert devices[0].run("stat -c %a /etc/tutti/proxy.toml") == "600"
     lab.edgectl("node", "network", "d1", "--proxy", "none")

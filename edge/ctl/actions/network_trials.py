@@ -13,6 +13,7 @@ from edge.ctl.remote.progress import CONNECTION_ERRORS, read_progress
 from edge.documents.operator_signed import COMMAND_BODY_MAX
 from edge.errors import ConfigError, EdgeError, RequestError, WireError
 from edge.remote.network import NetworkProgress, NetworkRequest
+from edge.status import legacy_status
 
 RETRY_INTERVAL = 2.0
 START_TIMEOUT = 60.0
@@ -29,7 +30,13 @@ def change_network(fleet: Fleet, name: str, request: NetworkRequest, *, has_secr
     if has_secret and fleet.was_never_approved(device):
         problem = f"cannot send a password to {name}, which is not approved"
         raise CommandExit(ExitCode.NOT_ALLOWED, f"{problem}; run `edgectl node approve {name}`")
-    _start_trial(fleet, name, request)
+    try:
+        _start_trial(fleet, name, request)
+    except EdgeError as error:
+        if not legacy_status.is_unknown_call_error(str(error)):
+            raise
+        problem = f"cannot change the network settings of {name}: it needs Tutti 0.6.0 or later"
+        raise ConfigError(f"{problem}; run `edgectl upgrade`") from error
     fleet.ui.print_message(
         f"{name}: trying the new settings; it returns to the old ones"
         f" unless this command confirms them within {request.timeout:g} s"
