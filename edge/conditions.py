@@ -17,7 +17,10 @@ FAILING_STATES = frozenset({"failed", "backing-off"})
 STABLE_UPTIME = 120.0
 """Seconds after which earlier restarts no longer count. A device forgets them after half that."""
 FEATURE = "conditions"
-"""Listed in a report that has conditions; `edge.status.legacy_status` translates the others."""
+"""Listed in a report that has conditions.
+
+`edge.status.older_releases.legacy_status` translates the other reports.
+"""
 BOOT_WAIT_REASON = "it may still be booting, so data and run-once jobs wait for it up to 5 minutes"
 """The `Neighbour.reason` of a device whose replicas are not taken over yet."""
 

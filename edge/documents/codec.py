@@ -8,8 +8,9 @@ from types import MappingProxyType
 import msgspec
 
 from edge import envelope, model, sealing
-from edge.documents import canonical, kinds, lenient, numbered_entries, schemas
+from edge.documents import canonical, kinds, lenient, schemas
 from edge.documents.base import Document
+from edge.documents.older_releases import numbered_entries
 from edge.documents.voices import Report
 from edge.errors import WireError
 from edge.util import decoding

@@ -17,8 +17,9 @@ import msgspec
 from msgspec import NODEFAULT, Struct, structs
 
 from edge import conditions
-from edge.documents import kinds, numbered_entries, voices
+from edge.documents import kinds, voices
 from edge.documents.base import struct_fields
+from edge.documents.older_releases import numbered_entries
 from edge.documents.upgrades import UpgradeStatus
 from edge.documents.voices import FAILOVER_PLAN_DEVICES_MAX, FAILOVER_PLAN_DEVICES_MAX_V1, Report
 from edge.model import Since

@@ -9,7 +9,7 @@ from edge.health.problems import HUB, Kind, Problem, Severity, Subject, device_s
 from edge.health.rows import FleetRows
 from edge.model import WELL, DeviceProblem
 from edge.model.status import DUPLICATE_ADDRESS_PROBLEM, MTU_PROBLEM
-from edge.status import legacy_status
+from edge.status.older_releases import legacy_status
 from edge.upgrades.releases import REBOOTING_FEATURE
 from edge.util.text_utils import join_truncated
 from edge.util.units import DAY, MINUTE

@@ -17,8 +17,9 @@ from msgspec.structs import replace
 from edge import documents, envelope
 from edge.documents import Document
 from edge.errors import WireError
-from edge.trust import compatible_rules, device_rules, grants, operator_rules, root_rules, versions
+from edge.trust import device_rules, grants, operator_rules, root_rules, versions
 from edge.trust.ledger import Head, Ledger
+from edge.trust.older_releases import compatible_rules
 from edge.trust.rule_input import VerificationInput, VerificationRule
 from edge.trust.verdict import Accepted, Known, Refused, Verdict
 

@@ -34,7 +34,8 @@ from edge.api.nodes import (
     VolumeStatusRow,
 )
 from edge.api.upgrades import UpgradeStatusRow
-from edge.documents import Deployment, compatible, schemas
+from edge.documents import Deployment, schemas
+from edge.documents.older_releases import compatible
 from edge.model import Facts, ReplicaPlace, ReplicaStatus
 from edge.model.replication import DataStatus
 from edge.names import NodeName, Slot, deployment_of, replica_of, slot_order, workload_of
@@ -46,7 +47,7 @@ from edge.upgrades.states import UpgradeState
 from edge.util.text_utils import join_truncated
 from hub.api import takeover_reasons, tunnel_faults
 from hub.api.backup_conditions import with_backups
-from hub.api.exclusivity import with_exclusivity
+from hub.api.layout_edits.exclusivity import with_exclusivity
 from hub.api.takeover_reasons import FailoverCandidates
 from hub.fleet import replication
 from hub.fleet.devices import DeviceStatus

@@ -34,7 +34,7 @@ from edge.model.replication import REPLICATION_FEATURE, DataStatus
 from edge.names import NodeName, SiteName, Slot, is_numbered_at_site
 from edge.placement import NodeView, facts_labels
 from edge.quorum import quorum_size
-from edge.status import legacy_status
+from edge.status.older_releases import legacy_status
 from edge.trust import Ledger
 from edge.util.text_utils import join_truncated
 from edge.util.units import HOUR

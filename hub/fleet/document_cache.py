@@ -23,9 +23,9 @@ from edge.documents import (
     Tombstone,
     Trust,
     codec,
-    compatible,
     schemas,
 )
+from edge.documents.older_releases import compatible
 from edge.errors import WireError
 from edge.trust import Ledger
 from edge.util.units import KIB

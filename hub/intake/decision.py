@@ -25,10 +25,11 @@ from hub.autoscaling.autoscaler import AutoscalerInput, AutoscalerStatuses
 from hub.fleet import devices, lost_volumes
 from hub.fleet.lapsed_revisions import LapsedRevisions, find_lapsed_revisions
 from hub.fleet.revisions import RevisionSet
-from hub.placement import assignments, drains, offline_sites, remounts, site_plans, takeovers
+from hub.placement import assignments, drains, offline_sites, site_plans, takeovers
 from hub.placement.assignments import AssignmentChanges
 from hub.placement.colocation import TakenOverReplicas
 from hub.placement.inputs import CurrentPlacement, DesiredPlacement
+from hub.placement.layout_edits import remounts
 from hub.placement.moves import DeploymentsToSchedule, awaiting_ports
 from hub.placement.site_plans import FailoverPlanUpdate
 from hub.rollouts import empty_waves, health_reports, manager, outcomes, secret_rotation, units

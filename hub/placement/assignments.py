@@ -30,15 +30,7 @@ from edge.placement.colocation import colocated_workloads
 from edge.placement.ports import any_conflict
 from edge.placement.replicated import Holder
 from hub.fleet.devices import DeviceStatus
-from hub.placement import (
-    colocation,
-    fenced_moves,
-    job_runs,
-    kept_revisions,
-    moves,
-    offline_sites,
-    remounts,
-)
+from hub.placement import colocation, fenced_moves, job_runs, kept_revisions, moves, offline_sites
 from hub.placement.colocation import TakenOverReplicas
 from hub.placement.inputs import (
     CurrentPlacement,
@@ -49,6 +41,7 @@ from hub.placement.inputs import (
     outgoing_spec,
     target_spec,
 )
+from hub.placement.layout_edits import remounts
 from hub.placement.restores import RestorePlanner
 
 MAX_REPLICAS_PER_DEVICE = 1024  # the limit of `edge.documents.Assignment`

@@ -6,10 +6,10 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.names import NodeName, Slot, deployment_of, parts_of
-from edge.placement.renames import outline_revision
+from edge.placement.layout_edits.renames import outline_revision
 from edge.placement.replica_revisions import replica_spec
 from hub.fleet.devices import DeviceStatus
-from hub.placement import colocation, fencing, kept_revisions, moves, successors
+from hub.placement import colocation, fencing, kept_revisions, moves
 from hub.placement.inputs import (
     CurrentPlacement,
     DesiredPlacement,
@@ -18,6 +18,7 @@ from hub.placement.inputs import (
     ReplicaOwners,
     target_spec,
 )
+from hub.placement.layout_edits import successors
 
 
 class FencedPlacement(Struct, frozen=True, kw_only=True):

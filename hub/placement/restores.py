@@ -3,7 +3,8 @@
 A backup is older than any copy. So there is no permit while a device that is not revoked last
 reported the original or a copy, however long that device has been offline.
 
-A replicated unit without backups gets a permit only for new volumes (`hub.placement.new_volumes`).
+A replicated unit without backups gets a permit only for new volumes
+(`hub.placement.layout_edits.new_volumes`).
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -18,7 +19,7 @@ from hub.fleet import backup_records
 from hub.fleet.backup_records import VolumeBackup
 from hub.fleet.devices import DeviceStatus
 from hub.placement.inputs import CurrentPlacement, DesiredPlacement, target_spec
-from hub.placement.new_volumes import NewVolumes
+from hub.placement.layout_edits.new_volumes import NewVolumes
 
 RESTORE_SCHEMA = schemas.SCHEMA_VERSION_BY_FEATURE[schemas.SchemaFeature(Assignment, "restores")]
 

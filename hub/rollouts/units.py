@@ -25,15 +25,16 @@ from edge.model import Failure, ReplicaPlace, ReplicaStatus
 from edge.names import NodeName, Slot, deployment_of, parts_of, site_and_number, workload_of
 from edge.placement import Unplaced
 from edge.placement.colocation import colocated_workloads
+from edge.placement.layout_edits.renames import strict_predecessors
 from edge.placement.ports import any_conflict
-from edge.placement.renames import strict_predecessors
 from edge.placement.replica_revisions import RevisionsByKey, replica_spec
 from edge.placement.slot_kinds import workload_has_replica
 from edge.rollout.shapes import Rollout
 from edge.rollout.waves import finder, is_pair
 from hub.fleet.devices import DeviceStatus
-from hub.placement import assignments, fencing, kept_revisions, moves, remounts
+from hub.placement import assignments, fencing, kept_revisions, moves
 from hub.placement.inputs import CurrentPlacement
+from hub.placement.layout_edits import remounts
 from hub.rollouts.models import RolloutReplica, RolloutScope, UnexpectedUpdatedReplica
 from hub.rollouts.moved_canaries import with_moved_canaries
 from hub.rollouts.needs import with_dependencies

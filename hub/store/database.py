@@ -28,7 +28,7 @@ from edge.documents import kinds
 from edge.errors import StoreError
 from edge.events.query import EventFilter
 from edge.names import Slot
-from edge.status import legacy_status
+from edge.status.older_releases import legacy_status
 from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 from edge.util import decoding, files
 from hub.fleet import revisions

@@ -30,8 +30,8 @@ from edge.documents import Assignment, Deployment
 from edge.model import Facts, ReplicaPlace
 from edge.names import deployment_of, workload_of
 from edge.placement import facts_labels, slot_kinds, volumes
+from edge.placement.layout_edits.renames import strict_predecessors
 from edge.placement.ports import any_conflict
-from edge.placement.renames import strict_predecessors
 from edge.placement.replica_revisions import is_outgoing
 from edge.trust import Ledger, Refused
 from node.rollout import limits, rename_rollback, revision_choice

@@ -6,7 +6,8 @@ Replicas, volumes and replicated data are never left out, because the hub would 
 import msgspec
 from msgspec.structs import replace
 
-from edge.documents import Report, numbered_entries, schemas
+from edge.documents import Report, schemas
+from edge.documents.older_releases import numbered_entries
 from edge.documents.voices import REPORTED_DOCUMENTS_MAX, REPORTED_PROBLEMS_MAX
 from edge.envelope import PAYLOAD_MAX
 from edge.model import DeviceProblem, Held

@@ -30,7 +30,8 @@ from typing import Any
 import msgspec
 
 from edge import envelope, model
-from edge.documents import Deployment, Document, Secret, Tombstone, Trust, codec, compatible, kinds
+from edge.documents import Deployment, Document, Secret, Tombstone, Trust, codec, kinds
+from edge.documents.older_releases import compatible
 from edge.errors import Damaged, StoreError, WireError
 from edge.placement.replica_revisions import superseded_in_plan
 from edge.trust import Accepted, Head, Known, Ledger, Refused, judge

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 
 from edge.errors import StoreError
-from edge.placement.renames import RevisionOutline
+from edge.placement.layout_edits.renames import RevisionOutline
 from node.device.state_files import StateFile, StateFolder
 from node.failover.owners import SavedFailoverState
 from node.lease.copy_notes import CopyNote

@@ -13,8 +13,8 @@ from msgspec import Struct
 from edge.documents import PlanSlot
 from edge.model import ReplicaPlace
 from edge.names import Slot, deployment_of, workload_of
-from edge.placement import renames
-from edge.placement.renames import RevisionOutline
+from edge.placement.layout_edits import renames
+from edge.placement.layout_edits.renames import RevisionOutline
 from edge.placement.replica_revisions import is_superseded, replica_spec
 from netmesh.view import MeshView
 from node.desired.agent import Agent

@@ -35,7 +35,7 @@ from msgspec import Meta, Struct, field
 from msgspec.structs import replace
 
 from edge.names import Counter, Short, Slot, deployment_of
-from edge.placement.renames import RevisionOutline
+from edge.placement.layout_edits.renames import RevisionOutline
 from edge.quorum import quorum_size
 from edge.util import decoding
 from netmesh.gossip import RESTART_GRACE_MAX

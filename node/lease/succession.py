@@ -1,7 +1,7 @@
 """Keeps a ``strict`` replica and its predecessor, as before a rename, from running at once.
 
-Invariant: two replicas that exclude each other (`edge.placement.renames`) never have leases at the
-same time at one site.
+Invariant: two replicas that exclude each other (`edge.placement.layout_edits.renames`) never have
+leases at the same time at one site.
 
 - A request carries the outline of the revision that its replica runs, and the voter keeps that
   with its promise. So a voter needs neither revision, and no document of the hub has any influence.
@@ -20,7 +20,7 @@ from collections.abc import Mapping
 from msgspec import Struct
 
 from edge.names import Slot
-from edge.placement.renames import RevisionOutline, exclude_each_other
+from edge.placement.layout_edits.renames import RevisionOutline, exclude_each_other
 
 RELEASE_PROPAGATION_DELAY = 0.05
 """Seconds that a successor allows for its predecessor's release to reach the other voters."""

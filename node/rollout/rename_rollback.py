@@ -9,7 +9,7 @@ from collections.abc import Container
 
 from edge.model import ReplicaPlace
 from edge.names import deployment_of, parts_of
-from edge.placement.renames import strict_only_in
+from edge.placement.layout_edits.renames import strict_only_in
 from edge.placement.replica_revisions import replica_spec
 from node.rollout.limits import AssignedReplicas, PlacementRules
 

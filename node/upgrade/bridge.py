@@ -14,7 +14,7 @@ import msgspec
 
 from edge.errors import EdgeError
 from edge.upgrades import releases
-from edge.upgrades.bridge import OLD_SCHEMA, BridgeOrder
+from edge.upgrades.older_releases.bridge import OLD_SCHEMA, BridgeOrder
 from edge.util import files
 from node import settings
 from node.upgrade import boot_loader

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from edge.model import DeviceProblem, Facts
 from edge.services import firewalls
-from edge.status import legacy_status
+from edge.status.older_releases import legacy_status
 from edge.upgrades import releases
 from node.device.event import Event
 from node.upgrade.messages import NETWORK_KINDS

@@ -3,7 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
-from edge.documents import Scope, compatible
+from edge.documents import Scope
+from edge.documents.older_releases import compatible
 from edge.model import Security, Volume
 from edge.trust import Accepted, Refused, judge
 from tests.support import builders as a

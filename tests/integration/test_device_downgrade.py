@@ -13,7 +13,7 @@ import pytest
 
 from edge import envelope
 from edge.ctl.output.exits import ExitCode
-from edge.documents.compatible import RUNS_COPY_REASON
+from edge.documents.older_releases.compatible import RUNS_COPY_REASON
 from edge.documents.upgrades import UpgradePermit
 from edge.lab.layout import HUB_MACHINE_NAME
 from tests.adversary import victim, world

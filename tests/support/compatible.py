@@ -2,7 +2,8 @@
 
 from msgspec.structs import replace
 
-from edge.documents import Deployment, compatible
+from edge.documents import Deployment
+from edge.documents.older_releases import compatible
 from tests.support import builders
 
 

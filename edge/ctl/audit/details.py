@@ -4,7 +4,8 @@ from collections.abc import Iterator, Sequence
 
 from edge import documents
 from edge.ctl.output import tables
-from edge.documents import Document, Operator, Trust, compatible
+from edge.documents import Document, Operator, Trust
+from edge.documents.older_releases import compatible
 from edge.util.text_utils import join_truncated, pluralise
 
 

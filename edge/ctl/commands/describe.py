@@ -16,7 +16,8 @@ from edge.ctl.options import (
 )
 from edge.ctl.output import tables
 from edge.ctl.output.exits import node_not_found
-from edge.documents import Deployment, compatible
+from edge.documents import Deployment
+from edge.documents.older_releases import compatible
 from edge.model import Workload
 from edge.status import revision_diff
 

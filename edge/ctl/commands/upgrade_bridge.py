@@ -14,7 +14,7 @@ from edge.ctl.upgrade.session import UpgradeSession
 from edge.image import releases
 from edge.image.content.systems import System
 from edge.rollout.shapes import Rollout
-from edge.upgrades.bridge import OLD_SCHEMA, BridgeOrder
+from edge.upgrades.older_releases.bridge import OLD_SCHEMA, BridgeOrder
 from edge.util.text_utils import join_truncated
 
 

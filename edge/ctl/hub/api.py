@@ -60,7 +60,7 @@ from edge.documents.schemas import newest_schema
 from edge.errors import ConfigError, RequestError, TrustError, Unreachable, WireError
 from edge.names import APPROVAL_LABEL
 from edge.sealing import Signer
-from edge.status import legacy_status
+from edge.status.older_releases import legacy_status
 from edge.util import decoding, files, units
 
 if TYPE_CHECKING:

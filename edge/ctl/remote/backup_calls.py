@@ -13,7 +13,7 @@ from edge.documents import Deployment
 from edge.errors import EdgeError
 from edge.placement import data_moves
 from edge.remote.bodies import CheckRepositoryRequest
-from edge.status import legacy_status
+from edge.status.older_releases import legacy_status
 from edge.util.units import KIB
 
 RESPONSE_BYTES_MAX = 16 * KIB

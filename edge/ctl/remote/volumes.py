@@ -33,7 +33,7 @@ from edge.remote.bodies import (
     VolumeListing,
     VolumeRequest,
 )
-from edge.status import legacy_status
+from edge.status.older_releases import legacy_status
 from edge.trust import Ledger, authority
 from edge.util import decoding
 from edge.util.text_utils import join_truncated

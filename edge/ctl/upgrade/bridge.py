@@ -28,7 +28,7 @@ from edge.remote import exec_stream
 from edge.remote.bodies import CopyVolumeRequest, RunJobRequest, VolumeRequest
 from edge.rollout import waves
 from edge.rollout.shapes import Limit
-from edge.upgrades.bridge import BridgeOrder
+from edge.upgrades.older_releases.bridge import BridgeOrder
 from edge.upgrades.releases import release_id
 from edge.upgrades.states import UpgradeState
 from edge.util.text_utils import sanitise_output

@@ -14,7 +14,7 @@ from msgspec import Struct
 from edge.errors import WireError
 from edge.manifest.fields import MAX_COLLECTION_ENTRIES
 from edge.upgrades import releases
-from edge.upgrades.bridge import BridgeOrder
+from edge.upgrades.older_releases.bridge import BridgeOrder
 from edge.util import decoding
 from node.upgrade.messages import Record
 

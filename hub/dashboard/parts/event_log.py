@@ -7,7 +7,7 @@ from msgspec import Struct
 
 from edge.api.hub import Event
 from edge.events.sentences import describe_event
-from edge.status import legacy_status
+from edge.status.older_releases import legacy_status
 from hub.dashboard.model.badges import Badge
 
 DEDUPLICATION_WINDOW = 60.0

@@ -12,7 +12,7 @@ from edge.documents import schemas
 from edge.health import FleetRows
 from edge.model import MIB
 from edge.services import site_dns
-from edge.status import legacy_status
+from edge.status.older_releases import legacy_status
 from edge.util.text_utils import quoted_command
 from hub.alerts.models import Alert
 from tests.support import builders as a

@@ -2,7 +2,8 @@ import pytest
 from msgspec.structs import replace
 
 from edge import envelope
-from edge.documents import compatible, schemas
+from edge.documents import schemas
+from edge.documents.older_releases import compatible
 from edge.documents.schemas import SCHEMA_VERSION_BY_FEATURE, SchemaFeature
 from edge.model import Held, Workload
 from edge.names import FleetName

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edge import envelope
-from edge.documents import compatible
+from edge.documents.older_releases import compatible
 from edge.errors import StoreError
 from node.desired.verification import DocumentVerifier
 from node.device.store import StateStore

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from edge.model import Run
 from edge.model.replication import MAX_COPIES
 from edge.names import workload_of
-from edge.placement.renames import outline_revision
+from edge.placement.layout_edits.renames import outline_revision
 from netmesh.wire import APP_MESSAGE_BYTES_MAX
 from node.device.state_files import RunFolder, StateFolder
 from node.failover.state_store import FailoverStore

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from edge import conditions
-from edge.status import legacy_status
+from edge.status.older_releases import legacy_status
 from node.containers import container_spec, log_config, log_rotation
 from node.containers.log_config import LogLocations
 from node.logs.forwarding import copies, rules, service

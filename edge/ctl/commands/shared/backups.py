@@ -12,7 +12,7 @@ from edge.ctl.remote import archive, call_client, data_holders, volumes
 from edge.ctl.volumes import versions
 from edge.ctl.volumes.rows import BackupRow, VersionRow, VolumeRow
 from edge.remote.bodies import BackUpVolumeRequest, RestoreVolumeRequest, VolumeRequest
-from edge.status import legacy_status
+from edge.status.older_releases import legacy_status
 from edge.util.text_utils import join_truncated
 from edge.util.units import KIB
 

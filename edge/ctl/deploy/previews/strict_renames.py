@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from edge.ctl.deploy.previews.impact import ImpactInput
 from edge.ctl.deploy.previews.plan import ReplicaChange
 from edge.ctl.deploy.revisions import reused_names
-from edge.placement.renames import strict_predecessors
+from edge.placement.layout_edits.renames import strict_predecessors
 from edge.placement.slot_kinds import replica_id_separator
 from edge.site_features import are_transitions_supported
 from edge.util.text_utils import join_truncated

@@ -1,8 +1,9 @@
 """Refuses to reuse a workload's name while that would undo the ordering of a ``strict`` rename.
 
-Voters do not order two names that a revision has side by side (`edge.placement.renames`). After
-``a`` is renamed to ``b``, a revision with ``b`` and another ``a`` could therefore start ``b``
-beside the first ``a``. The same happens if a workload is renamed to a name that is being removed.
+Voters do not order two names that a revision has side by side
+(`edge.placement.layout_edits.renames`). After ``a`` is renamed to ``b``, a revision with ``b`` and
+another ``a`` could therefore start ``b`` beside the first ``a``. The same happens if a workload is
+renamed to a name that is being removed.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -12,7 +13,7 @@ from msgspec.structs import replace
 
 from edge.documents import Deployment
 from edge.model import Workload
-from edge.placement.renames import strict_only_in
+from edge.placement.layout_edits.renames import strict_only_in
 from edge.placement.slot_kinds import replica_id_separator
 from edge.rollout.replacement import container_spec
 

@@ -6,7 +6,8 @@ from edge.ctl.deploy import pipeline, submission
 from edge.ctl.deploy.loading.request import DeployRequest
 from edge.ctl.deploy.revisions.equivalence import is_revision_unchanged
 from edge.ctl.fleet.fleet import open_fleet
-from edge.documents import compatible, schemas
+from edge.documents import schemas
+from edge.documents.older_releases import compatible
 from tests.support import builders as a
 from tests.support import scripted_site
 from tests.support.compatible import revision_with_copy

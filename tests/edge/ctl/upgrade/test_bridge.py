@@ -16,7 +16,7 @@ from edge.documents import schemas
 from edge.documents.upgrades import ReleaseBlob
 from edge.errors import Unreachable, WireError
 from edge.rollout.shapes import Limit
-from edge.upgrades.bridge import OLD_SCHEMA, BridgeOrder
+from edge.upgrades.older_releases.bridge import OLD_SCHEMA, BridgeOrder
 from edge.upgrades.releases import release_id
 from node.upgrade.bridge import trial_record
 from node.upgrade.messages import Record

@@ -1,6 +1,6 @@
 import pytest
 
-from hub.intake import old_clients
+from hub.intake.older_releases import old_clients
 from tests.support import builders as a
 
 

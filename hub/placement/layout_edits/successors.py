@@ -1,4 +1,6 @@
-"""Finds the predecessors of ``strict`` replicas (`edge.placement.renames`) for the scheduler.
+"""Finds the predecessors of ``strict`` replicas for the scheduler.
+
+`edge.placement.layout_edits.renames` defines predecessors and successors.
 
 The hub removes a predecessor in the decision that assigns its successor, and the site's voters
 order the two. A predecessor at another site is fenced like a replica that moves.
@@ -11,7 +13,11 @@ from msgspec import Struct
 
 from edge.documents import Deployment
 from edge.names import Slot, deployment_of, parts_of
-from edge.placement.renames import RevisionOutline, exclude_each_other, outline_revision
+from edge.placement.layout_edits.renames import (
+    RevisionOutline,
+    exclude_each_other,
+    outline_revision,
+)
 from edge.placement.replica_revisions import replica_spec
 from hub.fleet.devices import DeviceStatus
 from hub.fleet.revisions import RevisionHistory

@@ -10,10 +10,10 @@ from edge.api.hub import NO_MQTT5_CAUSE, Event
 from edge.api.nodes import DeviceProblemRow, NodeRow, ReplicaRow, Replicas
 from edge.conditions import BOOT_WAIT_REASON, Promotion, create
 from edge.documents import schemas
-from edge.documents.compatible import RUNS_COPY_REASON
+from edge.documents.older_releases.compatible import RUNS_COPY_REASON
 from edge.model import Failure, Neighbour
 from edge.mqtt.events import MQTT5_REQUIRED_MESSAGE
-from edge.status import legacy_status
+from edge.status.older_releases import legacy_status
 from node.replication.rules import waiting
 from tests.support import builders as a
 

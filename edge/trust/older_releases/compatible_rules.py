@@ -1,9 +1,13 @@
-"""Verification rules for the compatible copies of deployments (`edge.documents.compatible`)."""
+"""Verification rules for the compatible copies of deployments.
+
+`edge.documents.older_releases.compatible` defines the copies.
+"""
 
 from msgspec.structs import replace
 
 from edge import documents, envelope
-from edge.documents import Deployment, compatible
+from edge.documents import Deployment
+from edge.documents.older_releases import compatible
 from edge.errors import WireError
 from edge.trust import host_access, operator_rules
 from edge.trust.rule_input import VerificationInput
