@@ -13,7 +13,7 @@ from edge.ctl.remote.progress import CONNECTION_ERRORS, read_progress
 from edge.documents.operator_signed import COMMAND_BODY_MAX
 from edge.errors import ConfigError, EdgeError, RequestError, WireError
 from edge.remote.network import NetworkProgress, NetworkRequest
-from edge.status import legacy_status
+from edge.status.older_releases import legacy_status
 
 RETRY_INTERVAL = 2.0
 START_TIMEOUT = 60.0
