@@ -25,11 +25,12 @@ from edge.upgrades import waves
 from edge.util.files import NO_SPACE_ERRORS
 from node.containers.replica import Replica
 from node.desired import assigned, decide, desired_replicas, update_order
-from node.desired.decide import DesiredState, DesiredStateInput, FailoverDecision, HeldUpdate
+from node.desired.decide import DesiredState, DesiredStateInput, HeldUpdate
 from node.desired.deletions import RecoveryPage
 from node.desired.image_ids import ImageIdCache
 from node.desired.observed import ObservedState
 from node.desired.receiver import DocumentReceiver
+from node.desired.site_decision import FailoverDecision
 from node.desired.verification import DocumentVerifier
 from node.device.device import Device
 from node.device.journal import Journal

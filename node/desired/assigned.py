@@ -34,7 +34,8 @@ from edge.placement.layout_edits.renames import strict_predecessors
 from edge.placement.ports import any_conflict
 from edge.placement.replica_revisions import is_outgoing
 from edge.trust import Ledger, Refused
-from node.rollout import limits, rename_rollback, revision_choice
+from node.rollout import limits, revision_choice
+from node.rollout.layout_edits import rename_rollback
 from node.rollout.limits import AssignedReplicas, DeviceStatus, PlacementRules, ReplicaOwnership
 from node.rollout.revision_rules import Candidates
 

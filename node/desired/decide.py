@@ -13,7 +13,6 @@ Three questions are answered for each replica:
 """
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
 
 from msgspec import Struct, field, structs
 
@@ -24,76 +23,22 @@ from edge.placement import slot_kinds
 from edge.placement.replica_revisions import is_superseded
 from edge.runs import dependencies
 from edge.trust import Refused
-from node.containers.replica import Hold, OtherRuns
+from node.containers.replica import Hold
 from node.desired import assigned, desired_replicas, update_order
 from node.desired.observed import ObservedState
-from node.rollout import inferred_revisions, revision_choice
-from node.rollout.limits import AssignedReplicas, ReplicaOwnership
+from node.desired.site_decision import FailoverDecision
+from node.rollout import revision_choice
+from node.rollout.limits import AssignedReplicas
+from node.rollout.older_releases import inferred_revisions
 from node.rollout.revision_choice import RevisionChoice
 from node.rollout.revision_rules import Candidate, Candidates
 from node.rollout.rollback import RollbackPolicy, old_blue_green_replicas
 from node.rollout.update_permits import RevisionChange, needs_update_permit
 
-if TYPE_CHECKING:
-    from node.desired.site_needs import SiteReadiness
-
 WINDOW_HOLD = Hold("window", "blocks update", "waiting for the update window")
 PERMIT_HOLD = Hold("permit", "blocks update", "waiting for the site's disruption budget")
 FAILED_NEED_HOLD = Hold("needs", "blocks update", "a dependency has failed in the new revision")
 HANDOVER_HOLD = Hold("handover", "blocks update", "waiting until its data has moved")
-
-
-class DataDecision(Struct, frozen=True, kw_only=True):
-    """What the state of their data allows replicas to do (`node.replication`)."""
-
-    checked: Mapping[str, int] = field(default_factory=dict)
-    """Replica ID → the revision that was considered. With ``replicate``, no other may start."""
-    waits: Mapping[str, str] = field(default_factory=dict)
-    """Replica ID → why it must not start."""
-    stops: Mapping[str, str] = field(default_factory=dict)
-    """Replica ID → why it must stop."""
-    finished: Mapping[str, int] = field(default_factory=dict)
-    """Replica ID → the revision whose one-time jobs have their output in the data already."""
-    restored: frozenset[str] = frozenset()
-    """The replicas whose data may be from before the one-time jobs of their revision."""
-    handed_over: frozenset[str] = frozenset()
-    """The replicas whose data is on a neighbour, so that the hub may move them."""
-    in_handover: frozenset[str] = frozenset()
-    """The replicas that have stopped for a move, and are not yet healthy on its target."""
-    standby: frozenset[str] = frozenset()
-    """The replicas whose data this device has a copy of."""
-    writers: Mapping[str, int] = field(default_factory=dict)
-    """As in `ReplicaOwnership`."""
-    stored: frozenset[str] = frozenset()
-    """The replicas for whose replicated or moving data this device has any role."""
-    dormant: frozenset[str] = frozenset()
-    """The deployments with formerly replicated data here, which an update may mount again."""
-
-
-class FailoverDecision(Struct, frozen=True, kw_only=True):
-    """The decision of a site's devices on where replicas run, and which must wait or may update."""
-
-    ownership: ReplicaOwnership = field(default_factory=ReplicaOwnership)
-    waits: Mapping[str, str] = field(default_factory=dict)
-    """Replica ID → why it must not start yet."""
-    leased: frozenset[str] = frozenset()
-    """Replicas whose lease this device holds; no other at-most-once replica may start."""
-    lapsed: frozenset[str] = frozenset()
-    """Replicas whose lease has lapsed; they must stop immediately."""
-    standby: Mapping[str, int] = field(default_factory=dict)
-    """Replicas that this device may take over → the takeover counter that it would use."""
-    ended: Mapping[str, int] = field(default_factory=dict)
-    """Job replica ID → the last run that finished on the job's previous device."""
-    other_runs: Mapping[str, OtherRuns] = field(default_factory=dict)
-    notes: Mapping[str, str] = field(default_factory=dict)
-    """Replica ID of an at-most-once job → the last attempt that any device started."""
-    permits: frozenset[tuple[str, int]] = frozenset()
-    """Replicas that may be stopped for an update now, each with its new revision."""
-    stopping: frozenset[str] = frozenset()
-    """The services that stop, and the jobs that do not start, because the device reboots."""
-    data: DataDecision = field(default_factory=DataDecision)
-    readiness: "SiteReadiness | None" = None
-    """None until the failover loop has seen a revision with ``site_needs``, to save memory."""
 
 
 class DesiredStateInput(Struct, frozen=True, kw_only=True):

@@ -23,8 +23,8 @@ from edge.placement.replica_revisions import (
 )
 from edge.trust import Ledger
 from netmesh.view import SiteMemberEntry, SiteMemberList
-from node.desired import joining_members
-from node.rollout import inferred_revisions
+from node.desired.layout_edits import joining_members
+from node.rollout.older_releases import inferred_revisions
 from node.rollout.revision_rules import DeploymentsByRevision
 
 

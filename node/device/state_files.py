@@ -9,7 +9,8 @@ import msgspec
 from edge.errors import StoreError
 from edge.util import decoding, files
 from edge.util.units import MIB
-from node.device import checksum, state_split
+from node.device import checksum
+from node.device.older_releases import state_split
 
 T = TypeVar("T")
 
@@ -29,7 +30,7 @@ class StateFile(msgspec.Struct, Generic[T], frozen=True):
     order: Literal["deterministic"] | None = None
     """Whether dictionaries and sets are sorted."""
     is_split: bool = False
-    """Whether release 0.3.0 validates replica IDs in this file (`node.device.state_split`)."""
+    """Whether release 0.3.0 validates replica IDs in this file (`state_split`)."""
 
     def encode(self, value: T) -> bytes:
         return msgspec.json.encode(value, order=self.order)

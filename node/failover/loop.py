@@ -24,8 +24,8 @@ from node.containers.container_spec import TUTTI_PREFIX
 from node.containers.processes import Conmon, find_conmons, process_start_time
 from node.containers.replica import OtherRuns
 from node.desired.agent import Agent
-from node.desired.decide import DataDecision, FailoverDecision
 from node.desired.site_config import SiteConfig
+from node.desired.site_decision import DataDecision, FailoverDecision
 from node.failover import (
     colocation,
     restarts,
@@ -71,8 +71,11 @@ from node.lease.manager import OutgoingLeaseMessage
 from node.lease.protocol import JobRunRecord, Voter
 from node.rollout import budget_messages
 from node.rollout.disruption_budget import PeerMessage
-from node.rollout.inferred_revisions import current_announcements, superseded_announcements
 from node.rollout.limits import ReplicaOwnership
+from node.rollout.older_releases.inferred_revisions import (
+    current_announcements,
+    superseded_announcements,
+)
 from node.rollout.revision_rules import missing_rollback_targets
 from node.rollout.update_permits import UpdatePermits
 

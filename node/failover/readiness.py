@@ -22,7 +22,7 @@ from edge.sickness import Cause
 from edge.util import decoding
 from netmesh.view import MeshView
 from node.desired.agent import Agent
-from node.desired.decide import DataDecision
+from node.desired.site_decision import DataDecision
 from node.desired.site_needs import NeedState, SiteReadiness, need_key
 from node.device.state_files import StateFile
 from node.failover.history import MAX_SHARED_ENTRIES

@@ -1,8 +1,8 @@
 """Decides when a device without an uplink rolls a failed rename back by itself.
 
-`node.rollout.rename_rollback` finds the old name. The site's plan does not list it, so voters grant
-its lease only after the successor's owner has announced the failure in its revision record. They
-still order the two leases (`node.lease.succession`).
+`node.rollout.layout_edits.rename_rollback` finds the old name. The site's plan does not list it, so
+voters grant its lease only after the successor's owner has announced the failure in its revision
+record. They still order the two leases (`node.lease.layout_edits.succession`).
 """
 
 from collections.abc import Container, Mapping
@@ -13,7 +13,7 @@ from edge import site_features
 from edge.names import Slot
 from node.desired.agent import Agent
 from node.failover.revision_records import RevisionRecord
-from node.rollout import rename_rollback
+from node.rollout.layout_edits import rename_rollback
 
 UPLINK_WAIT = 5.0
 """Seconds that a failed successor waits for a lost uplink, as after a restart of the daemon."""

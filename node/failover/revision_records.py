@@ -22,8 +22,8 @@ without a rollout replaces all earlier revisions at once.
 
 A device that was off or downgraded may have missed an update. A record therefore becomes invalid if
 the site's plan changes to another revision while the owner is silent.
-`node.rollout.inferred_revisions` replaces a missing record, and all records at a site that has a
-device with an older release.
+`node.rollout.older_releases.inferred_revisions` replaces a missing record, and all records at a
+site that has a device with an older release.
 """
 
 from collections.abc import Iterable, Mapping

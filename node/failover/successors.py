@@ -3,7 +3,8 @@
 As in an ordinary update, the old container serves until the new replica has its image. The old
 container then stops, even if the hub is unreachable or has missed a takeover. The successor must
 belong to a newer revision, so an operator has signed the reason for the stop. Safety does not
-depend on this module, except that it supplies the revision outlines (`node.lease.succession`).
+depend on this module, except that it supplies the revision outlines
+(`node.lease.layout_edits.succession`).
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -21,8 +22,8 @@ from node.desired.agent import Agent
 from node.desired.site_config import MovableReplica
 from node.failover.claims import read_claim
 from node.failover.rename_rollback import RenameRollback
+from node.lease.layout_edits.succession import Succession
 from node.lease.manager import LeaseManager
-from node.lease.succession import Succession
 
 
 class SuccessorTracker(Struct):

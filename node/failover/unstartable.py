@@ -9,8 +9,8 @@ from collections.abc import Sequence
 from edge import conditions
 from edge.placement.ports import any_conflict
 from node.containers.replica import Replica
-from node.desired.decide import FailoverDecision
 from node.desired.observed import ObservedState
+from node.desired.site_decision import FailoverDecision
 
 
 def is_unstartable(

@@ -15,8 +15,8 @@ from edge.quorum import quorum_size
 from node.lease import copy_notes, extension, protocol, survey
 from node.lease.copy_notes import CopyList
 from node.lease.extension import ExtensionRound
+from node.lease.layout_edits.succession import RELEASE_PROPAGATION_DELAY, Succession
 from node.lease.protocol import Lease, LeaseHolder, LeaseMessage, LeaseReleased, LeaseRequest, Voter
-from node.lease.succession import RELEASE_PROPAGATION_DELAY, Succession
 
 OutgoingLeaseMessage = tuple[str, LeaseMessage]
 

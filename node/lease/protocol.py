@@ -12,7 +12,8 @@ does I/O.
   exception is its vote for itself in a term that it gave up without ever having the lease.
 - It begins no promise for a replica that the latest site failover plan does not list, since
   another site or a successor may have it by now. It renews one, so the hub takes nothing away.
-- Nor does it begin one during its promise to a predecessor or successor (`node.lease.succession`).
+- Nor does it begin one during its promise to a predecessor or successor
+  (`node.lease.layout_edits.succession`).
 - A request based on an older voter list is refused. A voter that adopts a newer list abstains for
   one lease, except towards current holders. A device without a lease waits as long before asking,
   because a holder may still not know the first of two consecutive changes. With one change at a
@@ -39,8 +40,9 @@ from edge.placement.layout_edits.renames import RevisionOutline
 from edge.quorum import quorum_size
 from edge.util import decoding
 from netmesh.gossip import RESTART_GRACE_MAX
-from node.lease import copy_notes, succession
+from node.lease import copy_notes
 from node.lease.copy_notes import NO_COPY_NOTE, CopyList, CopyNote
+from node.lease.layout_edits import succession
 from node.lease.survey import LeaseSurvey
 
 KILL_BEFORE_EXPIRY_SECONDS = 1.5

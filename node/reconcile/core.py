@@ -23,8 +23,9 @@ from node.containers.container_spec import HostSettings
 from node.containers.replica import Replica, RuntimeSnapshot
 from node.desired import active_hours
 from node.desired.agent import Agent
-from node.desired.decide import FailoverDecision, HeldUpdate
+from node.desired.decide import HeldUpdate
 from node.desired.observed import ObservedState
+from node.desired.site_decision import FailoverDecision
 from node.device.state_files import StateFile
 from node.reconcile import (
     backoff,
@@ -37,17 +38,17 @@ from node.reconcile import (
     stale_listing,
     storage_limits,
     unverified,
-    volume_writers,
 )
 from node.reconcile.backends import Readiness
 from node.reconcile.holds import HoldInput
 from node.reconcile.inflight import InFlightActions
+from node.reconcile.layout_edits import volume_writers
+from node.reconcile.layout_edits.volume_writers import VolumeWriters
 from node.reconcile.planner import ActionChain, PlannerInput, ReconcilePlan, RestartHistory
 from node.reconcile.probe_tracker import ProbeTracker
 from node.reconcile.secret_rotator import SecretRotator
 from node.reconcile.stale_listing import PidFinder
 from node.reconcile.unverified import Verification
-from node.reconcile.volume_writers import VolumeWriters
 from node.rollout.bake_time import HealthSample
 from node.runs.scheduler import JobScheduler
 

@@ -18,9 +18,10 @@ from edge.names import deployment_of, workload_of
 from edge.placement import colocation
 from edge.placement.replica_revisions import is_superseded, replica_spec
 from edge.trust import Refused
-from node.rollout import group_revisions, inferred_revisions, limits, revision_rules
+from node.rollout import group_revisions, limits, revision_rules
 from node.rollout.bake_time import BakeState
 from node.rollout.limits import PlacementRules
+from node.rollout.older_releases import inferred_revisions
 from node.rollout.revision_rules import Candidate, Candidates, Obstacle
 
 

@@ -7,7 +7,8 @@ from msgspec.structs import replace
 from edge.documents import Assignment
 from node.containers.replica import Replica
 from node.desired import decide
-from node.desired.decide import DesiredState, DesiredStateInput, FailoverDecision
+from node.desired.decide import DesiredState, DesiredStateInput
+from node.desired.site_decision import FailoverDecision
 from node.reconcile import holds
 from node.reconcile.holds import HoldInput
 from node.rollout.bake_time import BakeTracker

@@ -9,7 +9,7 @@ from edge.model import ReplicaPlace
 from edge.names import Slot, workload_of
 from edge.placement.volumes import named_volumes
 from node.containers.replica import Replica
-from node.desired.decide import DataDecision
+from node.desired.site_decision import DataDecision
 from node.failover.claims import Side
 from node.failover.models import FailoverInput
 from node.replication.model.inputs import UnitInput

@@ -14,7 +14,7 @@ from edge.model.replication import DataStatus, TailStatus
 from edge.names import Slot
 from edge.remote.bodies import PromoteVolumeRequest
 from node.containers.stored_volumes import StoredVolume, is_image_volume_of_replica
-from node.desired.decide import DataDecision
+from node.desired.site_decision import DataDecision
 from node.failover.loop import FailoverLoop
 from node.failover.models import FailoverInput
 from node.failover.state_store import REPLICATION_FILE_NAME

@@ -14,8 +14,8 @@ from edge.errors import StoreError, TrustError
 from edge.registry import access
 from edge.registry.access import RegistryAccess
 from node.desired.agent import Agent
-from node.desired.decide import FailoverDecision
 from node.desired.report import build_report
+from node.desired.site_decision import FailoverDecision
 from node.device import device as devices
 from node.device import identity, journal
 from node.device.device import Device

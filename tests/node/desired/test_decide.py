@@ -6,10 +6,10 @@ from edge.documents import Deployment
 from node.desired.decide import (
     DesiredState,
     DesiredStateInput,
-    FailoverDecision,
     compute_desired_state,
     standby_replica,
 )
+from node.desired.site_decision import FailoverDecision
 from node.rollout.bake_time import BakeTracker
 from node.rollout.limits import DeviceStatus, PlacementRules, ReplicaOwnership
 from node.rollout.rollback import RollbackPolicy

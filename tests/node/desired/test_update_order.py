@@ -6,8 +6,8 @@ from msgspec.structs import replace
 from edge import envelope
 from edge.model import Run
 from node.desired.agent import Agent
-from node.desired.decide import FailoverDecision
 from node.desired.observed import ObservedState
+from node.desired.site_decision import FailoverDecision
 from node.desired.update_order import dependency_hold
 from tests.node.desired.test_agent import agent, assigned, folder
 from tests.support import builders as a

@@ -12,8 +12,8 @@ from edge.errors import RuntimeFailure, StoreError
 from edge.names import Slot
 from edge.sickness import Cause
 from netmesh.view import MeshView, Peer, SiteMemberList
-from node.desired.decide import FailoverDecision
 from node.desired.observed import ObservedState
+from node.desired.site_decision import FailoverDecision
 from node.device.sickness import TROUBLE_KEY
 from node.device.state_files import RunFolder
 from node.failover import claims

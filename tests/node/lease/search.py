@@ -17,9 +17,9 @@ from edge.names import Slot
 from edge.placement.layout_edits.renames import outline_revision
 from edge.quorum import quorum_size
 from netmesh.gossip import RESTART_GRACE_MAX
+from node.lease.layout_edits.succession import Succession
 from node.lease.manager import DesiredLease, LeaseManager, OutgoingLeaseMessage
 from node.lease.protocol import LeaseMessage, Voter
-from node.lease.succession import Succession
 from tests.support import builders
 
 LEASE = 4.0

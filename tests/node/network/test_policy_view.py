@@ -6,8 +6,8 @@ from msgspec.structs import replace
 from edge.documents import Plan, PlanSlot
 from edge.model import Port, Serve
 from edge.services import policy
-from node.desired.decide import FailoverDecision
 from node.desired.observed import ObservedState
+from node.desired.site_decision import FailoverDecision
 from node.network import peers, policy_view
 from node.rollout.limits import ReplicaOwnership
 from tests.node.desired.test_agent import agent, folder

@@ -6,8 +6,9 @@ from msgspec.structs import replace
 from edge.rollout.shapes import Limit
 from node.containers.actions import Stop
 from node.desired import desired_replicas
-from node.desired.decide import DesiredStateInput, FailoverDecision, compute_desired_state
+from node.desired.decide import DesiredStateInput, compute_desired_state
 from node.desired.observed import ObservedState
+from node.desired.site_decision import FailoverDecision
 from node.reconcile import next_step
 from node.reconcile.backoff import RestartRecord
 from node.rollout.bake_time import BakeTracker

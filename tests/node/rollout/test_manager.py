@@ -10,8 +10,8 @@ from edge.errors import StoreError
 from edge.rollout.shapes import Wave, Window
 from edge.secrets import sealed_text
 from node.desired.agent import Agent
-from node.desired.decide import FailoverDecision
 from node.desired.report import build_report
+from node.desired.site_decision import FailoverDecision
 from node.rollout import bake_time
 from node.rollout.bake_time import HealthSample
 from node.rollout.limits import ReplicaOwnership

@@ -1,0 +1,1 @@
+"""Desired-state rules that matter only during a layout edit."""

@@ -1,0 +1,1 @@
+"""Keeps the state files readable for older releases."""

@@ -1,0 +1,1 @@
+"""Lease rules that matter only during a layout edit."""

@@ -1,0 +1,1 @@
+"""Holds that matter only during a layout edit."""

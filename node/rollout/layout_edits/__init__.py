@@ -1,0 +1,1 @@
+"""Rollout rules that matter only during a layout edit."""

@@ -1,0 +1,1 @@
+"""Rollout rules that devices share with older releases."""
