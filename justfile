@@ -146,6 +146,11 @@ sim-combined SEEDS="300" *ARGS:
 sim-transitions *ARGS:
     python -m tests.sim.enumeration "$@"
 
+# Check that a refactoring leaves every simulated trace as it was: `./dev sim-compare main --small`
+[positional-arguments]
+sim-compare *ARGS:
+    python -m tests.sim.compare "$@"
+
 # Simulate sites that nobody repairs, with 15 events for each seed: `./dev sim-unattended 200`
 sim-unattended SEEDS="60" *ARGS:
     python -m tests.sim.campaign unattended --seeds {{ SEEDS }} {{ ARGS }}
