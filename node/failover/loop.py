@@ -38,6 +38,9 @@ from node.failover.claims import OWNERSHIP_CLAIM_TOMBSTONE, ReplicaOwnershipAnno
 from node.failover.drains import DrainedReplicas
 from node.failover.guarded_containers import GuardedContainers, InspectContainerCallback
 from node.failover.history import NO_HISTORY
+from node.failover.layout_edits.pinning import PinnedReplicas
+from node.failover.layout_edits.rename_rollback import RenameRollback
+from node.failover.layout_edits.successors import SuccessorTracker
 from node.failover.models import (
     DOWNTIME_GOSSIP_KEY,
     FailoverEvent,
@@ -47,9 +50,7 @@ from node.failover.models import (
 )
 from node.failover.moving_data import MovingData
 from node.failover.owners import OwnershipTable, ReplicaOwner, SavedFailoverState
-from node.failover.pinning import PinnedReplicas
 from node.failover.power_cuts import PowerCutGuard
-from node.failover.rename_rollback import RenameRollback
 from node.failover.reporting import site_view, unsteady_link
 from node.failover.reporting.events import PeerEventTracker
 from node.failover.reporting.site_view import HeartbeatForwarder, IndirectPeerReportTimer
@@ -57,7 +58,6 @@ from node.failover.revision_exchange import RevisionExchange
 from node.failover.sick_devices import ContainerFence, VerdictExchange
 from node.failover.state_machine import FailoverStateMachine
 from node.failover.state_store import DOWNTIME_FILE_NAME, STATE_FILE, FailoverStore
-from node.failover.successors import SuccessorTracker
 from node.failover.unstartable import is_unstartable
 from node.failover.update_permits import (
     GossipPublisher,

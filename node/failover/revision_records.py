@@ -54,7 +54,7 @@ class RevisionRecord(Struct, frozen=True, order=True, array_like=True):
     failed: Counter = 0
     """The deployment's last revision that an owner had to roll back."""
     pinned: Counter = 0
-    """The owner's revision if an update has switched failover off (`node.failover.pinning`)."""
+    """The owner's revision if an update has switched failover off (`layout_edits.pinning`)."""
 
     def matches(self, entry: PlanSlot) -> bool:
         """Return whether the site's plan shows no update that this record may have missed."""

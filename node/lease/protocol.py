@@ -204,7 +204,7 @@ class Voter(Struct, kw_only=True):
     planned: frozenset[str] | None = None
     """The replicas in the latest site failover plan; None if there is no plan."""
     restored: frozenset[str] = frozenset()
-    """The predecessors of planned replicas that have failed (`node.failover.rename_rollback`)."""
+    """The predecessors of planned replicas that have failed (`node.failover.layout_edits`)."""
     is_plan_ahead: bool = False
     """Whether the plan is from an offline bundle, and so omits replicas that a rollout keeps."""
     longest_lease: float = 0.0

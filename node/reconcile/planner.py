@@ -72,7 +72,7 @@ class PlannerInput(Struct, frozen=True, kw_only=True):
     promoted: frozenset[str] = frozenset()
     """Replicas whose old (blue) side is kept only for a rollback."""
     serving_predecessors: frozenset[str] = frozenset()
-    """Removed replicas whose containers are left alone for now (`node.failover.successors`)."""
+    """Removed replicas whose containers are left alone for now (`node.failover.layout_edits`)."""
     serving_in_rollback: frozenset[str] = frozenset()
     """See `ReplicaStepInput.serving_in_rollback`."""
     on_wrong_network: frozenset[str] = frozenset()

@@ -10,7 +10,8 @@ leases at the same time at one site.
 - The rule is symmetric, and compares any two revisions. It therefore also covers a rollback, a
   chain of renames, and a deployment that was deleted in between.
 - A promise that stands is always renewed, so a successor never makes the guard kill a container.
-  The predecessor's device stops it, and then releases the lease (`node.failover.successors`).
+  The predecessor's device stops it, and then releases the lease
+  (`node.failover.layout_edits.successors`).
 
 Releases up to 0.4.0 neither send nor compare outlines. The invariant needs all of a site's devices.
 """

@@ -52,8 +52,8 @@ from node.replication.runtime import record_files
 from node.replication.runtime.backups import BackupRunner
 from node.replication.runtime.link import LinkTracker
 from node.replication.site import offers, site_units, units
+from node.replication.site.layout_edits.regrouping import Regroup
 from node.replication.site.observation import SiteObservation
-from node.replication.site.regrouping import Regroup
 from node.replication.site.site_units import SiteUnits
 from node.replication.site.units import UnitSpec
 

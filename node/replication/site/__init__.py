@@ -4,7 +4,7 @@ These modules may read the agent, but they write nothing.
 
 * `units`: which replicas form a unit, and which moves are requested.
 * `site_units`: which units this device decides about.
-* `regrouping`: which history belongs to which volumes after the manifest has changed.
+* `layout_edits`: the units while an update renames, splits, joins or removes them.
 * `observation`: the input for one unit's decision.
 * `admission`: which neighbours may get a unit's data, and whether this device has room for it.
 * `offers`: whether this device accepts a neighbour's offer of a sync.

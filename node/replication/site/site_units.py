@@ -14,8 +14,8 @@ from node.replication.model.inputs import MoveRequest
 from node.replication.model.models import Unit
 from node.replication.model.records import UnitRecord
 from node.replication.site import units
+from node.replication.site.layout_edits.regrouping import Grouping, Regroup
 from node.replication.site.observation import SiteObservation
-from node.replication.site.regrouping import Grouping, Regroup
 from node.replication.site.units import UnitSpec
 
 ReplicaSpecs = Mapping[str, tuple[Deployment, Workload]]

@@ -1,8 +1,9 @@
 """Finds the old name to which a failed rename of a ``strict`` service returns without the hub.
 
 The successor keeps its owner and its failover, but is stopped. That owner runs the predecessor as
-if it had taken it over, so the hub adopts it on its return. `node.failover.rename_rollback` decides
-when. Data and groups follow the site's plan, so their rollback still needs the hub.
+if it had taken it over, so the hub adopts it on its return.
+`node.failover.layout_edits.rename_rollback` decides when. Data and groups follow the site's plan,
+so their rollback still needs the hub.
 """
 
 from collections.abc import Container

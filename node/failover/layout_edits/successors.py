@@ -21,7 +21,7 @@ from netmesh.view import MeshView
 from node.desired.agent import Agent
 from node.desired.site_config import MovableReplica
 from node.failover.claims import read_claim
-from node.failover.rename_rollback import RenameRollback
+from node.failover.layout_edits.rename_rollback import RenameRollback
 from node.lease.layout_edits.succession import Succession
 from node.lease.manager import LeaseManager
 

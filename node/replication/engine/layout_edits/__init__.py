@@ -1,0 +1,1 @@
+"""Moves the folders of copies after an update has renamed or split their unit."""
