@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from edge import sealing, trust
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES, FleetStatus
 from edge.ctl.output.exits import CommandExit
-from edge.ctl.secrets import eligibility, handover, new_values, targets
+from edge.ctl.secrets import eligibility, new_values, scope_change, targets
 from edge.ctl.secrets.distribution import SecretDistributor
 from edge.documents import Secret, SecretValue, schemas
 from edge.errors import TrustError
@@ -130,7 +130,7 @@ def test_moved_device_gets_no_new_value_of_its_former_site(fleet, tmp_path, seed
 
 def test_handover_keeps_the_values_apart(fleet, tmp_path, seed):
     _, distributor = connect(fleet, tmp_path / "home", seed)
-    changes = handover.reseal_secrets(distributor, replace(SHOP, scope="seven"), is_dry=False)
+    changes = scope_change.reseal_secrets(distributor, replace(SHOP, scope="seven"), is_dry=False)
     assert {device: opened_by(device, changes.documents) for device in OWN_VALUES} == OWN_VALUES
 
 

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from edge import manifest
 from edge.ctl.apply import export
 from edge.ctl.commands import scale
-from edge.ctl.deploy.fitting import downgrade
+from edge.ctl.deploy.fitting.older_releases import downgrade
 from edge.ctl.deploy.revisions import overrides
 from edge.ctl.output.exits import CommandExit
 from edge.errors import ConfigError, ManifestError

@@ -3,7 +3,7 @@
 import pytest
 
 from edge import manifest
-from edge.ctl.deploy.fitting import downgrade
+from edge.ctl.deploy.fitting.older_releases import downgrade
 from edge.documents import schemas
 from edge.errors import ManifestError
 from edge.model import Busy, Health, Log, Resources, Security, Serve, Workload

@@ -2,7 +2,7 @@ import pytest
 from msgspec.structs import replace
 
 from edge import placement
-from edge.ctl.deploy.fitting import downgrade
+from edge.ctl.deploy.fitting.older_releases import downgrade
 from edge.documents import Scope, schemas
 from edge.placement import NodeView, device_files
 from edge.trust import host_access

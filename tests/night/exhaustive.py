@@ -172,7 +172,14 @@ EXHAUSTIVE_PARTS = {
         15,
         "the runbooks for lost and stolen keys, with devices of earlier releases",
         integration("key_runbooks"),
-        ("edge/trust", "edge/ctl/fleet", "edge/ctl/secrets", "hub/keys", "node/uplink"),
+        (
+            "edge/trust",
+            "edge/ctl/fleet",
+            "edge/ctl/keys",
+            "edge/ctl/secrets",
+            "hub/keys",
+            "node/uplink",
+        ),
     ),
     "secrets": Part(
         5,
@@ -441,7 +448,7 @@ EXHAUSTIVE_PARTS = {
         3,
         "the recovery file: lost machines, restored hubs and interrupted commands",
         integration("recovery_file"),
-        ("edge/ctl/actions", "edge/ctl/fleet", "edge/ctl/home", "edge/ctl/secrets", "edge/trust"),
+        ("edge/ctl/keys", "edge/ctl/fleet", "edge/ctl/home", "edge/ctl/secrets", "edge/trust"),
     ),
     "runtime": Part(
         10,

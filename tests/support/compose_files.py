@@ -4,7 +4,7 @@ import posixpath
 
 from edge import folders, manifest
 from edge.ctl.compose import project
-from edge.ctl.compose.loading import ConversionRequest
+from edge.ctl.compose.merged_project import ConversionRequest
 from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.output import toml
 from edge.errors import ManifestError

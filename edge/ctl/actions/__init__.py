@@ -1,5 +1,6 @@
-"""The operations that commands and the browser console share.
+"""Operations on a running fleet, apart from the options and tables of their commands.
 
-Each has a step that prepares it and signs nothing, and a step that submits it. The caller asks
-for confirmation between the two. Messages go to `Fleet.ui`.
+The browser console shares `devices`, `reboots`, `replicas`, `rollouts` and `secrets` with the
+commands. An operation that needs confirmation has a step that prepares it and signs nothing, and a
+step that submits it. Messages go to `Fleet.ui`.
 """

@@ -51,7 +51,7 @@ def prepare_hold(fleet: Fleet, name: str, site: str, to: int | None) -> Prepared
     return _prepare(fleet, current, workloads, is_staged=to is not None)
 
 
-def prepare_release(fleet: Fleet, name: str, site: str) -> PreparedDeploy | None:
+def prepare_end_of_hold(fleet: Fleet, name: str, site: str) -> PreparedDeploy | None:
     """Prepare the revision that ends a site's hold, if it has one. A rollback restores the hold."""
     problem = f"cannot end the hold of {name} at site {site}"
     current = _fetch_settled(fleet, name, problem)

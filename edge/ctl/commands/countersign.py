@@ -2,8 +2,8 @@
 
 import click
 
-from edge.ctl.actions import takeover
 from edge.ctl.fleet.fleet import open_fleet
+from edge.ctl.keys import operator_removal
 from edge.ctl.options import GlobalOptions, global_options, yes_option
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import not_found
@@ -30,7 +30,7 @@ def countersign(opts: GlobalOptions, name: str, *, keep_tokens: bool | None, yes
         keep_tokens = False  # scripts that respond to a theft rely on this
     with open_fleet(opts.context) as fleet:
         fleet.snapshot.trusted_keys()
-        takeover.require_permission(fleet)
+        operator_removal.require_permission(fleet)
         if all(each.name != name for each in fleet.ledger.operators.values()):
             raise not_found(f"cannot find a current or former operator {name!r}")
-        takeover.take_over(fleet, name, is_yes=yes, keep_tokens=keep_tokens)
+        operator_removal.take_over(fleet, name, is_yes=yes, keep_tokens=keep_tokens)

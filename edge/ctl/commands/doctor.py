@@ -9,12 +9,12 @@ import click
 from msgspec.structs import replace
 
 from edge.ctl import diagnostics, health_rows
-from edge.ctl.actions import recovery_setup
 from edge.ctl.diagnostics import LocalState
-from edge.ctl.fleet import leftovers, rotation_status
+from edge.ctl.fleet import leftovers
 from edge.ctl.fleet.fleet import OPERATOR_KEY_FILE, Fleet, open_fleet
 from edge.ctl.fleet.missing_labels import find_missing_labels
 from edge.ctl.home import keys
+from edge.ctl.keys import recovery_setup, rotation_status
 from edge.ctl.options import GlobalOptions, global_options
 from edge.ctl.output import findings
 from edge.ctl.output.exits import CommandExit, ExitCode, exit_code_for

@@ -149,7 +149,7 @@ def create_recovery_file(
     later ones. A new FILE replaces the previous recovery file. An existing FILE keeps its keys, and
     is checked and brought up to date.
     """
-    from edge.ctl.actions import recovery_setup
+    from edge.ctl.keys import recovery_setup
 
     with open_fleet(opts.context) as fleet:
         key = recovery_setup.set_up(fleet, file, root_key, is_yes=yes, is_forced=force).root.public
@@ -194,7 +194,7 @@ def recover(  # noqa: PLR0913 - one parameter for each option
     operator every secret and registry login. The lost keys stay trusted until you remove them.
     FILE stays valid, and is not copied. After an interruption, run the command again.
     """
-    from edge.ctl.actions import fleet_recovery
+    from edge.ctl.keys import fleet_recovery
 
     unlocked = recovery_file.unlock(file)
     options = fleet_recovery.RecoveryOptions(

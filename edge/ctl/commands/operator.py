@@ -9,20 +9,13 @@ import click
 import msgspec
 
 from edge.api.nodes import NodeRow
-from edge.ctl.actions import takeover
 from edge.ctl.commands.countersign import countersign
-from edge.ctl.fleet import (
-    approval,
-    leftovers,
-    mqtt_certificates,
-    restricted_keys,
-    root_keys,
-    trust_chain,
-)
+from edge.ctl.fleet import approval, leftovers, mqtt_certificates, restricted_keys, trust_chain
 from edge.ctl.fleet.fleet import OPERATOR_KEY_FILE, Fleet, open_fleet
 from edge.ctl.fleet.leftovers import RemovedOperatorResources
 from edge.ctl.fleet.revocations import build_next_revocation_list
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
+from edge.ctl.keys import operator_removal, root_keys
 from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, global_options, yes_option
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
@@ -400,15 +393,15 @@ def _warn_of_sole_copies(fleet: Fleet, leaving: Operator, *, is_yes: bool) -> No
 def _offer_takeover(fleet: Fleet, name: str, *, is_yes: bool, close_tokens: bool) -> bool:
     """List what a removed operator signed; return whether it was confirmed and signed again."""
     try:
-        takeover.require_permission(fleet)
-        listed = takeover.prepare(
+        operator_removal.require_permission(fleet)
+        listed = operator_removal.prepare(
             fleet, name, is_yes=is_yes, keep_tokens=False if close_tokens else None
         )
     except EdgeError as error:  # the key is removed all the same
         terminal.print_message(f"warning: {_takeover_advice(name)} (this machine cannot: {error})")
         return False
-    if takeover.confirm(fleet, listed, is_yes=is_yes) if listed.count else is_yes:
-        return takeover.complete(fleet, listed)
+    if operator_removal.confirm(fleet, listed, is_yes=is_yes) if listed.count else is_yes:
+        return operator_removal.complete(fleet, listed)
     if listed.count:
         terminal.print_message(f"none of these was signed; {_takeover_advice(name)}")
     for deployment, devices in listed.review.missed_deletions.items():

@@ -193,7 +193,7 @@ def hold(  # noqa: PLR0913 - one parameter for each option
         raise click.UsageError("use either --to or --off")
     with open_fleet(opts.context) as fleet:
         if is_off:
-            draft = holds.prepare_release(fleet, name, site)
+            draft = holds.prepare_end_of_hold(fleet, name, site)
         else:
             draft = holds.prepare_hold(fleet, name, site, to)
         if draft:

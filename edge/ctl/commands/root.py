@@ -12,9 +12,10 @@ import click
 import msgspec
 
 from edge.ctl.commands.operator import root_key_option
-from edge.ctl.fleet import root_keys, trust_chain
+from edge.ctl.fleet import trust_chain
 from edge.ctl.fleet.fleet import PENDING_KEY_SUFFIX, ROOT_KEY_FILE, Fleet, open_fleet
 from edge.ctl.home import keys
+from edge.ctl.keys import root_keys
 from edge.ctl.options import GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found

@@ -8,8 +8,9 @@ from edge import manifest
 from edge.api.nodes import NodeRow
 from edge.ctl.output import progress_bar, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
-from edge.ctl.upgrade import bridge, plan
-from edge.ctl.upgrade.bridge import Bridge
+from edge.ctl.upgrade import plan
+from edge.ctl.upgrade.older_releases import bridge
+from edge.ctl.upgrade.older_releases.bridge import Bridge
 from edge.ctl.upgrade.session import UpgradeSession
 from edge.image import releases
 from edge.image.content.systems import System

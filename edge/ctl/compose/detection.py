@@ -8,7 +8,7 @@ import re
 
 from edge.ctl.compose.document import yaml_parser
 from edge.ctl.compose.document.nodes import ListNode, MapNode, ScalarNode, YamlNode
-from edge.ctl.compose.loading import TOP_LEVEL_KEYS
+from edge.ctl.compose.merged_project import TOP_LEVEL_KEYS
 from edge.errors import ManifestError
 from edge.util import text_utils
 

@@ -11,7 +11,7 @@ import msgspec
 
 from edge import folders, manifest
 from edge.ctl.compose import diagnostics, mounted_files, plain_words, project, seeding
-from edge.ctl.compose.loading import ConversionRequest
+from edge.ctl.compose.merged_project import ConversionRequest
 from edge.ctl.compose.models import ProjectFiles, SecretSource
 from edge.ctl.compose.project import ConversionResult
 from edge.ctl.compose.script_types import DeployedState

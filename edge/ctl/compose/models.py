@@ -11,7 +11,7 @@ from typing import Protocol, Self
 
 import msgspec
 
-from edge.ctl.compose import readings
+from edge.ctl.compose import compatibility_mode
 from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.script_types import PlainWordScript
 from edge.ctl.compose.secret_rules import SecretRules
@@ -200,8 +200,11 @@ class ComposeProject(msgspec.Struct, frozen=True, kw_only=True):
     def is_legacy(self) -> bool:
         """Return whether to read the file as 0.2.0 did. This may query the hub, so test it last."""
         if self.reading or self.deployed_reading is None:
-            return self.reading == readings.LEGACY
-        return self.deployed_reading(str(self.extension.get("name", self.name))) == readings.LEGACY
+            return self.reading == compatibility_mode.LEGACY
+        return (
+            self.deployed_reading(str(self.extension.get("name", self.name)))
+            == compatibility_mode.LEGACY
+        )
 
     def is_awaited(self, name: str, condition: str) -> bool:
         """Return whether any service depends on the named one with this condition."""

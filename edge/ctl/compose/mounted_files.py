@@ -11,7 +11,7 @@ from contextlib import suppress
 import msgspec
 
 from edge import folders
-from edge.ctl.compose import readings
+from edge.ctl.compose import compatibility_mode
 from edge.ctl.compose.models import (
     ComposeProject,
     FolderMount,
@@ -153,7 +153,7 @@ def template_notices(own: Sequence[Translation], project: ComposeProject) -> Ite
         elif not isinstance(field, FolderMount) or local_paths.is_small_text(field.folder):
             yield ReadingDifference("@{label} is replaced in mounted files")
             if not (project.reading or project.is_legacy()):
-                advice = f"for that, {readings.format_setting(readings.LEGACY)}"
+                advice = f"for that, {compatibility_mode.format_setting(compatibility_mode.LEGACY)}"
                 yield WarningNotice(f"{problem}; {advice}", field.at)
 
 

@@ -9,13 +9,13 @@ import msgspec
 
 from edge.ctl.compose import (
     backup_exclusions,
+    compatibility_mode,
     diagnostics,
     extension,
-    loading,
+    merged_project,
     mistakes,
     mounted_files,
     placeholders,
-    readings,
     references,
     replication,
     sealing,
@@ -23,7 +23,7 @@ from edge.ctl.compose import (
     stack_files,
 )
 from edge.ctl.compose.document.nodes import ScalarNode, YamlCursor
-from edge.ctl.compose.loading import ConversionRequest
+from edge.ctl.compose.merged_project import ConversionRequest
 from edge.ctl.compose.models import (
     ComposeProject,
     ComposeService,
@@ -118,7 +118,7 @@ class ConversionResult(msgspec.Struct, frozen=True, kw_only=True):
 
 def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) -> ConversionResult:
     """Convert a Compose file; raise one `ManifestError` that lists all errors."""
-    loaded = loading.load_project(text, request, files)
+    loaded = merged_project.load_project(text, request, files)
     top = loaded.top
     services = loaded.services
     folder = posixpath.dirname(request.file)
@@ -177,9 +177,11 @@ def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) 
 
 
 def _chosen_reading(top: YamlCursor) -> str:
-    at = top.get(extension.KEY, readings.KEY)
-    if at is not None and at.text() not in {readings.LEGACY, readings.CURRENT}:
-        raise at.invalid_value_error(f"write {readings.LEGACY} or {readings.CURRENT}")
+    at = top.get(extension.KEY, compatibility_mode.KEY)
+    if at is not None and at.text() not in {compatibility_mode.LEGACY, compatibility_mode.CURRENT}:
+        raise at.invalid_value_error(
+            f"write {compatibility_mode.LEGACY} or {compatibility_mode.CURRENT}"
+        )
     return "" if at is None else at.text()
 
 
@@ -221,7 +223,9 @@ def _link_aliases(services: Mapping[str, YamlCursor]) -> dict[str, dict[str, Yam
     return aliases
 
 
-def _convert_services(project: ComposeProject, loaded: loading.LoadedProject) -> ConversionResult:
+def _convert_services(
+    project: ComposeProject, loaded: merged_project.LoadedProject
+) -> ConversionResult:
     """Translate every service; report all errors at once."""
     top = loaded.top
     services = loaded.services

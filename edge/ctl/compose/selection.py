@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from edge.manifest import Manifest
 
 ReadingLookup = Callable[[str], str]
-"""Returns the reading (`edge.ctl.compose.readings`) of the deployment with a given name."""
+"""Returns the reading of the deployment with a given name; see `compatibility_mode`."""
 WordsLookup = Callable[["Manifest", Sequence["PlainWordScript"]], "DeployedState"]
 
 

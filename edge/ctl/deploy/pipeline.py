@@ -14,10 +14,12 @@ from edge.ctl.deploy.fitting import host_labels, steps
 from edge.ctl.deploy.loading.images import ManifestImages
 from edge.ctl.deploy.loading.request import DeployNotice, DeployRequest, resolve_request
 from edge.ctl.deploy.planning import planner, secret_changes, site_exceptions
-from edge.ctl.deploy.previews import builder, manifest_warnings, remounts, seed_plan
+from edge.ctl.deploy.previews import builder, manifest_warnings, seed_plan
+from edge.ctl.deploy.previews.layout_edits import remounts
 from edge.ctl.deploy.previews.plan import without_compose_defaults
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
-from edge.ctl.deploy.revisions import reused_names, site_checks
+from edge.ctl.deploy.revisions.layout_edits import reused_names
+from edge.ctl.deploy.revisions.older_releases import outdated_sites
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import FleetStatus
 from edge.ctl.rollout import old_revisions
@@ -108,12 +110,12 @@ def prepare_deploy(
         inputs = replace(draft.impact_input, before=draft.running)
         problem = remounts.separated_volume_problem(inputs, draft.plan.changes)
     # An old device that has joined since the deploy must not block a stop, a move or an undo.
-    was_checked = not is_manifest and site_checks.needs_upgraded_sites(draft.before)
+    was_checked = not is_manifest and outdated_sites.needs_upgraded_sites(draft.before)
     adds_hold = draft.before and draft.deployment.held_sites.keys() - draft.before.held_sites.keys()
     if not problem and (adds_hold or not was_checked):
         hosts = set(planned.placement.places.values())
         nodes = planned.scheduling.nodes
-        problem = site_checks.outdated_site_problem(draft.deployment, nodes, hosts)
+        problem = outdated_sites.outdated_site_problem(draft.deployment, nodes, hosts)
     if not problem:
         return draft
     problem = f"cannot deploy {request.name}: {problem}"

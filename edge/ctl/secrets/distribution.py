@@ -77,7 +77,7 @@ class SecretDistributor(Struct, kw_only=True):
     given: Mapping[str, bytes] = field(default_factory=dict)
     """Secret name → value, for the secrets that a Compose file supplies with the deploy."""
     handed_over: frozenset[str] = frozenset()
-    """The secrets that come from another scope; `edge.ctl.secrets.handover` encrypts them."""
+    """The secrets that come from another scope; `edge.ctl.secrets.scope_change` encrypts them."""
 
     def seal_for_deployment(self, deployment: Deployment) -> SecretChanges:
         """Return the device approvals and encrypted secret copies that a deployment still needs."""

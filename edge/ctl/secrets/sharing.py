@@ -1,7 +1,7 @@
 """Encrypts the stored secrets and registry logins for the operators who lack a copy.
 
 A value keeps its version, so no device notices. What a lapsed key signed is shared only after
-`edge.ctl.actions.takeover` has listed and signed it.
+`edge.ctl.keys.operator_removal` has listed and signed it.
 """
 
 from collections.abc import Iterable

@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from msgspec import Struct
 
 from edge.api.nodes import NodeRow, ReplicaRow
-from edge.ctl.waiting.legacy_receipts import InferredReceipts, lacks_records
+from edge.ctl.waiting.older_releases.legacy_receipts import InferredReceipts, lacks_records
 from edge.model.handovers import Handover
 
 RecordsByDevice = Mapping[str, Sequence[Handover]]

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from edge.ctl.compose import readings
+from edge.ctl.compose import compatibility_mode
 from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import (
     ComposeService,
@@ -35,8 +35,8 @@ def translate_gpus(service: ComposeService) -> Iterator[Translation]:
         return
     yield ReadingDifference("GPU requests are ignored")
     if service.project.is_legacy():
-        problem = f"the GPU request is ignored, as in Tutti {readings.LEGACY}"
-        advice = f"to apply it, {readings.format_setting(readings.CURRENT)}"
+        problem = f"the GPU request is ignored, as in Tutti {compatibility_mode.LEGACY}"
+        advice = f"to apply it, {compatibility_mode.format_setting(compatibility_mode.CURRENT)}"
         yield WarningNotice(f"{problem}; {advice}", gpus or reserved or runtime or service.at)
         return
     for request in requests:

@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from edge.ctl.compose import readings
+from edge.ctl.compose import compatibility_mode
 from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import ComposeProject, Notice
 from edge.ctl.compose.selection import NODE_LABEL
@@ -24,8 +24,8 @@ LEGACY_BEHAVIOUR = (
     "it is no Swarm stack file, so Swarm's placement, failover and ports do not apply"
 )
 LEGACY_NOTICE = (
-    f"ignored: Swarm's keys, as in Tutti {readings.LEGACY}; to apply them, "
-    f"{readings.format_setting(readings.CURRENT)}"
+    f"ignored: Swarm's keys, as in Tutti {compatibility_mode.LEGACY}; to apply them, "
+    f"{compatibility_mode.format_setting(compatibility_mode.CURRENT)}"
 )
 INDEPENDENT_NOTICE = (
     "this is a Swarm stack file, so its services are scheduled independently, those without a"

@@ -9,25 +9,23 @@ from functools import cache, partial
 
 from msgspec.structs import replace
 
-from edge.ctl.compose import readings
+from edge.ctl.compose import compatibility_mode
 from edge.ctl.deploy.fitting import (
     compose_fitting,
     empty_volumes,
     kept_volumes,
-    old_machines,
     running_values,
     swarm_fitting,
 )
+from edge.ctl.deploy.fitting.older_releases import job_timeouts, old_machines
 from edge.ctl.deploy.loading import deployed_reading, images
 from edge.ctl.deploy.loading.request import DeployNotice, DeployRequest, StepResult
 from edge.ctl.deploy.revisions import unverified
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
-from edge.ctl.secrets import eligibility, handover
+from edge.ctl.secrets import eligibility, scope_change
 from edge.names import workload_of
 from edge.secrets.secret_files import SECRET_FILES_FEATURE
-from edge.util.text_utils import join_truncated
-from edge.util.units import DAY
 
 FLEET_ID_LENGTH = 12
 
@@ -81,7 +79,7 @@ def fit_compose_defaults(
         devices.setdefault(workload_of(slot), set()).add(node)
     state = compose_fitting.FleetState(
         nodes=fleet.snapshot.scheduler_views(rows),
-        scope=handover.scope_limits(fleet),
+        scope=scope_change.scope_limits(fleet),
         before=before.workloads_by_name if before else {},
         image_volumes=images.volumes_by_workload(
             fleet, request.workloads, request.declared_volumes
@@ -121,7 +119,7 @@ def fall_back_to_plaintext(request: DeployRequest, fleet: Fleet) -> StepResult:
 
     rows = request.expected_status(fleet.snapshot)
     before = fleet.snapshot.deployments().get(request.name)
-    scope = handover.target_scope_name(fleet, request.name)
+    scope = scope_change.target_scope_name(fleet, request.name)
     # The plan of a first deploy assumes approval, as it does for all other secrets.
     can_approve = request.is_yes or fleet.ui.is_interactive() or (request.is_dry and before is None)
     devices = eligibility.load_eligibility(fleet, rows, lambda _: False)
@@ -167,32 +165,13 @@ def record_reading(request: DeployRequest, fleet: Fleet) -> StepResult:
     if not request.is_compose:
         return request, ()
     reading = request.reading or deployed_reading.newest_reading(fleet, request.name)
-    notes = () if request.reading else readings.format_notes(reading, request.reading_differences)
-    workloads = readings.with_reading(request.workloads, reading)
-    return replace(request, workloads=workloads), [DeployNotice(e, "plan-note") for e in notes]
-
-
-def keep_job_timeouts(request: DeployRequest, fleet: Fleet) -> StepResult:
-    """Keep the limit that 0.3.0 gave ``restart: on-failure``, if the workloads are otherwise equal.
-
-    A revision that only lifted it would run every run-once job again.
-    """
-    before = fleet.snapshot.deployment(request.name) if request.implied_timeouts else None
-    if before is None:
-        return request, ()
-    kept = {}
-    for job in (each for each in request.workloads if each.name in request.implied_timeouts):
-        old = before.workloads_by_name.get(job.name, job).run
-        if job.run and not job.run.has_timeout and old and old.timeout == DAY:
-            kept[job.name] = replace(job, run=replace(job.run, timeout=old.timeout))
-    workloads = tuple(kept.get(each.name, each) for each in request.workloads)
-    if not kept or workloads != before.workloads:
-        return request, ()
-    warning = (
-        f"{join_truncated(kept)}: the deployed timeout of 24h stays until a service changes;"
-        " to lift it now, write `x-edge: { run: { timeout: none } }` in the service"
+    notes = (
+        ()
+        if request.reading
+        else compatibility_mode.format_notes(reading, request.reading_differences)
     )
-    return replace(request, workloads=workloads), [DeployNotice(warning, "plan-warning")]
+    workloads = compatibility_mode.with_reading(request.workloads, reading)
+    return replace(request, workloads=workloads), [DeployNotice(e, "plan-note") for e in notes]
 
 
 STEPS: tuple[Callable[[DeployRequest, Fleet], StepResult], ...] = (
@@ -207,5 +186,5 @@ STEPS: tuple[Callable[[DeployRequest, Fleet], StepResult], ...] = (
     fall_back_to_plaintext,  # for the secrets that the downgrade has left
     warn_of_exposed_backup_logins,
     record_reading,  # the mark depends on the final workloads
-    keep_job_timeouts,  # compares the marked workloads with the deployed ones
+    job_timeouts.keep_job_timeouts,  # compares the marked workloads with the deployed ones
 )

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from edge.ctl.compose import readings
+from edge.ctl.compose import compatibility_mode
 from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.fleet.fleet import Fleet
 
@@ -42,4 +42,4 @@ def with_lazy_lookup(
 def newest_reading(fleet: Fleet, name: str) -> str:
     """Return the reading of the newest revision, even if its signer's key has lapsed."""
     newest = fleet.snapshot.newest_revision(name)
-    return readings.revision_reading(newest.workloads if newest else ())
+    return compatibility_mode.revision_reading(newest.workloads if newest else ())

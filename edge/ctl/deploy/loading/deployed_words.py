@@ -12,7 +12,7 @@ from edge.ctl.compose.script_types import DeployedState, PlainWordScript
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
-from edge.ctl.secrets import eligibility, handover
+from edge.ctl.secrets import eligibility, scope_change
 from edge.errors import RequestError
 from edge.manifest import Manifest
 from edge.names import workload_of
@@ -68,7 +68,7 @@ def _blocked_workloads(fleet: Fleet, parsed: Manifest) -> Iterator[str]:
     fleet.snapshot.documents(*DEVICE_DOCUMENT_PREFIXES)
     rows = fleet.snapshot.status()
     devices = eligibility.load_eligibility(fleet, rows, lambda _: False)
-    scope = handover.target_scope_name(fleet, parsed.name)
+    scope = scope_change.target_scope_name(fleet, parsed.name)
     able = {name for name, e in devices.members.items() if not devices.needs_approval(e, scope)}
     able &= {row.name for row in rows.nodes if SECRET_FILES_FEATURE in row.features}
     able -= devices.untrusted.keys()

@@ -14,7 +14,7 @@ from edge.ctl.fleet import rejections
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import FleetStatus, Snapshot
 from edge.ctl.rollout import old_revisions
-from edge.ctl.secrets import handover
+from edge.ctl.secrets import scope_change
 from edge.documents import Control, Deployment
 from edge.envelope import PAYLOAD_MAX
 from edge.errors import ConfigError, ManifestError, TrustError
@@ -38,7 +38,7 @@ def build_revision(fleet: Fleet, request: DeployRequest) -> Deployment:
         issued_at=fleet.now(),
         workloads=request.workloads,
         parent=head.digest if head else "",
-        scope=handover.target_scope_name(fleet, request.name),
+        scope=scope_change.target_scope_name(fleet, request.name),
         together=request.together,
         origins={name: each for name, each in request.origins.items() if name in releasable},
         temporary=request.is_temporary,

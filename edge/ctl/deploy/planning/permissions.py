@@ -7,7 +7,7 @@ import msgspec
 from edge import trust
 from edge.ctl.deploy.revisions.port_conflicts import SitePortConflict
 from edge.ctl.fleet.fleet import Fleet
-from edge.ctl.secrets import handover
+from edge.ctl.secrets import scope_change
 from edge.documents import Deployment, Scope
 from edge.errors import TrustError
 from edge.services import egress
@@ -19,8 +19,8 @@ def check_scope(fleet: Fleet, deployment: Deployment) -> None:
     scope = fleet.local_operator.scope
     owner = fleet.ledger.owner(deployment.stream)
     if not authority.may_sign_for_scope(scope, owner, deployment.scope):
-        raise _refusal(deployment, handover.ownership_problem(owner or "", scope.name))
-    scope = handover.scope_limits(fleet)
+        raise _refusal(deployment, scope_change.ownership_problem(owner or "", scope.name))
+    scope = scope_change.scope_limits(fleet)
     for workload in deployment.workloads:
         if not authority.scope_covers_workload(scope, workload):
             problem = f"workload {workload.name!r} exceeds permission scope {scope.name!r}"

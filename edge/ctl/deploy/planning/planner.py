@@ -22,7 +22,7 @@ from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES, FleetStatus, Snapshot
 from edge.ctl.hub import paths
 from edge.ctl.rollout import current_revision, old_revisions
-from edge.ctl.secrets import distribution, handover
+from edge.ctl.secrets import distribution, scope_change
 from edge.ctl.secrets.distribution import SecretChanges
 from edge.documents import Deployment
 from edge.errors import RequestError, TrustError
@@ -105,7 +105,7 @@ def _schedule(
     failover = initial_voters.plan_failover(fleet, inputs, rows.voters)
     conflicts = _site_conflicts(fleet.snapshot.deployments().values(), inputs)
     if is_new:
-        permissions.check_site_ports(deployment, handover.scope_limits(fleet), conflicts)
+        permissions.check_site_ports(deployment, scope_change.scope_limits(fleet), conflicts)
     return PlannedRevision(
         deployment=deployment,
         before=before,

@@ -10,9 +10,9 @@ from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
 from edge.ctl.secrets import (
     approval_prompt,
     eligibility,
-    handover,
     recipients,
     registry_logins,
+    scope_change,
     sealed,
     targets,
 )
@@ -33,7 +33,7 @@ def seal_secrets(fleet: Fleet, request: DeployRequest, deployment: Deployment) -
     is_dry = request.is_dry
     can_decrypt = not is_dry or fleet.is_key_unlocked  # only its content shows a logout
     logins = registry_logins.logins_for_deployment(fleet, deployment) if can_decrypt else ()
-    if is_handover := handover.is_handover(fleet, deployment):
+    if is_handover := scope_change.is_handover(fleet, deployment):
         fleet.snapshot.secrets(f"{deployment.name}/")  # they may exist even if it uses none
     elif logins:
         fleet.snapshot.documents(*DEVICE_DOCUMENT_PREFIXES)
@@ -46,7 +46,7 @@ def seal_secrets(fleet: Fleet, request: DeployRequest, deployment: Deployment) -
     holders = eligibility.load_eligibility(fleet, rows, ask)
     distributor = SecretDistributor(holders=holders, given=request.given)
     if is_handover:
-        changes = handover.reseal_secrets(distributor, deployment, is_dry=is_dry)
+        changes = scope_change.reseal_secrets(distributor, deployment, is_dry=is_dry)
     elif is_dry:
         changes = distributor.preview_secret_recipients(deployment)
     else:

@@ -19,10 +19,10 @@ from edge.ctl.deploy.previews import (
     network_policy,
     replication_plan,
     service_renames,
-    strict_renames,
     wifi_links,
 )
 from edge.ctl.deploy.previews.impact import ImpactInput
+from edge.ctl.deploy.previews.layout_edits import strict_renames
 from edge.ctl.deploy.previews.plan import (
     DeployPlan,
     add_missing_labels,

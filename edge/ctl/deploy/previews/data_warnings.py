@@ -6,11 +6,12 @@ from itertools import combinations
 from msgspec.structs import replace
 
 from edge.ctl.deploy.previews.impact import ImpactInput
+from edge.ctl.deploy.previews.layout_edits import left_data
 from edge.ctl.deploy.previews.plan import DeployPlan, ReplicaChange
 from edge.documents import Deployment
 from edge.model import Workload
-from edge.names import NodeName, replica_of, workload_of
-from edge.placement import Held, colocation, data_moves, locality, replicated, volumes
+from edge.names import NodeName, replica_of
+from edge.placement import Held, colocation, data_moves, locality, volumes
 from edge.status import replicated_data
 from edge.util.text_utils import join_truncated, names_by_reason
 
@@ -27,9 +28,9 @@ def add_data_warnings(
         *_abandoned_sites(inputs, plan.changes),
         *_implicit_failover(inputs, default_failover),
         *missing_data_warnings(inputs, plan.changes),
-        *_removed(inputs, plan.changes),
-        *_unmounted(inputs),
-        *_remounted(inputs, plan.changes),
+        *left_data.removed_workload_warnings(inputs, plan.changes),
+        *left_data.replaced_volume_warnings(inputs),
+        *left_data.remounted_volume_warnings(inputs, plan.changes),
         *_nested(inputs),
         *_unsealed(inputs),
         *_split(inputs.after, plan.changes),
@@ -114,82 +115,6 @@ def missing_data_warnings(inputs: ImpactInput, changes: Collection[ReplicaChange
             yield (
                 f"{replica_of(change.slot)} has its data on {name}, which is unavailable,"
                 f" so it {effect}"
-            )
-
-
-def _removed(inputs: ImpactInput, changes: Collection[ReplicaChange]) -> Iterator[str]:
-    """Warn that a renamed or removed workload leaves the data of its `VOLUME` paths behind."""
-    remaining = inputs.new_workloads
-    mounted = volumes.all_named_volumes(inputs.after.workloads)
-    gone = {c.slot: c.before for c in changes if c.before and c.workload not in remaining}
-    has_new = any(change.kind == "new" for change in changes)
-    if not (gone or has_new):
-        return
-    for node in inputs.nodes.values():
-        for volume in node.volumes or ():
-            is_own = volume.from_image and volume.deployment == inputs.after.name
-            is_lost = workload_of(volume.slot) not in remaining
-            is_recent = volume.slot in gone or (has_new and volume.slot in node.former_slots)
-            if is_own and is_lost and is_recent and volume.volume not in mounted:
-                yield (
-                    f"{replica_of(volume.slot)} no longer exists, and its data stays"
-                    f" behind in {volume.deployment}/{volume.volume}@{node.name}. If"
-                    " you renamed the workload, mount that volume by name:"
-                    f' volumes = ["{volume.volume}:PATH"]'
-                )
-    for slot, name in gone.items():
-        node_view = inputs.nodes.get(NodeName(name))
-        paths = inputs.old_image_volumes.get(workload_of(slot), ())
-        if paths and node_view is not None and node_view.volumes is None:
-            yield (
-                f"{replica_of(slot)} no longer exists, and the older edge-node on"
-                f" {name} deletes its data in {join_truncated(paths)}; upgrade that device first"
-            )
-
-
-def _unmounted(inputs: ImpactInput) -> Iterator[str]:
-    """Warn if a workload replaces the named volume at a mount path, leaving the old data behind."""
-    mounted = volumes.all_named_volumes(inputs.after.workloads)
-    targets = {v.target for each in inputs.after.workloads for v in each.volumes}
-    targets |= {target for each in inputs.after.workloads for target in each.mounts}
-    problems = (
-        (workload.name, f"{volume.target} no longer has the data of volume {volume.source}")
-        for workload in inputs.old_workloads.values()
-        for volume in workload.volumes
-        if volume.source in volumes.named_volumes(workload) - mounted and volume.target in targets
-    )
-    for problem, names in names_by_reason(problems).items():
-        kept = "that volume is kept on the device (see `edgectl volumes`)"
-        yield f"{join_truncated(names)}: {problem}; {kept}"
-
-
-def _remounted(inputs: ImpactInput, changes: Collection[ReplicaChange]) -> Iterator[str]:
-    """Warn if a replica mounts a volume again, but cannot return to the device that has it.
-
-    Replication brings the volume to the replica only if that device still has its history.
-    """
-    workloads = inputs.new_workloads
-    added = [
-        (change, volume)
-        for change in changes
-        if change.node and change.node == change.before
-        if (old := inputs.running_workload(change)) and (new := workloads.get(change.workload))
-        for volume in sorted(volumes.named_volumes(new) - volumes.named_volumes(old))
-    ]
-    if not added:
-        return
-    index = locality.VolumeIndex(inputs.nodes, {}, {inputs.after.name: workloads})
-    for change, volume in added:
-        name = index.volume_location(change.slot, volume)
-        if name is None or name == change.node:
-            continue
-        reports = inputs.nodes[name].data or ()
-        has_history = any(replicated.describes(each, change.slot, [volume]) for each in reports)
-        workload = workloads[change.workload]
-        if not (has_history and replicated_data.replicating_workload(inputs.after, workload)):
-            yield (
-                f"{replica_of(change.slot)} stays on {change.node}, away from the data that it"
-                f" left in volume {inputs.after.name}/{volume}@{name}"
             )
 
 

@@ -14,7 +14,7 @@ from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.deploy.revisions import overrides, site_checks, unverified
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
-from edge.ctl.secrets import handover, job_warnings
+from edge.ctl.secrets import job_warnings, scope_change
 from edge.names import NodeName, Slot, replica_of, workload_of
 from edge.status import rotation_status
 from edge.substitution import NODE_LABEL
@@ -43,7 +43,7 @@ def _warnings(
     rows = request.expected_status(fleet.snapshot)
     if rejected := fleet.snapshot.unverified_deployment(request.name):
         yield from unverified.replacement_warnings(rejected, draft.deployment)
-    yield from handover.describe(fleet, draft.deployment, rows.replicas)
+    yield from scope_change.describe(fleet, draft.deployment, rows.replicas)
     yield from (each.text for each in notices if each.kind == "plan-warning")
     yield from overrides.replaced_override_warnings(draft.before, draft.deployment)
     yield from typos.find_likely_typos(replace(draft.impact_input, before=draft.running))

@@ -7,7 +7,7 @@ from edge import manifest
 from edge.api.nodes import FactsRow, NodeRow
 from edge.ctl.apply import export
 from edge.ctl.build import hub_images
-from edge.ctl.deploy.fitting import downgrade
+from edge.ctl.deploy.fitting.older_releases import downgrade
 from edge.status import revision_diff
 from tests.support import builders as a
 

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from edge import manifest, substitution
 from edge.ctl.apply import export
 from edge.ctl.compose.selection import ComposeOptions
-from edge.ctl.deploy.fitting import old_machines
+from edge.ctl.deploy.fitting.older_releases import old_machines
 from edge.ctl.deploy.loading import manifests
 from edge.ctl.deploy.loading.request import build_request
 from edge.ctl.deploy.revisions import wave_resolution

@@ -6,7 +6,8 @@ from msgspec.structs import replace
 from edge import manifest, substitution
 from edge.ctl.apply import export, mounted_files
 from edge.ctl.commands.shared import input_files
-from edge.ctl.deploy.fitting import downgrade, plaintext
+from edge.ctl.deploy.fitting import plaintext
+from edge.ctl.deploy.fitting.older_releases import downgrade
 from edge.ctl.deploy.loading import local_folders
 from edge.documents import schemas
 from edge.errors import ConfigError, ManifestError

@@ -10,7 +10,8 @@ from msgspec.structs import replace
 from edge import documents, folders, manifest
 from edge.ctl.apply import export
 from edge.ctl.compose.selection import ComposeOptions
-from edge.ctl.deploy.fitting import downgrade, plaintext
+from edge.ctl.deploy.fitting import plaintext
+from edge.ctl.deploy.fitting.older_releases import downgrade
 from edge.ctl.deploy.loading import local_folders, manifests
 from edge.ctl.output import toml
 from edge.documents import Deployment, schemas

@@ -11,7 +11,7 @@ from edge.api.upgrades import UpgradeStatusRow
 from edge.ctl.commands import upgrade_bridge
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
-from edge.ctl.upgrade import bridge, bridge_jobs
+from edge.ctl.upgrade.older_releases import bridge, bridge_jobs
 from edge.documents import schemas
 from edge.documents.upgrades import ReleaseBlob
 from edge.errors import Unreachable, WireError

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from edge import manifest
 from edge.ctl.apply import export
-from edge.ctl.deploy.fitting import downgrade
+from edge.ctl.deploy.fitting.older_releases import downgrade
 from edge.ctl.deploy.loading import image_defaults
 from edge.ctl.output import toml
 from edge.ctl.registry.indexes import OciHealthcheck, OciStartupConfig

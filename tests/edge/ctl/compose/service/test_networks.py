@@ -2,7 +2,7 @@
 
 import pytest
 
-from edge.ctl.deploy.fitting import downgrade
+from edge.ctl.deploy.fitting.older_releases import downgrade
 from edge.ctl.deploy.previews import network_policy
 from edge.ctl.net import services
 from edge.documents import schemas

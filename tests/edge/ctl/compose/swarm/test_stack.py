@@ -3,7 +3,7 @@
 import pytest
 
 from edge import substitution
-from edge.ctl.deploy.fitting import downgrade
+from edge.ctl.deploy.fitting.older_releases import downgrade
 from edge.documents import schemas
 from tests.support import builders
 from tests.support.compose_files import conversion_notices, converted, parse, service

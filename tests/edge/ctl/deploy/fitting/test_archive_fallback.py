@@ -6,7 +6,8 @@ import tarfile
 
 import pytest
 
-from edge.ctl.deploy.fitting import archive_fallback, downgrade, kept_volumes
+from edge.ctl.deploy.fitting import kept_volumes
+from edge.ctl.deploy.fitting.older_releases import archive_fallback, downgrade
 from edge.ctl.deploy.loading import manifests
 from edge.ctl.deploy.loading.request import build_request
 from edge.model import Volume

@@ -3,8 +3,9 @@
 import pytest
 
 from edge import trust
-from edge.ctl.deploy.fitting import compose_fitting, downgrade
+from edge.ctl.deploy.fitting import compose_fitting
 from edge.ctl.deploy.fitting.compose_fitting import FleetState
+from edge.ctl.deploy.fitting.older_releases import downgrade
 from edge.ctl.deploy.previews import plan
 from edge.ctl.rollout.rollout_text import hints_from_log
 from edge.documents import Scope, schemas

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from edge.ctl.deploy.fitting import downgrade, old_machines
+from edge.ctl.deploy.fitting.older_releases import downgrade, old_machines
 from edge.ctl.deploy.loading import manifests
 from edge.ctl.deploy.loading.request import build_request
 from edge.documents import schemas

@@ -2,8 +2,8 @@
 
 import pytest
 
-from edge.ctl.deploy.previews import strict_renames
 from edge.ctl.deploy.previews.impact import ImpactInput
+from edge.ctl.deploy.previews.layout_edits import strict_renames
 from edge.ctl.deploy.previews.plan import ReplicaChange
 from edge.placement import NodeView
 from edge.site_features import TRANSITIONS_FEATURE

@@ -2,7 +2,7 @@
 
 import pytest
 
-from edge.ctl.deploy.revisions import reused_names
+from edge.ctl.deploy.revisions.layout_edits import reused_names
 from edge.documents import Deployment
 from tests.support import builders
 

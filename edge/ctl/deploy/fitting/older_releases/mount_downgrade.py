@@ -1,4 +1,4 @@
-"""Downgrades mounts and host paths for Tutti 0.2.0; see `edge.ctl.deploy.fitting.downgrade`."""
+"""Downgrades mounts and host paths for Tutti 0.2.0; see `downgrade`."""
 
 from msgspec.structs import replace
 

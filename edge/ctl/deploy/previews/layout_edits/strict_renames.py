@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from edge.ctl.deploy.previews.impact import ImpactInput
 from edge.ctl.deploy.previews.plan import ReplicaChange
-from edge.ctl.deploy.revisions import reused_names
+from edge.ctl.deploy.revisions.layout_edits import reused_names
 from edge.placement.layout_edits.renames import strict_predecessors
 from edge.placement.slot_kinds import replica_id_separator
 from edge.site_features import are_transitions_supported

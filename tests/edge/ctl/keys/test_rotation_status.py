@@ -1,7 +1,7 @@
 """Which devices `edgectl doctor` names after a rotation of the root key."""
 
 from edge.api.nodes import NodeRow
-from edge.ctl.fleet import rotation_status
+from edge.ctl.keys import rotation_status
 from edge.documents import KeySet
 from tests.support import builders as a
 

@@ -4,8 +4,8 @@ import pytest
 from msgspec.structs import replace
 
 from edge.ctl.commands.shared import input_files
-from edge.ctl.compose import readings
-from edge.ctl.deploy.fitting import downgrade
+from edge.ctl.compose import compatibility_mode
+from edge.ctl.deploy.fitting.older_releases import downgrade
 from edge.errors import ManifestError
 from edge.model import Resources
 from tests.support import builders
@@ -66,9 +66,12 @@ def test_a_wrong_or_misplaced_reading_is_an_error(load, web, top):
 def test_a_new_revision_without_telltale_defaults_records_its_reading(load):
     (web,), _ = downgrade.downgrade_workloads(load("network_mode: host, cap_drop: [ALL]", ""))
     bare = (replace(web, resources=Resources()),)
-    for reading in (readings.LEGACY, readings.CURRENT):
-        assert readings.revision_reading(readings.with_reading(bare, reading)) == reading
+    for reading in (compatibility_mode.LEGACY, compatibility_mode.CURRENT):
+        assert (
+            compatibility_mode.revision_reading(compatibility_mode.with_reading(bare, reading))
+            == reading
+        )
 
 
 def test_a_revision_from_a_manifest_has_the_current_reading():
-    assert readings.revision_reading([builders.workload()]) == readings.CURRENT
+    assert compatibility_mode.revision_reading([builders.workload()]) == compatibility_mode.CURRENT

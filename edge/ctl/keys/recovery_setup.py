@@ -9,10 +9,11 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from edge.ctl.fleet import root_keys, trust_chain
+from edge.ctl.fleet import trust_chain
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.home import keys, recovery_file
 from edge.ctl.home.recovery_file import RecoveryFile
+from edge.ctl.keys import root_keys
 from edge.ctl.output import findings, interface
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.output.findings import Finding

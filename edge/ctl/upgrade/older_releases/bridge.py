@@ -19,8 +19,8 @@ from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import progress_bar
 from edge.ctl.output.exits import CommandExit, ExitCode, exit_code_for
 from edge.ctl.remote import call_client
-from edge.ctl.upgrade import bridge_jobs
-from edge.ctl.upgrade.bridge_jobs import VOLUME, DeviceStatus
+from edge.ctl.upgrade.older_releases import bridge_jobs
+from edge.ctl.upgrade.older_releases.bridge_jobs import VOLUME, DeviceStatus
 from edge.ctl.waiting import loop, watch
 from edge.ctl.waiting.operation import Precondition
 from edge.errors import EdgeError

@@ -12,8 +12,8 @@ from msgspec.structs import replace
 from edge import placement
 from edge.ctl.build import hub_images
 from edge.ctl.compose import privileges
-from edge.ctl.deploy.fitting import mount_downgrade
 from edge.ctl.deploy.fitting.compose_fitting import collect_warnings
+from edge.ctl.deploy.fitting.older_releases import mount_downgrade
 from edge.documents import schemas
 from edge.errors import ConfigError
 from edge.model import Workload

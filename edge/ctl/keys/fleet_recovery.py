@@ -12,8 +12,7 @@ from collections.abc import Iterable, Iterator
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge.ctl.actions import recovery_setup, takeover
-from edge.ctl.fleet import bootstrap, root_keys, trust_chain
+from edge.ctl.fleet import bootstrap, trust_chain
 from edge.ctl.fleet.fleet import (
     OPERATOR_KEY_FILE,
     ROOT_KEY_FILE,
@@ -24,6 +23,7 @@ from edge.ctl.fleet.fleet import (
 from edge.ctl.home import contexts, keys, trust_store
 from edge.ctl.home.keys import KeyFile, KeyKind
 from edge.ctl.home.recovery_file import RecoveryFile
+from edge.ctl.keys import operator_removal, recovery_setup, root_keys
 from edge.ctl.output import interface, tables
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.secrets import sharing
@@ -302,14 +302,16 @@ def _regain_secrets(fleet: Fleet, file: RecoveryFile, *, is_yes: bool) -> str:
     key = sharing.DecryptionKey(public=file.entry.key, opener=file.opener)
     listed = {each.key for each in fleet.trusted_keys.operators}
     removed = {each.name for each in fleet.ledger.operators.values() if each.key not in listed}
-    for name in takeover.lapsed_operators(fleet):
+    for name in operator_removal.lapsed_operators(fleet):
         # A removed key may have been stolen, so --yes covers only the expired ones.
-        pending = takeover.prepare(
+        pending = operator_removal.prepare(
             fleet, name, is_yes=is_yes, keep_tokens=False if name in removed else None
         )
         is_needed = pending.values if name in removed else pending.count
-        if is_needed and takeover.confirm(fleet, pending, is_yes=is_yes and name not in removed):
-            takeover.complete(fleet, pending, key)
+        if is_needed and operator_removal.confirm(
+            fleet, pending, is_yes=is_yes and name not in removed
+        ):
+            operator_removal.complete(fleet, pending, key)
         elif is_needed:
             advice = "to accept the list, run this command again at a terminal"
             fleet.ui.print_message(f"warning: nothing of {name} was signed; {advice}")

@@ -6,7 +6,7 @@ from collections.abc import Collection
 from msgspec.structs import replace
 
 from edge.ctl.build import hub_images
-from edge.ctl.deploy.fitting import downgrade
+from edge.ctl.deploy.fitting.older_releases import downgrade
 from edge.ctl.deploy.loading.request import DeployNotice, DeployRequest, StepResult
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
@@ -28,7 +28,7 @@ def drop_large_folders(request: DeployRequest, fleet: Fleet) -> StepResult:
     """Leave out a Compose file's large folders, if some machine cannot transfer them."""
     if not (request.is_compose and any(each.folder_images for each in request.workloads)):
         return request, ()
-    from edge.ctl.deploy.fitting import archive_fallback  # rarely needed
+    from edge.ctl.deploy.fitting.older_releases import archive_fallback  # rarely needed
 
     if downgrade.is_forced(os.environ):
         return archive_fallback.without_archives(request, f"{downgrade.FORCED_SETTING} is set"), ()

@@ -1,0 +1,31 @@
+"""The fitting step for Compose jobs that were deployed with Tutti 0.3.0."""
+
+from msgspec.structs import replace
+
+from edge.ctl.deploy.loading.request import DeployNotice, DeployRequest, StepResult
+from edge.ctl.fleet.fleet import Fleet
+from edge.util.text_utils import join_truncated
+from edge.util.units import DAY
+
+
+def keep_job_timeouts(request: DeployRequest, fleet: Fleet) -> StepResult:
+    """Keep the limit that 0.3.0 gave ``restart: on-failure``, if the workloads are otherwise equal.
+
+    A revision that only lifted it would run every run-once job again.
+    """
+    before = fleet.snapshot.deployment(request.name) if request.implied_timeouts else None
+    if before is None:
+        return request, ()
+    kept = {}
+    for job in (each for each in request.workloads if each.name in request.implied_timeouts):
+        old = before.workloads_by_name.get(job.name, job).run
+        if job.run and not job.run.has_timeout and old and old.timeout == DAY:
+            kept[job.name] = replace(job, run=replace(job.run, timeout=old.timeout))
+    workloads = tuple(kept.get(each.name, each) for each in request.workloads)
+    if not kept or workloads != before.workloads:
+        return request, ()
+    warning = (
+        f"{join_truncated(kept)}: the deployed timeout of 24h stays until a service changes;"
+        " to lift it now, write `x-edge: { run: { timeout: none } }` in the service"
+    )
+    return replace(request, workloads=workloads), [DeployNotice(warning, "plan-warning")]

@@ -1,0 +1,1 @@
+"""Rules that refuse a revision which the devices of an older release cannot run."""
