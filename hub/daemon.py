@@ -40,7 +40,8 @@ from hub.blobs.store import BlobStore
 from hub.broker import child_process
 from hub.broker.hub_client import HubMqttClient
 from hub.dashboard.service import DashboardService
-from hub.intake import adoption, certificates
+from hub.intake import adoption
+from hub.intake.older_releases import cross_certificates
 from hub.intake.writer import StateWriter
 from hub.keys import identity
 from hub.leader_election.candidate import LeaderCandidate, LeaderContext
@@ -279,7 +280,7 @@ async def _renewal_loop(writer: StateWriter, settings: Settings, context: ssl.SS
         due.clear()
         names = host_names(settings) + signed_host_names(writer.state)
         writer.identity = identity.renew_server_certificate(writer.identity, names, time.time())
-        intermediates = certificates.needed_cross_certificates(writer.identity, writer.state)
+        intermediates = cross_certificates.needed_cross_certificates(writer.identity, writer.state)
         identity.load_server_certificate(context, writer.identity, intermediates)
         writer.queue.access_due.set()
         await _try_step(lambda: writer.database.delete_expired_certificates(time.time()))

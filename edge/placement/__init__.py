@@ -4,6 +4,22 @@ The hub uses it to decide, edgectl to preview, and nodes to check their assignme
 guarantees that every replica is either placed or explained, never both; that a
 running replica stays where it is while allowed; and that the result does not depend on
 the order of the input.
+
+Placement rules that more than one program needs belong here; `hub.placement` decides when a replica
+really moves. Start reading at `assignment.assign`; `views` has its view of a device.
+
+- `filters`: why a replica cannot run on a device. It uses `ports`, `platforms`, `device_files` and
+  `cdi`.
+- `spread`: which of the suitable devices gets a new replica.
+- `locality`: which device has a replica's data. `volumes` says what that data is, `replicated`
+  finds the original and its copies, and `left_behind` finds volumes that a move left behind.
+- `data_moves`: whether a replica moves with its data, and to which device.
+- `colocation`: which replicas form a ``together`` group.
+- `slot_kinds`, `replica_counts`: the IDs of a workload's replicas, and their autoscaled number.
+- `replica_revisions`: which revision's settings apply to a replica during a rollout.
+- `takeover_order`: which device takes a replica over first.
+
+`layout_edits` has the rules that apply only after a rename or a similar edit.
 """
 
 from typing import TYPE_CHECKING

@@ -19,9 +19,9 @@ from edge.status.rollout_status import ROLLED_BACK_PHASES
 from hub.fleet.revisions import RevisionHistory
 from hub.placement.inputs import CurrentPlacement
 from hub.rollouts import units
+from hub.rollouts.inputs import RolloutSpec
 from hub.rollouts.manager import RolloutState
 from hub.rollouts.models import Phase, RolloutProgress, RolloutReplica, RolloutStep
-from hub.rollouts.units import RolloutSpec
 from hub.store.state import FleetView, HubState
 
 ALL_AT_ONCE_ROLLOUT = Rollout(strategy="all-at-once", waves=(Wave(share=10_000),))

@@ -34,7 +34,7 @@ from edge.api.nodes import (
     VolumeStatusRow,
 )
 from edge.api.upgrades import UpgradeStatusRow
-from edge.documents import Deployment, schemas
+from edge.documents import schemas
 from edge.documents.older_releases import compatible
 from edge.model import Facts, ReplicaPlace, ReplicaStatus
 from edge.model.replication import DataStatus
@@ -48,6 +48,7 @@ from edge.util.text_utils import join_truncated
 from hub.api import takeover_reasons, tunnel_faults
 from hub.api.backup_conditions import with_backups
 from hub.api.layout_edits.exclusivity import with_exclusivity
+from hub.api.older_releases import unreadable_revisions
 from hub.api.takeover_reasons import FailoverCandidates
 from hub.fleet import replication
 from hub.fleet.devices import DeviceStatus
@@ -406,7 +407,7 @@ def _replicas_on(
         )
         if slot in wanted and (row.deployment, row.workload) in rotating:
             row = _with_rotation_state(view, row)
-        if slot in reported and _runs_compatible_copy(view, device, status):
+        if slot in reported and unreadable_revisions.runs_compatible_copy(view, device, status):
             runs_copy = conditions.create(conditions.COMPATIBLE_COPY, "running")
             row = row.with_note(compatible.RUNS_COPY_REASON, runs_copy)
         if _is_rolled_back(device, row):
@@ -480,18 +481,6 @@ def _with_drain_problem(
     return structs.replace(row, reason=f"no device can take it over: {stuck}") if stuck else row
 
 
-def _runs_compatible_copy(view: FleetView, device: DeviceStatus, status: ReplicaStatus) -> bool:
-    """Return whether a downgraded device runs a replica from its revision's copy for 0.2.0."""
-    revision = view.cache.history.deployment(status.deployment, status.version)
-    return bool(revision and revision.compatible and _is_too_old(device, revision))
-
-
-def _is_too_old(device: DeviceStatus, revision: Deployment) -> bool:
-    """Return whether a device has reported that its version cannot read a revision."""
-    is_older = 0 < device.schema < schemas.newest_schema()  # spares the slow check
-    return is_older and device.schema < schemas.required_schema(revision)[0]
-
-
 def _with_rotation_state(view: FleetView, row: ReplicaRow) -> ReplicaRow:
     """Add the state of the replica's secret rotation; the hub's is newer than the device's."""
     reported = secret_rotation.reported_state(row)
@@ -509,7 +498,11 @@ def _with_rotation_state(view: FleetView, row: ReplicaRow) -> ReplicaRow:
 def _unreported_status(view: FleetView, device: DeviceStatus, place: ReplicaPlace) -> ReplicaStatus:
     """Return the status of an assigned replica that its device does not report."""
     document = view.ledger.deployments.get(place.deployment)
-    if document and document.version == place.version and _is_too_old(device, document):
+    if (
+        document
+        and document.version == place.version
+        and unreadable_revisions.is_too_old(device, document)
+    ):
         problem = f"the Tutti version on {device.name} cannot read revision {place.version}"
         return _waiting(place, f"{problem}; upgrade the device, or deploy again")
     assignment = view.cache.get(f"assignment/{device.device}")

@@ -9,6 +9,8 @@ from functools import cached_property
 from itertools import pairwise
 
 from edge.documents import Deployment, Tombstone, kinds, schemas
+from edge.model import Workload
+from edge.placement.replica_revisions import replica_spec
 
 HISTORY_LIMIT = kinds.STORED_KINDS["deployment"].versions
 """Revisions kept per deployment, including deletion records."""
@@ -61,6 +63,13 @@ class RevisionHistory:
         revision = self.revision(name, version)
         document = revision.document if revision else None
         return document if isinstance(document, Deployment) else None
+
+    def find_spec(self, name: str, version: int, slot: str) -> tuple[Deployment, Workload] | None:
+        """Return a replica's deployment and workload in exactly this revision.
+
+        Return None if the revision was pruned, is a deletion or does not have the replica.
+        """
+        return replica_spec(slot, 0, {}, self.deployment(name, version))
 
     def revision(self, name: str, version: int) -> SignedRevision | None:
         """Return one signed revision of a deployment, if it is still in the history."""

@@ -16,16 +16,16 @@
 - An assignment that equals the last signed one is not signed again.
 """
 
-from collections.abc import Container, Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Mapping
 from types import MappingProxyType
 
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from edge.documents import Assignment, Deployment, schemas
-from edge.model import ReplicaPlace, Workload
-from edge.names import NodeName, Slot, deployment_of, is_numbered_at_site, parts_of, workload_of
-from edge.placement import data_moves, replicated, slot_kinds, volumes
+from edge.documents import Assignment
+from edge.model import ReplicaPlace
+from edge.names import NodeName, Slot
+from edge.placement import data_moves, replicated
 from edge.placement.colocation import colocated_workloads
 from edge.placement.ports import any_conflict
 from edge.placement.replicated import Holder
@@ -41,7 +41,8 @@ from hub.placement.inputs import (
     outgoing_spec,
     target_spec,
 )
-from hub.placement.layout_edits import remounts
+from hub.placement.layout_edits import remounts, removed_members, renamed_writers
+from hub.placement.older_releases import unreadable_entries
 from hub.placement.restores import RestorePlanner
 
 MAX_REPLICAS_PER_DEVICE = 1024  # the limit of `edge.documents.Assignment`
@@ -83,7 +84,7 @@ def compute_assignment_changes(
     places = _hold_for_rollout(desired, current, previous, places)
     deferred = {s: node for s, node in places.items() if desired.versions.get(s) == 0}
     places = {slot: node for slot, node in places.items() if slot not in deferred}
-    places = _drop_renamed(desired, current, places)
+    places = renamed_writers.drop_renamed_replicas(desired, current, places)
     fenced = fenced_moves.fence_replicas(desired, current, previous, known_owners, places)
     places = fenced.places
     owners = _new_owners(places, known_owners, current.reported_terms)
@@ -204,7 +205,7 @@ def _revert_causeless_moves(
             continue
         place = nodes[holder]
         node = current.statuses.get(holder)
-        if node and not _can_read_id(node, slot):
+        if node and not unreadable_entries.can_read_id(node, slot):
             continue
         may_leave = _may_leave(desired, slot, place, node) or (
             node is not None and _needs_taken_port(desired, current, place, node)
@@ -255,9 +256,7 @@ def _colocated(
     current = {slot: _holder(owners, slot, nodes) for slot, nodes in previous.items()}
     staying = (slot for slot, node in current.items() if places.get(slot) == node)
     versions = {slot: previous[slot][current[slot]].version for slot in staying}
-    detached = colocation.detached_replicas(
-        desired.deployments, desired.previous, versions, desired.superseded
-    )
+    detached = removed_members.detached_replicas(desired, versions)
     members = {slot: node for slot, node in places.items() if slot not in detached}
     grouped = colocation.keep_colocated_together(desired.deployments, members, current)
     return dict(sorted({**places, **grouped}.items()))
@@ -305,83 +304,6 @@ def _hold_for_rollout(
             result[slot] = holder
     owners = {**current.slot_owners, **_takeover_owners(current)}
     return _colocated(desired, previous, owners, result)
-
-
-def _drop_renamed(
-    desired: DesiredPlacement, current: CurrentPlacement, places: dict[Slot, NodeName]
-) -> dict[Slot, NodeName]:
-    """Remove the replicas of a renamed workload from the placement at once.
-
-    A rollout normally keeps a removed workload running until it finishes. After a rename, the old
-    and the new workload would then write to the same volume. A replicated volume is the same on
-    every device.
-    """
-    if not desired.previous:
-        return places
-    removed = {
-        slot: old
-        for slot in places
-        if (old := outgoing_spec(desired, slot, desired.versions.get(slot, 0)))
-        and old[1].run is None
-        and _same_workload(slot, desired.deployments.get(old[0].name)) is None
-    }
-    if not removed:
-        return places
-    local_writers: dict[tuple[str, str, str], list[Slot]] = {}
-    site_writers: dict[tuple[str, str, str], list[Slot]] = {}
-    for slot, node in places.items():
-        new = moves.find_replica_spec(desired.deployments, slot)
-        name = deployment_of(slot)
-        if not new or new[1].run:
-            continue
-        for source in volumes.writable_mount_sources(new[1]):
-            local_writers.setdefault((node, name, source), []).append(slot)
-            if data_moves.replication_settings(*new):
-                for scope in _data_scopes(current, slot, node):
-                    site_writers.setdefault((scope, name, source), []).append(slot)
-    renamed = {
-        slot
-        for slot, (revision, workload) in removed.items()
-        for source in volumes.writable_mount_sources(workload)
-        for scope in _data_scopes(current, slot, places[slot])
-        for writer in (
-            *local_writers.get((places[slot], revision.name, source), ()),
-            *site_writers.get((scope, revision.name, source), ()),
-        )
-        if _is_new_writer(desired, writer, source, revision)
-    }
-    return {s: n for s, n in places.items() if s not in renamed}
-
-
-def _data_scopes(current: CurrentPlacement, slot: Slot, node: NodeName) -> Iterator[str]:
-    """Yield the ID suffixes of the replicas that may use the same replicated data.
-
-    A change of ``every`` turns ``db.1`` into ``db~SITE``, or the other way round.
-    """
-    _, separator, suffix = parts_of(slot)
-    yield separator + suffix
-    if (separator, suffix) == (".", "1") and (device := current.statuses.get(node)):
-        yield f"~{device.site}"
-
-
-def _is_new_writer(desired: DesiredPlacement, slot: Slot, source: str, old: Deployment) -> bool:
-    """Return whether a replica takes a volume over from the workloads of revision ``old``."""
-    assigned = target_spec(desired, slot)
-    if assigned and source not in volumes.writable_mount_sources(assigned[1]):
-        return False  # the rollout has not reached it
-    before = _same_workload(slot, old)
-    if before is None:
-        return True
-    is_superseded = (old.name, old.version) in desired.superseded
-    has_left = is_superseded and desired.versions.get(slot) != old.version
-    return has_left and source not in volumes.writable_mount_sources(before)
-
-
-def _same_workload(slot: Slot, revision: Deployment | None) -> Workload | None:
-    """Return a replica's workload in another revision. A change of ``every`` is like a rename."""
-    workload = revision.workloads_by_name.get(workload_of(slot)) if revision else None
-    is_same = workload and slot_kinds.replica_id_separator(workload) == parts_of(slot)[1]
-    return workload if is_same else None
 
 
 def _holder(owners: ReplicaOwners, slot: Slot, nodes: Mapping[NodeName, ReplicaPlace]) -> NodeName:
@@ -501,7 +423,9 @@ def _changed_assignments(
     planner = RestorePlanner(desired, current)
     for name, status in current.statuses.items():
         last = current.last.get(status.device)
-        readable = (e for e in contents.get(name, ()) if _can_read_id(status, e.slot))
+        readable = (
+            e for e in contents.get(name, ()) if unreadable_entries.can_read_id(status, e.slot)
+        )
         replicas = _cap_replicas(readable, last)
         is_exported = status.device in desired.exported
         is_ahead = is_exported or offline_sites.awaits_report(last, status.latest)
@@ -527,11 +451,6 @@ def _changed_assignments(
         )
         latest = status.latest
         yield offline_sites.mark_ahead(new, last, latest) if is_ahead and latest else new
-
-
-def _can_read_id(device: DeviceStatus, slot: str) -> bool:
-    """Return False if a downgraded device would reject its whole assignment for this ID."""
-    return not (is_numbered_at_site(slot) and 0 < device.schema < schemas.SITE_SCHEMA)
 
 
 def _cap_replicas(

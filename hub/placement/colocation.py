@@ -12,8 +12,7 @@ from msgspec.structs import replace
 from edge.documents import Deployment
 from edge.model import ReplicaPlace
 from edge.names import NodeName, Slot, deployment_of, workload_of
-from edge.placement import colocation, volumes
-from edge.placement.replica_revisions import RevisionsByKey, replica_spec
+from edge.placement import colocation
 from hub.placement import moves
 
 TakenOverReplicas = Mapping[Slot, tuple[NodeName, ReplicaPlace]]
@@ -31,7 +30,9 @@ def keep_colocated_together(
     replicated data has priority, also if a change of ``every`` gives it a new ID.
     """
     result = dict(places)
-    split = [e for e in _groups(deployments, places) if len({places[slot] for slot in e}) > 1]
+    split = [
+        e for e in colocated_groups(deployments, places) if len({places[slot] for slot in e}) > 1
+    ]
     if not split:
         return result
     present = {(deployment_of(slot), workload_of(slot), node) for slot, node in current.items()}
@@ -46,30 +47,6 @@ def keep_colocated_together(
     return result
 
 
-def detached_replicas(
-    deployments: Mapping[str, Deployment],
-    previous: Mapping[str, Deployment],
-    staying: Mapping[Slot, int],
-    superseded: RevisionsByKey,
-) -> set[Slot]:
-    """Return the replicas that a rollout removes, and whose group has moved on without them.
-
-    ``staying`` has the revisions of the replicas that keep their device. A replica with data
-    remains in its group, because a rollback would otherwise start it with an empty volume.
-    """
-    detached = set()
-    for slots in _groups({name: deployments[name] for name in previous}, staying):
-        newest = deployments[deployment_of(slots[0])]
-        kept = {slot for slot in slots if moves.find_replica_spec(deployments, slot)}
-        if any(staying[slot] != newest.version for slot in kept):
-            continue
-        for slot in set(slots) - kept:
-            old = replica_spec(slot, staying[slot], superseded, previous[newest.name])
-            if old and not volumes.writable_mount_sources(old[1]):
-                detached.add(slot)
-    return detached
-
-
 def include_colocated_in_failover(
     deployments: Mapping[str, Deployment], taken: TakenOverReplicas, terms: Mapping[Slot, int]
 ) -> dict[Slot, tuple[NodeName, ReplicaPlace]]:
@@ -79,7 +56,7 @@ def include_colocated_in_failover(
     the higher counter gets all of it.
     """
     result = dict(taken)
-    for slots in _groups(deployments, taken):
+    for slots in colocated_groups(deployments, taken):
         first = max(slots, key=lambda slot: (taken[slot][1].term, slot))
         node, place = taken[first]
         spec = moves.find_replica_spec(deployments, first)
@@ -104,14 +81,16 @@ def include_colocated_in_fencing(
     A device that is assigned one member would consider itself the owner of the whole group.
     """
     result = dict(waiting)
-    for slots in _groups(deployments, arriving):
+    for slots in colocated_groups(deployments, arriving):
         if reasons := [waiting[slot][1] for slot in slots if slot in waiting]:
             for slot in slots:
                 result.setdefault(slot, (arriving[slot], reasons[0]))
     return result
 
 
-def _groups(deployments: Mapping[str, Deployment], slots: Iterable[Slot]) -> Iterator[list[Slot]]:
+def colocated_groups(
+    deployments: Mapping[str, Deployment], slots: Iterable[Slot]
+) -> Iterator[list[Slot]]:
     """Yield the replica IDs of each group that must run on the same device."""
     names = {name for name, each in deployments.items() if each.together}
     if not names:

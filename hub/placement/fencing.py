@@ -72,8 +72,8 @@ def fencing_wait_reason(
         if not _is_unreachable(status, successor):
             return reason
         is_same_site = holder and successor and holder.site == successor.site == status.site
-        is_superseded = all(each.term < term for each in status.replicas if each.slot == slot)
-        if not (is_same_site and is_superseded):
+        has_older_term = all(each.term < term for each in status.replicas if each.slot == slot)
+        if not (is_same_site and has_older_term):
             return f"{reason}; bring it back, or revoke it if it has failed for good"
     if holder is None or successor is None or holder.site == successor.site:
         return ""

@@ -1,4 +1,4 @@
-"""The desired and the current placement, from which the hub builds the assignments."""
+"""The desired and the current placement, from which the hub builds assignments and plans."""
 
 from collections.abc import Iterable, Mapping
 
@@ -7,9 +7,9 @@ from msgspec import Struct, field
 
 from edge import documents
 from edge.api.nodes import LostVolume
-from edge.documents import Assignment, Deployment, Report, Voters
+from edge.documents import Assignment, Deployment, PlanSlot, Report, Voters
 from edge.documents.upgrades import UpgradePermit
-from edge.model import ReplicaPlace
+from edge.model import ReplicaPlace, Workload
 from edge.names import NodeName, Slot, deployment_of
 from edge.placement.replica_revisions import RevisionsByKey, replica_spec
 from hub.fleet.backup_records import BackupsByDevice
@@ -17,6 +17,7 @@ from hub.fleet.devices import DeviceStatus
 from hub.fleet.revisions import RevisionHistory
 from hub.placement import moves
 from hub.placement.colocation import TakenOverReplicas
+from hub.placement.fencing import FencingInput
 
 PreviousPlacements = Mapping[Slot, Mapping[NodeName, ReplicaPlace]]
 
@@ -101,6 +102,15 @@ class CurrentPlacement(Struct, frozen=True, kw_only=True):
     now: float = 0.0
 
 
+class PlannedReplica(Struct, frozen=True, kw_only=True):
+    """A replica listed in a site's failover plan, with its workload."""
+
+    slot: PlanSlot
+    workload: Workload
+    running: Workload
+    """The workload at the revision that its owner reports, with which a takeover continues."""
+
+
 def outgoing_spec(desired: DesiredPlacement, slot: str, version: int) -> moves.WorkloadSpec | None:
     """Return a replica's deployment and workload before an unfinished rollout, if any."""
     previous = desired.previous.get(deployment_of(slot))
@@ -116,3 +126,19 @@ def target_spec(desired: DesiredPlacement, slot: Slot) -> moves.WorkloadSpec | N
     if spec is None or version is None:
         return spec
     return msgspec.structs.replace(spec[0], version=version), spec[1]
+
+
+def stored_spec(desired: DesiredPlacement, slot: Slot, version: int) -> moves.WorkloadSpec | None:
+    """Return a replica's deployment and workload in any revision that the hub still stores."""
+    return desired.history.find_spec(deployment_of(slot), version, slot)
+
+
+def fencing_input(current: CurrentPlacement) -> FencingInput:
+    """Return the part of the current state that `hub.placement.fencing` needs."""
+    return FencingInput(
+        statuses=current.statuses,
+        last=current.last,
+        plans=current.plans,
+        voters=current.voters,
+        reports=current.reports,
+    )

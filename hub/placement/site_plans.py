@@ -31,17 +31,19 @@ from edge.documents import Assignment, Deployment, Plan, PlanSlot, SiteMember, s
 from edge.documents.voices import DEVICE_NUMBER_MAX, Door
 from edge.model import Facts, Port, ReplicaPlace, Workload
 from edge.names import NodeName, Slot, deployment_of
-from edge.placement import colocation, device_files
-from edge.placement.replica_revisions import replica_spec
+from edge.placement import device_files
 from edge.secrets import secret_values
 from edge.services import mixed_revisions
 from edge.services.policy import is_forwarded_by_peers
-from edge.util.text_utils import join_truncated, pluralise
+from edge.util.text_utils import pluralise
 from hub.fleet.devices import DeviceStatus
 from hub.fleet.revisions import RevisionHistory
 from hub.placement import fencing, gateways, moves
 from hub.placement.gateways import RelayAddress
+from hub.placement.inputs import PlannedReplica
+from hub.placement.layout_edits import failover_changes
 from hub.placement.moves import DeploymentsToSchedule, WorkloadSpec
+from hub.placement.older_releases import unreadable_entries
 
 MAX_REPLICAS_PER_PLAN = 1024  # the limit of `edge.documents.Plan`
 FAILOVER_PLAN_ENTRY_RATE_LIMIT = 10_000.0
@@ -109,15 +111,6 @@ class SiteNetwork(Struct, frozen=True, kw_only=True):
     gateways: tuple[Door, ...] = ()
 
 
-class _Movable(Struct, frozen=True, kw_only=True):
-    """A replica listed in a site's failover plan, with its workload."""
-
-    slot: PlanSlot
-    workload: Workload
-    running: Workload
-    """The workload at the revision that its owner reports, with which a takeover continues."""
-
-
 class _Needs(Struct, frozen=True, kw_only=True):
     """The secrets, host devices and ports that any of a site's replicas needs."""
 
@@ -139,9 +132,9 @@ def build_failover_plans(inputs: FailoverPlanInput, now: float = 0.0) -> Failove
     site_gateways = gateways.choose_site_gateways(candidates, _deployments_in_use(inputs))
     for site, members in sorted(sites.items()):
         network = SiteNetwork(numbers=numbers, gateways=site_gateways.get(site, ()))
-        slots, unsupported = _supported_slots(movable.get(site, []), members)
+        slots, unsupported = unreadable_entries.supported_slots(movable.get(site, []), members)
         new_plan, problem = _fit_plan(inputs, site, members, slots, network)
-        new_plan, unlisted = _with_supported_secrets(new_plan, members)
+        new_plan, unlisted = unreadable_entries.with_supported_secrets(new_plan, members)
         problem = "; ".join(filter(None, (problem, unsupported, unlisted)))
         last = inputs.last.get(site)
         if last and last.term not in inputs.stale_terms and _is_unchanged(last, new_plan):
@@ -232,7 +225,7 @@ def _gateway_input(
     )
 
 
-def _movable(inputs: FailoverPlanInput) -> dict[str, list[_Movable]]:
+def _movable(inputs: FailoverPlanInput) -> dict[str, list[PlannedReplica]]:
     """Return the replicas to list in each site's failover plan, sorted by ID.
 
     If two devices have a replica, the one with the higher takeover counter owns it.
@@ -243,15 +236,11 @@ def _movable(inputs: FailoverPlanInput) -> dict[str, list[_Movable]]:
             best = holders.get(place.slot)
             if best is None or (place.term, name) > best[:2]:
                 holders[place.slot] = (place.term, name, place)
-    unleased = {
-        (name, group)
-        for _, name, place in holders.values()
-        if (group := _unleased_group(inputs, inputs.statuses[name], place))
-    }
+    unleased = set(_unleased_groups(inputs, holders.values()))
     # Until a move has ended, its source needs to know the revision that describes the data.
     data = (each for status in inputs.statuses.values() for each in status.data or ())
     moving = {slot for each in data if each.hand_to for slot in each.slots}
-    sites: dict[str, list[_Movable]] = {}
+    sites: dict[str, list[PlannedReplica]] = {}
     for slot, (_, name, assigned) in sorted(holders.items()):
         place = assigned
         if slot in inputs.reverted:
@@ -268,15 +257,30 @@ def _movable(inputs: FailoverPlanInput) -> dict[str, list[_Movable]]:
             is_shared or slot in moving or moves.is_data_sent_to_neighbours(spec, slot, holder)
         ):
             continue
-        is_unleased = spec[1].failover == "strict" and (name, _group_key(spec, slot)) in unleased
+        is_strict = spec[1].failover == "strict"
+        is_unleased = is_strict and (name, failover_changes.group_key(spec, slot)) in unleased
         term = 0 if is_unleased else place.term
         entry = PlanSlot(
             slot=slot, node=name, device=holder.device, version=place.version, term=term
         )
         sites.setdefault(holder.site, []).append(
-            _Movable(slot=entry, workload=spec[1], running=running[1])
+            PlannedReplica(slot=entry, workload=spec[1], running=running[1])
         )
     return sites
+
+
+def _unleased_groups(
+    inputs: FailoverPlanInput, holders: Iterable[tuple[int, NodeName, ReplicaPlace]]
+) -> Iterator[tuple[NodeName, str]]:
+    """Yield the device and key of each group that is changing from ``none`` to ``strict``."""
+    for _, name, place in holders:
+        if place.slot in inputs.reverted:
+            continue
+        holder = inputs.statuses[name]
+        last = inputs.last.get(holder.site)
+        group = failover_changes.unleased_group(inputs.targets, inputs.history, last, holder, place)
+        if group:
+            yield name, group
 
 
 def _needs_record(inputs: FailoverPlanInput, place: ReplicaPlace, site: str) -> bool:
@@ -286,34 +290,6 @@ def _needs_record(inputs: FailoverPlanInput, place: ReplicaPlace, site: str) -> 
         return False
     is_removed = moves.find_replica_spec(targets.deployments, Slot(place.slot)) is None
     return is_removed and site_features.has_transitions(inputs.last.get(site))
-
-
-def _group_key(spec: WorkloadSpec, slot: str) -> str:
-    """Return a key that is the same for the replicas that fail over together."""
-    deployment, _ = spec
-    if not deployment.together:
-        return slot
-    return f"{deployment.name}/{colocation.colocation_group_key(slot)}"
-
-
-def _unleased_group(inputs: FailoverPlanInput, holder: DeviceStatus, place: ReplicaPlace) -> str:
-    """Return the group of a ``strict`` replica that last ran without failover, or else ""."""
-    spec = inputs.targets.spec_for_replica(place.slot, place.version)
-    if spec is None or spec[1].failover != "strict":
-        return ""
-    version = next((e.version for e in holder.replicas if e.slot == place.slot), place.version)
-    if version == place.version or place.slot in inputs.reverted:
-        return ""
-    last = inputs.last.get(holder.site)
-    listed = next((e for e in last.slots if e.slot == place.slot), None) if last else None
-    if listed and listed.term and listed.version == place.version:
-        return ""  # it has a lease already, and keeps it if it alone rolls back
-    revision = inputs.history.deployment(place.deployment, version)
-    if reported := replica_spec(place.slot, version, {}, revision):
-        is_unleased = reported[1].failover == "none"
-    else:  # the revision was pruned, so the last decision stands
-        is_unleased = listed is not None and not listed.term
-    return _group_key(spec, place.slot) if is_unleased else ""
 
 
 def _spec_for(inputs: FailoverPlanInput, place: ReplicaPlace) -> WorkloadSpec | None:
@@ -328,43 +304,11 @@ def _spec_for(inputs: FailoverPlanInput, place: ReplicaPlace) -> WorkloadSpec | 
     return own
 
 
-def _supported_slots(
-    movable: list[_Movable], members: list[DeviceStatus]
-) -> tuple[list[_Movable], str]:
-    """Return the replicas that all of a site's devices are new enough to fail over.
-
-    The second value is a warning about the other replicas, or "".
-    """
-    oldest = min(each.schema for each in members)
-    supported = [each for each in movable if schemas.replica_id_schema(each.slot.slot) <= oldest]
-    if len(supported) == len(movable):
-        return movable, ""
-    needed = max(schemas.replica_id_schema(each.slot.slot) for each in movable)
-    old = [each.name for each in members if each.schema < needed]
-    omitted = join_truncated(each.slot.slot for each in movable if each not in supported)
-    return supported, f"{omitted} cannot fail over: upgrade edge-node on {join_truncated(old)}"
-
-
-def _with_supported_secrets(plan: Plan, members: Iterable[DeviceStatus]) -> tuple[Plan, str]:
-    """Return a plan without per-site secrets if a device cannot read their names, and a warning.
-
-    Their replicas stay in the plan, because a ``strict`` one would otherwise lose its lease.
-    """
-    old = [each.name for each in members if each.schema < secret_values.SCHEMA]
-    names = {name for each in plan.members for name in each.sealed if old and "~" in name}
-    if not names:
-        return plan, ""
-    listed = (replace(e, sealed=tuple(sorted(set(e.sealed) - names))) for e in plan.members)
-    problem = f"replicas with secret {join_truncated(sorted(names))} cannot fail over"
-    advice = f"upgrade edge-node on {join_truncated(old)}"
-    return replace(plan, members=tuple(listed)), f"{problem}: {advice}"
-
-
 def _fit_plan(
     inputs: FailoverPlanInput,
     site: str,
     members: list[DeviceStatus],
-    movable: Iterable[_Movable],
+    movable: Iterable[PlannedReplica],
     network: SiteNetwork,
 ) -> tuple[Plan, str]:
     """Return a site's failover plan, cut to the document size limit, and what was omitted."""
@@ -394,7 +338,7 @@ def _listed_members(members: list[DeviceStatus]) -> list[DeviceStatus]:
     return sorted(listed, key=lambda each: each.name)
 
 
-def _is_droppable(movable: _Movable) -> bool:
+def _is_droppable(movable: PlannedReplica) -> bool:
     """Return False for an at-most-once replica, which cannot run unless the plan lists it."""
     return movable.workload.failover != "strict"
 
@@ -403,7 +347,7 @@ def _build_plan(
     inputs: FailoverPlanInput,
     site: str,
     members: list[DeviceStatus],
-    movable: list[_Movable],
+    movable: list[PlannedReplica],
     network: SiteNetwork,
 ) -> Plan:
     needs = _needs(movable, site)
@@ -453,7 +397,7 @@ def _is_urgent(last: Plan | None, new_plan: Plan) -> bool:
     )
 
 
-def _needs(movable: Iterable[_Movable], site: str) -> _Needs:
+def _needs(movable: Iterable[PlannedReplica], site: str) -> _Needs:
     specs = {
         (deployment_of(each.slot.slot), id(workload)): workload
         for each in movable

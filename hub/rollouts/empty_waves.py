@@ -17,7 +17,7 @@ from edge.rollout.shapes import Rollout
 from edge.rollout.waves import finder
 from edge.trust import evidence
 from hub.placement import moves
-from hub.rollouts.units import FleetSnapshot
+from hub.rollouts.inputs import FleetSnapshot
 
 
 def refill_waves(

@@ -19,8 +19,8 @@ from hub.fleet.revisions import RevisionHistory
 from hub.placement.moves import DeploymentsToSchedule
 from hub.rollouts import state_machine, units
 from hub.rollouts.empty_waves import neighbours_down
+from hub.rollouts.inputs import FleetSnapshot, RolloutSpec
 from hub.rollouts.models import RolloutProgress, RolloutScope, RolloutStep
-from hub.rollouts.units import FleetSnapshot, RolloutSpec
 
 FINAL_PHASES = frozenset({"done", "failed", "aborted"})
 

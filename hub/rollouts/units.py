@@ -20,82 +20,23 @@ from edge.conditions import (
     is_restoring,
     unverified_code,
 )
-from edge.documents import Control, Deployment, SiteStop, schemas
-from edge.model import Failure, ReplicaPlace, ReplicaStatus
+from edge.documents import Deployment, schemas
+from edge.model import ReplicaPlace, ReplicaStatus
 from edge.names import NodeName, Slot, deployment_of, parts_of, site_and_number, workload_of
 from edge.placement import Unplaced
 from edge.placement.colocation import colocated_workloads
 from edge.placement.layout_edits.renames import strict_predecessors
 from edge.placement.ports import any_conflict
-from edge.placement.replica_revisions import RevisionsByKey, replica_spec
 from edge.placement.slot_kinds import workload_has_replica
-from edge.rollout.shapes import Rollout
 from edge.rollout.waves import finder, is_pair
 from hub.fleet.devices import DeviceStatus
 from hub.placement import assignments, fencing, kept_revisions, moves
 from hub.placement.inputs import CurrentPlacement
-from hub.placement.layout_edits import remounts
+from hub.rollouts.inputs import FleetSnapshot, LeavingReplicas, ReportedReplicas, RolloutSpec
+from hub.rollouts.layout_edits import held_replicas
 from hub.rollouts.models import RolloutReplica, RolloutScope, UnexpectedUpdatedReplica
 from hub.rollouts.moved_canaries import with_moved_canaries
 from hub.rollouts.needs import with_dependencies
-
-ReplicaOnDevice = tuple[str, str]
-"""A replica ID, and the name of a device that reports running the replica."""
-LeavingReplicas = Mapping[str, Mapping[Slot, moves.WorkloadSpec]]
-"""By device, the replicas that the newest revision cannot run there, at their own revisions."""
-
-
-class RolloutSpec(Struct, frozen=True, kw_only=True):
-    """A deployment being rolled out, with its previous revision and the latest operator command."""
-
-    newest: Deployment
-    rollout: Rollout
-    previous: Deployment | None = None
-    """The revision to roll back to; None if the hub does not have it."""
-    superseded: RevisionsByKey = field(default_factory=dict)
-    """The other old revisions, which replicas may still run."""
-    control: Control | None = None
-    """The operator's latest rollout command (such as pause), for any revision."""
-    aborted: int = 0
-    """The newest revision whose rollout an operator aborted, or 0 for none."""
-    abandoned: frozenset[int] = frozenset()
-    """The blue-green revisions that were replaced before their promotion."""
-    stops: Mapping[str, SiteStop] = field(default_factory=dict)
-    """The deployment's stops, by site."""
-
-
-class FleetSnapshot(Struct, frozen=True, kw_only=True):
-    """A snapshot of the fleet for rollouts, with cached lookups in devices' status reports."""
-
-    statuses: Mapping[NodeName, DeviceStatus]
-    previous_places: Mapping[Slot, Mapping[NodeName, ReplicaPlace]]
-    """The devices that were assigned each replica."""
-    current: CurrentPlacement
-    presence_known_at: float = 0.0
-    """When a restarted hub will know which devices are online."""
-    unplaced: tuple[Unplaced, ...] = ()
-    _reports: dict[str, "_Reported"] = field(default_factory=dict)
-    _runs: dict[tuple[str, int], list[ReplicaOnDevice]] = field(default_factory=dict)
-
-    def reported_replica_statuses(self, node: str) -> "_Reported":
-        """Return the replica statuses and failures that a device reported."""
-        if node not in self._reports:
-            self._reports[node] = _reported(self.statuses.get(NodeName(node)))
-        return self._reports[node]
-
-    def replicas_at_revision(self, deployment: str, version: int) -> Iterable[ReplicaOnDevice]:
-        """Return the replicas that are reported at a revision, with their devices."""
-        if not self._runs:
-            for status in self.statuses.values():
-                for replica in self.reported_replica_statuses(status.name).statuses.values():
-                    key = (replica.deployment, replica.version)
-                    self._runs.setdefault(key, []).append((replica.slot, status.name))
-        return self._runs.get((deployment, version), ())
-
-
-class _Reported(Struct, frozen=True, gc=False):
-    statuses: Mapping[str, ReplicaStatus]
-    failures: Mapping[tuple[str, int], Failure]
 
 
 class DeploymentRolloutReplicas(Struct, frozen=True, kw_only=True):
@@ -129,7 +70,10 @@ def collect_rollout_replicas(
     pinned: dict[Slot, int] = {}
     leaving: dict[str, dict[Slot, moves.WorkloadSpec]] = {}
     wave_of = finder(newest.name, spec.rollout)
-    excluded = {*_awaiting_data(spec, snapshot), *_lacking_port(spec, snapshot, places)}
+    excluded = {
+        *held_replicas.replicas_awaiting_data(spec, snapshot),
+        *_lacking_port(spec, snapshot, places),
+    }
     for slot, node in sorted(places.items()):
         status = snapshot.statuses.get(node)
         workload = moves.find_replica_spec(deployments, slot)
@@ -144,10 +88,10 @@ def collect_rollout_replicas(
             # The newest revision cannot run here. A replica that was rolled back moves elsewhere.
             if place and place.version != newest.version:
                 pinned[slot] = place.version
-                if old := replica_spec(slot, place.version, spec.superseded, spec.previous):
+                if old := spec.outgoing_spec(slot, place.version):
                     leaving.setdefault(node, {})[slot] = old
     units = [_with_replaced(newest, e, leaving[e.node]) if e.node in leaving else e for e in units]
-    withheld = set(_withheld_replicas(spec, snapshot, units, leaving))
+    withheld = set(held_replicas.withheld_replicas(spec, snapshot, units, leaving))
     units = [replace(each, is_withheld=True) if each.slot in withheld else each for each in units]
     pinned |= dict.fromkeys(_removed_at_passed_sites(spec, snapshot, units, leaving), 0)
     named = (snapshot.statuses.get(NodeName(e)) for wave in spec.rollout.waves for e in wave.nodes)
@@ -185,16 +129,6 @@ def _lacking_port(
         new = moves.find_replica_spec({spec.newest.name: spec.newest}, slot)
         if new and new[1].ports and (new[1].name, places[slot]) in placed:
             yield slot
-
-
-def _awaiting_data(spec: RolloutSpec, snapshot: FleetSnapshot) -> Iterator[Slot]:
-    """Yield the replicas whose update needs volumes on another device, which is unavailable."""
-    for slot in (each.slot for each in snapshot.unplaced if each.waits_for):
-        new = moves.find_replica_spec({spec.newest.name: spec.newest}, slot)
-        for place in snapshot.previous_places.get(slot, {}).values():
-            old = replica_spec(slot, place.version, spec.superseded, spec.previous)
-            if remounts.mounts_other_volumes(old, new, place):
-                yield slot
 
 
 def is_replica_failing(status: ReplicaStatus) -> bool:
@@ -279,7 +213,7 @@ def _unit(
     )
 
 
-def _has_failed(revision: Deployment, reported: _Reported) -> bool:
+def _has_failed(revision: Deployment, reported: ReportedReplicas) -> bool:
     key = (revision.name, revision.version)
     return any((each.deployment, each.version) == key for each in reported.failures.values())
 
@@ -330,31 +264,6 @@ def _with_replaced(
         or (new.ports and old.name == new.name and workload_has_replica(new, slot))
     )
     return replace(unit, replaces=tuple(replaced))
-
-
-def _withheld_replicas(
-    spec: RolloutSpec,
-    snapshot: FleetSnapshot,
-    units: Collection[RolloutReplica],
-    leaving: LeavingReplicas,
-) -> Iterator[str]:
-    """Yield the unassigned replicas that a superseded revision has removed from their site.
-
-    If they started at the rollback target, they would run beside their successors or split their
-    co-location group.
-    """
-    superseded = {each.version for each in spec.superseded.values()}
-    by_site: dict[str, set[int]] = {}
-    for unit in units:
-        if unit.assigned in superseded and unit.assigned > spec.newest.fallback:
-            by_site.setdefault(unit.site, set()).add(unit.assigned)
-    for node, replicas in leaving.items():
-        versions = superseded & {revision.version for revision, _ in replicas.values()}
-        by_site.setdefault(snapshot.statuses[NodeName(node)].site, set()).update(versions)
-    for unit in (each for each in units if each.slot not in snapshot.previous_places):
-        specs = (replica_spec(unit.slot, e, spec.superseded) for e in by_site.get(unit.site, ()))
-        if not all(specs):
-            yield unit.slot
 
 
 def _removed_at_passed_sites(
@@ -439,14 +348,3 @@ def _can_roll_back(spec: RolloutSpec, slot: Slot, status: DeviceStatus, *, is_ne
         return False
     group = colocated_workloads(*workload)
     return not (is_new and any(substitution.missing_value(each, status) for each in group))
-
-
-def _reported(status: DeviceStatus | None) -> _Reported:
-    report = status.report if status and not status.is_revoked else None
-    if status is None or report is None:
-        return _Reported({}, {})
-    failures = () if status.has_resigned else report.failures  # they say nothing about a revision
-    return _Reported(
-        {each.slot: each for each in report.replicas},
-        {(each.slot, each.version): each for each in failures},
-    )

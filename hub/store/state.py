@@ -41,9 +41,9 @@ from hub.rollouts.health_reports import (
     RolloutHealthReports,
     SignedHealthReport,
 )
+from hub.rollouts.inputs import RolloutSpec
 from hub.rollouts.manager import RolloutRecord, RolloutState
 from hub.rollouts.secret_rotation import Rotation
-from hub.rollouts.units import RolloutSpec
 from hub.store.records import DeviceReportRow, DocumentRow
 from hub.store.recovery import LostDocumentTracker
 from hub.upgrades import inputs as upgrade_inputs

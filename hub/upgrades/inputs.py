@@ -8,7 +8,6 @@ from msgspec.structs import replace
 from edge.documents import Assignment, Plan, Report, schemas
 from edge.documents.upgrades import UpgradeStatus
 from edge.names import NodeName
-from edge.placement.replica_revisions import replica_spec
 from edge.trust import Ledger
 from edge.upgrades import releases
 from edge.upgrades.deadlines import SLOW_RESTART
@@ -101,9 +100,7 @@ def with_lost_tunnels(
 
 def has_short_lease(report: Report, history: RevisionHistory) -> bool:
     running = (each for each in report.replicas if each.state in {"starting", "running"})
-    specs = (
-        replica_spec(e.slot, 0, {}, history.deployment(e.deployment, e.version)) for e in running
-    )
+    specs = (history.find_spec(e.deployment, e.version, e.slot) for e in running)
     return any(e and e[1].failover == "strict" and e[1].lease < SLOW_RESTART for e in specs)
 
 

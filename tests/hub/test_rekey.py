@@ -13,6 +13,7 @@ from edge.model import Held
 from edge.util import files
 from hub import daemon, rekey
 from hub.intake import certificates
+from hub.intake.older_releases import cross_certificates
 from hub.keys import identity
 from tests.hub.store.test_move_database import edge_hub, hub  # noqa: F401
 from tests.support import builders, offline_hub
@@ -86,7 +87,7 @@ async def test_the_ca_is_cross_signed_until_the_oldest_devices_know_it(hub, edge
                 ),
             )
             offline_hub.report(writer, N1, version + 1, schemas=(), held=held)
-            needed = certificates.needed_cross_certificates(writer.identity, writer.state)
+            needed = cross_certificates.needed_cross_certificates(writer.identity, writer.state)
             assert bool(needed) == is_needed
 
 

@@ -12,7 +12,6 @@ from edge.documents import Deployment
 from edge.model import ReplicaPlace, Workload
 from edge.names import Slot, deployment_of, matches_site, parts_of
 from edge.placement import data_moves, replicated, volumes
-from edge.placement.replica_revisions import replica_spec
 from hub.fleet import backup_records
 from hub.fleet.devices import DeviceStatus
 from hub.placement.inputs import CurrentPlacement, DesiredPlacement, ReplicaOwner, target_spec
@@ -45,11 +44,11 @@ class NewVolumes:
 
     def _is_returning(self, place: ReplicaPlace) -> bool:
         """Return whether the preceding revision lacked a replica that is only now assigned."""
-        preceding = self._desired.history.revision(place.deployment, place.version - 1)
-        if preceding is None:
+        history = self._desired.history
+        preceding = place.version - 1
+        if history.revision(place.deployment, preceding) is None:
             return False
-        document = preceding.document
-        if isinstance(document, Deployment) and replica_spec(place.slot, 0, {}, document):
+        if history.find_spec(place.deployment, preceding, place.slot):
             return False
         is_in_transit = place.slot in self._current.in_transit
         return not is_in_transit and (place.slot, place.version) not in self._assigned

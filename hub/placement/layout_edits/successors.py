@@ -18,7 +18,6 @@ from edge.placement.layout_edits.renames import (
     exclude_each_other,
     outline_revision,
 )
-from edge.placement.replica_revisions import replica_spec
 from hub.fleet.devices import DeviceStatus
 from hub.fleet.revisions import RevisionHistory
 from hub.placement.moves import WorkloadSpec
@@ -85,7 +84,7 @@ def _strict_replicas(
 ) -> Iterator[tuple[Slot, WorkloadSpec]]:
     documents = (each.document for each in history.revisions(name))
     for revision in (each for each in documents if isinstance(each, Deployment)):
-        for workload in revision.workloads:
+        for workload in (each for each in revision.workloads if each.failover == "strict"):
             slot = Slot(f"{name}/{workload.name}.{number}")
-            if workload.failover == "strict" and (spec := replica_spec(slot, 0, {}, revision)):
+            if spec := history.find_spec(name, revision.version, slot):
                 yield slot, spec

@@ -10,8 +10,9 @@ from edge.names import NodeName, Slot
 from hub.fleet.devices import DeviceStatus
 from hub.placement.inputs import ReplicaOwner
 from hub.rollouts import units
+from hub.rollouts.inputs import RolloutSpec
 from hub.rollouts.models import RolloutReplica
-from hub.rollouts.units import DeploymentRolloutReplicas, RolloutSpec
+from hub.rollouts.units import DeploymentRolloutReplicas
 from tests.support import builders, rollout_hub
 from tests.support.builders import Device, enrolled, ledger_of
 from tests.support.fleets import current_placement, received_report, statuses_of

@@ -1,0 +1,94 @@
+"""The input of a rollout: the deployment's revisions, and a snapshot of the fleet."""
+
+from collections.abc import Iterable, Mapping
+
+from msgspec import Struct, field
+
+from edge.documents import Control, Deployment, SiteStop
+from edge.model import Failure, ReplicaPlace, ReplicaStatus
+from edge.names import NodeName, Slot
+from edge.placement import Unplaced
+from edge.placement.replica_revisions import RevisionsByKey, replica_spec
+from edge.rollout.shapes import Rollout
+from hub.fleet.devices import DeviceStatus
+from hub.placement import moves
+from hub.placement.inputs import CurrentPlacement
+
+ReplicaOnDevice = tuple[str, str]
+"""A replica ID, and the name of a device that reports running the replica."""
+LeavingReplicas = Mapping[str, Mapping[Slot, moves.WorkloadSpec]]
+"""By device, the replicas that the newest revision cannot run there, at their own revisions."""
+
+
+class RolloutSpec(Struct, frozen=True, kw_only=True):
+    """A deployment being rolled out, with its previous revision and the latest operator command."""
+
+    newest: Deployment
+    rollout: Rollout
+    previous: Deployment | None = None
+    """The revision to roll back to; None if the hub does not have it."""
+    superseded: RevisionsByKey = field(default_factory=dict)
+    """The other old revisions, which replicas may still run."""
+    control: Control | None = None
+    """The operator's latest rollout command (such as pause), for any revision."""
+    aborted: int = 0
+    """The newest revision whose rollout an operator aborted, or 0 for none."""
+    abandoned: frozenset[int] = frozenset()
+    """The blue-green revisions that were replaced before their promotion."""
+    stops: Mapping[str, SiteStop] = field(default_factory=dict)
+    """The deployment's stops, by site."""
+
+    def outgoing_spec(self, slot: str, version: int) -> moves.WorkloadSpec | None:
+        """Return a replica's old deployment and workload, at revision ``version`` if known."""
+        return replica_spec(slot, version, self.superseded, self.previous)
+
+    def is_in_superseded_revision(self, slot: str, version: int) -> bool:
+        """Return whether ``version`` is a superseded revision that has this replica."""
+        return replica_spec(slot, version, self.superseded) is not None
+
+
+class FleetSnapshot(Struct, frozen=True, kw_only=True):
+    """A snapshot of the fleet for rollouts, with cached lookups in devices' status reports."""
+
+    statuses: Mapping[NodeName, DeviceStatus]
+    previous_places: Mapping[Slot, Mapping[NodeName, ReplicaPlace]]
+    """The devices that were assigned each replica."""
+    current: CurrentPlacement
+    presence_known_at: float = 0.0
+    """When a restarted hub will know which devices are online."""
+    unplaced: tuple[Unplaced, ...] = ()
+    _reports: dict[str, "ReportedReplicas"] = field(default_factory=dict)
+    _runs: dict[tuple[str, int], list[ReplicaOnDevice]] = field(default_factory=dict)
+
+    def reported_replica_statuses(self, node: str) -> "ReportedReplicas":
+        """Return the replica statuses and failures that a device reported."""
+        if node not in self._reports:
+            self._reports[node] = _reported(self.statuses.get(NodeName(node)))
+        return self._reports[node]
+
+    def replicas_at_revision(self, deployment: str, version: int) -> Iterable[ReplicaOnDevice]:
+        """Return the replicas that are reported at a revision, with their devices."""
+        if not self._runs:
+            for status in self.statuses.values():
+                for replica in self.reported_replica_statuses(status.name).statuses.values():
+                    key = (replica.deployment, replica.version)
+                    self._runs.setdefault(key, []).append((replica.slot, status.name))
+        return self._runs.get((deployment, version), ())
+
+
+class ReportedReplicas(Struct, frozen=True, gc=False):
+    """A device's replica statuses by ID, and its failures by ID and revision."""
+
+    statuses: Mapping[str, ReplicaStatus]
+    failures: Mapping[tuple[str, int], Failure]
+
+
+def _reported(status: DeviceStatus | None) -> ReportedReplicas:
+    report = status.report if status and not status.is_revoked else None
+    if status is None or report is None:
+        return ReportedReplicas({}, {})
+    failures = () if status.has_resigned else report.failures  # they say nothing about a revision
+    return ReportedReplicas(
+        {each.slot: each for each in report.replicas},
+        {(each.slot, each.version): each for each in failures},
+    )
