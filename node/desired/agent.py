@@ -25,12 +25,16 @@ from edge.upgrades import waves
 from edge.util.files import NO_SPACE_ERRORS
 from node.containers.replica import Replica
 from node.desired import assigned, decide, desired_replicas, update_order
-from node.desired.decide import DesiredState, DesiredStateInput, HeldUpdate
+from node.desired.decide import DesiredState
 from node.desired.deletions import RecoveryPage
 from node.desired.image_ids import ImageIdCache
+from node.desired.inputs import DesiredStateInput
 from node.desired.observed import ObservedState
 from node.desired.receiver import DocumentReceiver
+from node.desired.resolved import ReplicaRevision, resolve_revision
 from node.desired.site_decision import FailoverDecision
+from node.desired.stages import resolve
+from node.desired.stages.update_holds import HeldUpdate
 from node.desired.verification import DocumentVerifier
 from node.device.device import Device
 from node.device.journal import Journal
@@ -348,7 +352,9 @@ class Agent:
         slots = self.site_decision.standby
         if self._standbys is None or slots != self._standbys[0]:
             policy = self._rollback_policy()
-            takeovers = (decide.standby_replica(slot, term, policy) for slot, term in slots.items())
+            takeovers = (
+                resolve.standby_replica(slot, term, policy) for slot, term in slots.items()
+            )
             places = [each.place for each in self.held_updates.values()]
             places += [each for each in takeovers if each]
             self._standbys = (slots, self._replicas(places))
@@ -460,13 +466,16 @@ class Agent:
         blocked = self.updates_held_by("needs")
         places = {**self.assigned, **blocked}
         site = self.site_decision.readiness
-        return any(
-            update_order.dependency_hold(
-                self.assigned[slot], places, self.revisions, self.observed, site
-            )
-            != self.held_updates[slot].hold
-            for slot in blocked.keys() & self.assigned.keys()
-        )
+        for slot in blocked.keys() & self.assigned.keys():
+            before = self._resolve(self.assigned[slot])
+            after = self._resolve(blocked[slot])
+            hold = update_order.dependency_hold(before, after, places, self.observed, site)
+            if hold != self.held_updates[slot].hold:
+                return True
+        return False
+
+    def _resolve(self, place: ReplicaPlace) -> ReplicaRevision:
+        return resolve_revision(place, self.revisions.get((place.deployment, place.version)))
 
     def _clear_cache(self) -> None:
         self._desired = None

@@ -21,7 +21,6 @@ Rules:
 """
 
 from collections.abc import Container, Iterable, Mapping
-from typing import Literal
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -36,10 +35,8 @@ from edge.placement.replica_revisions import is_outgoing
 from edge.trust import Ledger, Refused
 from node.rollout import limits, revision_choice
 from node.rollout.layout_edits import rename_rollback
-from node.rollout.limits import AssignedReplicas, DeviceStatus, PlacementRules, ReplicaOwnership
+from node.rollout.limits import AssignedReplicas, DeviceStatus, PlacementRules
 from node.rollout.revision_rules import Candidates
-
-Owner = Literal["assignment", "takeover", "handover", "none"]
 
 
 class CheckedAssignment(Struct, frozen=True, kw_only=True):
@@ -57,18 +54,6 @@ class CheckedAssignment(Struct, frozen=True, kw_only=True):
         offers = self.offers.get(slot, ())
         place = self.current.get(slot) if offers else self.kept.get(slot)
         return (*offers, revision_choice.current_candidate(place)) if place else offers
-
-
-def owner(slot: str, ownership: ReplicaOwnership, *, is_assigned: bool, was_here: bool) -> Owner:
-    """Return what places a replica on this device, or ``handover`` if a neighbour has it.
-
-    Failover overrides the assignment, but does not bring back a replica that was validly removed.
-    """
-    if is_assigned and slot not in ownership.others:
-        return "assignment"
-    if slot in ownership.ours and not was_here:
-        return "takeover"
-    return "handover" if slot in ownership.others else "none"
 
 
 def check_assignment(

@@ -20,6 +20,7 @@ from edge.rollout import order
 from edge.runs import dependencies
 from edge.secrets import secret_files, secret_values
 from node.containers.replica import Hold, OtherRuns, Replica, Seed
+from node.desired.resolved import ReplicaRevision, resolve_revision
 from node.rollout.limits import DeviceStatus, workload_of_replica
 from node.rollout.revision_rules import DeploymentsByRevision
 
@@ -41,15 +42,15 @@ def build_replicas(
     result = []
     for place in sorted(places, key=lambda each: each.slot):
         deployment = revisions.get((place.deployment, place.version))
-        workload = workload_of_replica(place, deployment)
+        revision = resolve_revision(place, deployment)
+        workload = revision.workload
         if deployment is None or workload is None:
             continue
         held_at = 0
         if device is not None:
             held_at = deployment.held_sites.get(device.site, 0) if workload.held else 0
-            workload = substitution.workload_at_site(workload, device.site)
-            workload = secret_values.resolve_secrets(workload, device.site, device.name)
-        holds = _secret_holds(secret_names(place.deployment, workload), secret_versions)
+            workload = localise_workload(workload, device)
+        hold = missing_secret_hold(place.deployment, workload, secret_versions)
         workload = secret_files.without_seeds(workload)
         names = secret_names(place.deployment, workload)
         seeding = volumes.volume_init_jobs(deployment.workloads) if workload.run else ()
@@ -60,12 +61,12 @@ def build_replicas(
             workload=workload,
             term=place.term,
             secrets=_digest({name: secret_versions.get(name, 0) for name in names}),
-            holds=holds,
+            holds=(hold,) if hold else (),
             held_at=held_at,
             fills_volume=workload.name in seeding,
             ended=0 if workload.name in seeding else place.ended,
-            starts_first=starts_new_before_stopping_old(place, revisions),
-            stops_for_image_volumes=stops_for_image_volumes(place, revisions),
+            starts_first=starts_new_before_stopping_old(revision, revisions),
+            stops_for_image_volumes=stops_for_image_volumes(revision),
             has_baked=baked.get(place.slot) == place.version,
             issued_at=deployment.issued_at,
             inputs=_steps_before(workload, deployment),
@@ -75,9 +76,18 @@ def build_replicas(
     return tuple(result)
 
 
-def _secret_holds(needed: Iterable[str], stored: Mapping[str, int]) -> tuple[Hold, ...]:
-    missing = ", ".join(name for name in needed if name not in stored)
-    return (Hold("secret", "blocks start", f"waiting for secret {missing}"),) if missing else ()
+def localise_workload(workload: Workload, device: DeviceStatus) -> Workload:
+    """Return a workload with the program, settings and secrets for a device and its site."""
+    workload = substitution.workload_at_site(workload, device.site)
+    return secret_values.resolve_secrets(workload, device.site, device.name)
+
+
+def missing_secret_hold(
+    deployment: str, workload: Workload, stored: Mapping[str, int]
+) -> Hold | None:
+    """Return the hold on a workload's start if one of its secrets has not arrived."""
+    missing = ", ".join(name for name in secret_names(deployment, workload) if name not in stored)
+    return Hold("secret", "blocks start", f"waiting for secret {missing}") if missing else None
 
 
 def _seeds(workload: Workload, deployment: Deployment) -> tuple[Seed, ...]:
@@ -223,18 +233,20 @@ def secret_names(deployment: str, workload: Workload) -> tuple[str, ...]:
     return tuple(f"{deployment}/{short}" for short in sorted(workload.secrets))
 
 
-def stops_for_image_volumes(place: ReplicaPlace, revisions: DeploymentsByRevision) -> bool:
+def stops_for_image_volumes(revision: ReplicaRevision) -> bool:
     """Return whether data in an image's `VOLUME` overrides a rollout's start-first order."""
-    deployment = revisions.get((place.deployment, place.version))
-    rollout = deployment.rollout if deployment else None
-    workload = workload_of_replica(place, deployment)
+    rollout = revision.deployment.rollout if revision.deployment else None
+    workload = revision.workload
     return bool(rollout and workload and order.stops_for_image_volumes(rollout, workload.order))
 
 
-def starts_new_before_stopping_old(place: ReplicaPlace, revisions: DeploymentsByRevision) -> bool:
+def starts_new_before_stopping_old(
+    revision: ReplicaRevision, revisions: DeploymentsByRevision
+) -> bool:
     """Return whether a rollout starts the new replica before stopping the old one."""
-    deployment = revisions.get((place.deployment, place.version))
-    workload = workload_of_replica(place, deployment)
+    place = revision.place
+    deployment = revision.deployment
+    workload = revision.workload
     if deployment is None or deployment.rollout is None or workload is None:
         return False
     older = (

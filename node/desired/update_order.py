@@ -20,8 +20,8 @@ from edge.runs import dependencies
 from edge.runs.dependencies import Condition
 from node.containers.replica import Hold
 from node.desired.observed import ObservedState
-from node.rollout.limits import AssignedReplicas, workload_of_replica
-from node.rollout.revision_rules import DeploymentsByRevision
+from node.desired.resolved import ReplicaRevision
+from node.rollout.limits import AssignedReplicas
 
 if TYPE_CHECKING:
     from node.desired.site_needs import SiteReadiness
@@ -30,33 +30,33 @@ ROLLBACK_HOLD = Hold("needs", "blocks update", "waiting for its dependants to ro
 
 
 def dependency_hold(
-    before: ReplicaPlace,
+    before: ReplicaRevision,
+    after: ReplicaRevision,
     places: AssignedReplicas,
-    revisions: DeploymentsByRevision,
     observed: ObservedState,
     site: "SiteReadiness | None",
 ) -> Hold | None:
     """Return the hold on a replica's update if a workload that it needs is not ready.
 
-    ``before`` is the replica at its present revision; ``places`` has all at their new ones.
+    ``places`` has all local replicas at their new revisions.
     """
-    place = places[before.slot]
-    old = revisions.get((before.deployment, before.version))
-    new = revisions.get((place.deployment, place.version))
+    place = after.place
+    old = before.deployment
+    new = after.deployment
     if before.version == place.version or old is None or new is None:
         return None
     if before.version > place.version:
-        is_healthy = observed.healthy_revision(before.slot) == before.version
+        is_healthy = observed.healthy_revision(place.slot) == before.version
         return (
             ROLLBACK_HOLD if is_healthy and site and site.is_in_use(old, place.workload) else None
         )
     workloads = new.workloads_by_name
-    own = workloads.get(place.workload)
-    previous = workload_of_replica(before, old)
+    own = after.workload
+    previous = before.workload
     if own is None or previous is None or dependencies.is_run_once_job(own.name, workloads):
         return None
     local = {each.workload for each in places.values() if each.deployment == new.name}
-    if hold := port_hold(before, places, revisions):
+    if hold := port_hold(before, after, places):
         return hold
     if dependencies.is_port_wanted_by_dependency(previous.ports, own.name, workloads, local):
         return None
@@ -70,15 +70,15 @@ def dependency_hold(
 
 
 def port_hold(
-    before: ReplicaPlace, places: AssignedReplicas, revisions: DeploymentsByRevision
+    before: ReplicaRevision, after: ReplicaRevision, places: AssignedReplicas
 ) -> Hold | None:
     """Return the hold on an update that adds a host port which another local workload keeps."""
-    old = revisions.get((before.deployment, before.version))
-    new = revisions.get((before.deployment, places[before.slot].version))
+    old = before.deployment
+    new = after.deployment
     if old is None or new is None or old.version >= new.version:
         return None
-    own = new.workloads_by_name.get(before.workload)
-    if own is None or workload_of_replica(before, old) is None:
+    own = after.workload
+    if own is None or before.workload is None:
         return None
     if dependencies.is_run_once_job(own.name, new.workloads_by_name):
         return None

@@ -23,9 +23,9 @@ from node.containers.container_spec import HostSettings
 from node.containers.replica import Replica, RuntimeSnapshot
 from node.desired import active_hours
 from node.desired.agent import Agent
-from node.desired.decide import HeldUpdate
 from node.desired.observed import ObservedState
 from node.desired.site_decision import FailoverDecision
+from node.desired.stages.update_holds import HeldUpdate
 from node.device.state_files import StateFile
 from node.reconcile import (
     backoff,

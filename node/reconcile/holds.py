@@ -15,8 +15,8 @@ from edge.runs.dependencies import is_port_wanted_by_dependency
 from node.containers.container_spec import HostSettings, spec_digest
 from node.containers.replica import Container, Hold, HoldEffect, Replica
 from node.desired import active_hours
-from node.desired.decide import HeldUpdate
 from node.desired.site_decision import FailoverDecision
+from node.desired.stages.update_holds import HeldUpdate
 from node.reconcile import start_order
 
 DATA_STOP_HOLD = "data-stop"

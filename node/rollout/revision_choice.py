@@ -19,7 +19,7 @@ from edge.placement import colocation
 from edge.placement.replica_revisions import is_superseded, replica_spec
 from edge.trust import Refused
 from node.rollout import group_revisions, limits, revision_rules
-from node.rollout.bake_time import BakeState
+from node.rollout.bake_time import BakeState, BakeTracker
 from node.rollout.limits import PlacementRules
 from node.rollout.older_releases import inferred_revisions
 from node.rollout.revision_rules import Candidate, Candidates, Obstacle
@@ -303,6 +303,12 @@ def _missing_value(candidate: Candidate, rules: PlacementRules) -> Obstacle | No
 
 def _group_of(slot: str) -> tuple[str, str]:
     return deployment_of(slot), colocation.colocation_group_key(slot)
+
+
+def is_abandoned(place: ReplicaPlace, rules: PlacementRules, bake: BakeTracker) -> bool:
+    """Return whether a revision has failed here, or a later deploy has cut its rollout short."""
+    has_failed = (place.deployment, place.version) in bake.failed_revisions
+    return has_failed or is_superseded(place.version, rules.deployments.get(place.deployment))
 
 
 def rollback_target(

@@ -7,8 +7,10 @@ from msgspec.structs import replace
 from edge.documents import Assignment
 from node.containers.replica import Replica
 from node.desired import decide
-from node.desired.decide import DesiredState, DesiredStateInput
+from node.desired.decide import DesiredState
+from node.desired.inputs import DesiredStateInput
 from node.desired.site_decision import FailoverDecision
+from node.desired.stages import resolve
 from node.reconcile import holds
 from node.reconcile.holds import HoldInput
 from node.rollout.bake_time import BakeTracker
@@ -34,7 +36,7 @@ def desired_state(
 
 def takeover_revision(slot: str, rules: PlacementRules) -> int:
     """Return the revision at which a device would take over a replica, or 0."""
-    place = decide.choose_takeover(slot, 2, _policy(rules)).place
+    place = resolve.choose_takeover(slot, 2, _policy(rules)).place
     return place.version if place else 0
 
 

@@ -9,7 +9,8 @@ from msgspec.structs import replace
 
 from edge.model import Scale
 from edge.rollout.shapes import Window
-from node.desired.decide import WINDOW_HOLD, DesiredState, HeldUpdate
+from node.desired.decide import DesiredState
+from node.desired.stages.update_holds import WINDOW_HOLD, HeldUpdate
 from node.rollout.limits import DeviceStatus, PlacementRules, ReplicaOwnership
 from node.rollout.revision_rules import RolloutGates
 from tests.support import builders as a

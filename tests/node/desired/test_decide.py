@@ -3,13 +3,10 @@
 from msgspec.structs import replace
 
 from edge.documents import Deployment
-from node.desired.decide import (
-    DesiredState,
-    DesiredStateInput,
-    compute_desired_state,
-    standby_replica,
-)
+from node.desired.decide import DesiredState, compute_desired_state
+from node.desired.inputs import DesiredStateInput
 from node.desired.site_decision import FailoverDecision
+from node.desired.stages.resolve import standby_replica
 from node.rollout.bake_time import BakeTracker
 from node.rollout.limits import DeviceStatus, PlacementRules, ReplicaOwnership
 from node.rollout.rollback import RollbackPolicy

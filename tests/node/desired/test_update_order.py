@@ -7,6 +7,7 @@ from edge import envelope
 from edge.model import Run
 from node.desired.agent import Agent
 from node.desired.observed import ObservedState
+from node.desired.resolved import resolve_revision
 from node.desired.site_decision import FailoverDecision
 from node.desired.update_order import dependency_hold
 from tests.node.desired.test_agent import agent, assigned, folder
@@ -85,7 +86,9 @@ def test_replica_that_the_update_removes_is_not_waited_for():
     versions = {"web/db.1": 2, "web/db.2": 1, "web/api.1": 2}
     places = {slot: a.place(slot, version) for slot, version in versions.items()}
     observed = ObservedState(statuses=(a.status("web/db.1", 2), a.status("web/db.2")))
-    assert dependency_hold(a.place("web/api.1", 1), places, revisions, observed, None) is None
+    before = resolve_revision(a.place("web/api.1", 1), revisions["web", 1])
+    after = resolve_revision(places["web/api.1"], revisions["web", 2])
+    assert dependency_hold(before, after, places, observed, None) is None
 
 
 def test_dependency_that_takes_over_a_port_is_not_waited_for(folder):

@@ -5,8 +5,8 @@ from msgspec.structs import replace
 
 from edge.model import Run
 from edge.model.replication import Replicate
-from node.desired.decide import PERMIT_HOLD, HeldUpdate
 from node.desired.site_decision import DataDecision, FailoverDecision
+from node.desired.stages.update_holds import PERMIT_HOLD, HeldUpdate
 from node.reconcile import holds
 from tests.support import builders as a
 from tests.support.decisions import with_holds

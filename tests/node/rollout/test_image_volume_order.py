@@ -6,7 +6,8 @@ from msgspec.structs import replace
 from edge.rollout.shapes import Limit
 from node.containers.actions import Stop
 from node.desired import desired_replicas
-from node.desired.decide import DesiredStateInput, compute_desired_state
+from node.desired.decide import compute_desired_state
+from node.desired.inputs import DesiredStateInput
 from node.desired.observed import ObservedState
 from node.desired.site_decision import FailoverDecision
 from node.reconcile import next_step

@@ -1,0 +1,1 @@
+"""Desired-state rules for sites with an older release."""

@@ -1,0 +1,46 @@
+"""Replicas together with their signed revisions and workloads, so that no rule looks them up."""
+
+from msgspec import Struct
+
+from edge.documents import Deployment
+from edge.model import ReplicaPlace, Workload
+from node.rollout.limits import workload_of_replica
+
+
+class ReplicaRevision(Struct, frozen=True, kw_only=True):
+    """A replica at one revision."""
+
+    place: ReplicaPlace
+    deployment: Deployment | None
+    """The signed revision, or None if this device does not store it."""
+    workload: Workload | None
+    """None if the revision is not stored, or lacks the workload."""
+
+    @property
+    def version(self) -> int:
+        """Return the revision's number."""
+        return self.place.version
+
+
+class ResolvedReplica(Struct, frozen=True, kw_only=True):
+    """A replica with each revision that it could run on this device."""
+
+    chosen: ReplicaRevision
+    """The revision to run, unless a hold blocks the update."""
+    present: ReplicaRevision | None
+    """The saved revision. None if the replica is new here, or has missed an update."""
+    rollback: ReplicaRevision | None
+    """The rollback target of `chosen`. None if a later revision has written the replica's data."""
+    newest: Deployment | None
+    deferred: ReplicaPlace | None
+    """The update that waits for its maintenance window."""
+    last_version: int
+    """The revision that the replica had on its previous device, or 0 if that is unknown."""
+    is_abandoned: bool
+    """Whether `chosen` has failed here, or a later deploy has cut its rollout short."""
+
+
+def resolve_revision(place: ReplicaPlace, deployment: Deployment | None) -> ReplicaRevision:
+    """Find a replica's workload in ``deployment``, which is the revision that ``place`` names."""
+    workload = workload_of_replica(place, deployment)
+    return ReplicaRevision(place=place, deployment=deployment, workload=workload)

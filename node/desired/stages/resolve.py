@@ -1,0 +1,169 @@
+"""Stage 1: chooses each replica's revision, and looks up its signed revisions and workloads.
+
+`node.desired.assigned` checks the hub's assignment and lists each replica's candidates, and
+`node.rollout.revision_choice` picks one. A replica that this device has just won in a failover is
+also resolved as a takeover. The next stage decides which of the two applies.
+"""
+
+from collections.abc import Mapping
+
+from msgspec import Struct, structs
+
+from edge.model import ReplicaPlace
+from edge.placement import slot_kinds
+from edge.trust import Refused
+from node.desired import assigned
+from node.desired.assigned import CheckedAssignment
+from node.desired.inputs import DesiredStateInput
+from node.desired.older_releases import missed_revisions
+from node.desired.resolved import ReplicaRevision, ResolvedReplica, resolve_revision
+from node.rollout import revision_choice
+from node.rollout.revision_choice import RevisionChoice
+from node.rollout.revision_rules import Candidates
+from node.rollout.rollback import RollbackPolicy
+
+
+class ResolvedChoice(Struct, frozen=True, kw_only=True):
+    """A replica, unless it has no revision that may run here, and the refused revisions."""
+
+    replica: ResolvedReplica | None = None
+    refused: tuple[Refused, ...] = ()
+
+
+class Resolution(Struct, frozen=True, kw_only=True):
+    """The replicas that could run on this device, by replica ID."""
+
+    unreadable: Mapping[str, ResolvedReplica]
+    """The replicas that stay as they are, because their deployment is corrupt on disk."""
+    assigned: Mapping[str, ResolvedChoice]
+    """What the assignment allows for each replica that is offered, kept or owned; sorted."""
+    takeovers: Mapping[str, ResolvedChoice]
+    """What a takeover would run, for each replica that this device owns but does not have yet."""
+    refused_removals: tuple[Refused, ...]
+
+
+def resolve_replicas(inputs: DesiredStateInput) -> Resolution:
+    """Return each replica that could run on this device, with its revisions and workloads."""
+    policy = inputs.rollback_policy
+    ours = inputs.site.ownership.ours
+    checked = assigned.check_assignment(
+        inputs.assignment, inputs.places, inputs.removed, policy.limits
+    )
+    unreadable = {}
+    for slot, place in inputs.unreadable.items():
+        choice = _choose((revision_choice.current_candidate(place),), place, policy)
+        if replica := _resolve(choice, inputs.places.get(slot), inputs).replica:
+            unreadable[slot] = replica
+    slots = sorted({*checked.offers, *checked.kept, *ours})
+    return Resolution(
+        unreadable=unreadable,
+        assigned={slot: _resolve_assigned(slot, checked, inputs) for slot in slots},
+        takeovers={
+            slot: _resolve(choose_takeover(slot, term, policy), None, inputs)
+            for slot, term in ours.items()
+            if slot not in inputs.places
+        },
+        refused_removals=checked.refused,
+    )
+
+
+def _resolve_assigned(
+    slot: str, checked: CheckedAssignment, inputs: DesiredStateInput
+) -> ResolvedChoice:
+    """Resolve a replica as the hub assigns it, in the term in which this device owns it."""
+    candidates = checked.candidates(slot)
+    choice = _choose(candidates, checked.current.get(slot), inputs.rollback_policy)
+    present = inputs.places.get(slot)
+    if missed := _missed_update(choice, candidates, inputs):
+        choice = missed
+        present = None  # no hold may keep the old revision
+    if place := choice.place:
+        term = inputs.site.ownership.ours.get(slot, place.term)
+        choice.place = structs.replace(place, term=term)
+    return _resolve(choice, present, inputs)
+
+
+def _resolve(
+    choice: RevisionChoice, present: ReplicaPlace | None, inputs: DesiredStateInput
+) -> ResolvedChoice:
+    """Look up a replica's chosen revision, its present one and its rollback target."""
+    place = choice.place
+    if place is None:
+        return ResolvedChoice(refused=choice.refused)
+    rules = inputs.rollback_policy.limits
+    bake = inputs.rollback_policy.bake
+
+    def look_up(each: ReplicaPlace) -> ReplicaRevision:
+        return resolve_revision(each, rules.deployment_for_replica(each))
+
+    target = revision_choice.rollback_target(place, rules, bake.state)
+    if target and target.version < revision_choice.data_revision(place.slot, rules):
+        target = None
+    recorded = revision_choice.recorded_revision(place.slot, rules)
+    replica = ResolvedReplica(
+        chosen=look_up(place),
+        present=look_up(present) if present else None,
+        rollback=look_up(target) if target else None,
+        newest=rules.deployments.get(place.deployment),
+        deferred=choice.deferred,
+        last_version=recorded or inputs.site.ownership.versions.get(place.slot, 0),
+        is_abandoned=revision_choice.is_abandoned(place, rules, bake),
+    )
+    return ResolvedChoice(replica=replica, refused=choice.refused)
+
+
+def _missed_update(
+    choice: RevisionChoice, candidates: Candidates, inputs: DesiredStateInput
+) -> RevisionChoice | None:
+    """Return the choice for a replica that has run a later revision on a neighbour."""
+    place = choice.place
+    if place is None or place.slot in inputs.site.ownership.others:
+        return None
+    slot = place.slot
+    rules = inputs.rollback_policy.limits
+    present = min(place.version, inputs.places.get(slot, place).version)
+    oldest = revision_choice.data_revision(slot, rules)
+    last = inputs.site.ownership.recorded.get(slot, 0) if slot in rules.device.planned else 0
+    last = last or missed_revisions.infer_missed_revision(candidates[0], inputs)
+    is_running = any(
+        each.slot == slot and each.version <= present and each.is_alive
+        for each in inputs.observed.containers
+    )
+    if max(last, oldest) <= present or is_running or not inputs.observed.is_complete:
+        return None
+    if place.version >= max(last, oldest):
+        return choice
+    takeover = choose_takeover(slot, place.term, inputs.rollback_policy)
+    if takeover.place is None:
+        return takeover if oldest > place.version else None
+    if takeover.place.version <= present:
+        return None
+    workload = rules.workload(takeover.place)
+    # Without failover, only the hub places the replica, and no conflict rule would stop this copy.
+    is_pinned = workload is not None and workload.failover == "none"
+    is_lost = is_pinned and candidates[0].source == "current"
+    updated = structs.replace(place, version=takeover.place.version)
+    return RevisionChoice(place=None if is_lost else updated)
+
+
+def choose_takeover(slot: str, term: int, policy: RollbackPolicy) -> RevisionChoice:
+    """Choose the revision at which this device would take over a neighbour's replica."""
+    return _choose(revision_choice.takeover_candidates(slot, term, policy.limits), None, policy)
+
+
+def standby_replica(slot: str, term: int, policy: RollbackPolicy) -> ReplicaPlace | None:
+    """Return the replica to prepare for a takeover or a move.
+
+    A refused revision is prepared too: a move with data waits for that, and the hub may then assign
+    a revision that this device is eligible for. A replica that the revision lacks is not.
+    """
+    choice = choose_takeover(slot, term, policy)
+    place = choice.place or choice.last_refused
+    workload = policy.limits.workload(place) if place else None
+    return place if workload and slot_kinds.workload_has_replica(workload, slot) else None
+
+
+def _choose(
+    candidates: Candidates, current: ReplicaPlace | None, policy: RollbackPolicy
+) -> RevisionChoice:
+    return revision_choice.choose_revision(candidates, current, policy.limits, policy.bake.state)

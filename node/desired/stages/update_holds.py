@@ -1,0 +1,144 @@
+"""Stage 4: decides which updates must wait, and keeps those replicas at their interim revision.
+
+An update waits for its maintenance window, its dependencies, a secret, a move of its data, or the
+site's disruption budget. These holds are found here because they decide which revision is saved.
+`node.reconcile.holds` has the holds that block a start or stop a replica.
+"""
+
+from collections.abc import Mapping
+
+from msgspec import Struct, structs
+
+from edge.model import ReplicaPlace
+from node.containers.replica import Hold
+from node.desired import desired_replicas, update_order
+from node.desired.inputs import DesiredStateInput
+from node.desired.resolved import ReplicaRevision, ResolvedReplica
+from node.desired.stages.interim import ProposedUpdate
+from node.rollout.bake_time import BakeState
+from node.rollout.limits import AssignedReplicas
+from node.rollout.rollback import old_blue_green_replicas
+from node.rollout.update_permits import RevisionChange, needs_update_permit
+
+WINDOW_HOLD = Hold("window", "blocks update", "waiting for the update window")
+PERMIT_HOLD = Hold("permit", "blocks update", "waiting for the site's disruption budget")
+FAILED_NEED_HOLD = Hold("needs", "blocks update", "a dependency has failed in the new revision")
+HANDOVER_HOLD = Hold("handover", "blocks update", "waiting until its data has moved")
+
+
+class HeldUpdate(Struct, frozen=True):
+    """A change of revision that must wait; the replica keeps running meanwhile."""
+
+    place: ReplicaPlace
+    hold: Hold
+
+
+class UpdateDecision(Struct, kw_only=True):
+    """The revision that each replica runs now. The fields go into `DesiredState`."""
+
+    places: dict[str, ReplicaPlace] = {}
+    held_updates: dict[str, HeldUpdate] = {}
+    disruptive_updates: dict[str, ReplicaPlace] = {}
+
+
+def hold_updates(
+    updates: Mapping[str, ProposedUpdate], inputs: DesiredStateInput
+) -> UpdateDecision:
+    """Return each replica at its chosen revision, or at its interim one if a hold blocks that."""
+    decision = UpdateDecision()
+    chosen = {slot: each.replica.chosen.place for slot, each in updates.items()}
+    for slot, update in updates.items():
+        place = chosen[slot]
+        hold = _find_hold(update, chosen, inputs)
+        if hold is None and _needs_permit(update.replica, inputs):
+            decision.disruptive_updates[slot] = place
+            hold = None if (slot, place.version) in inputs.site.permits else PERMIT_HOLD
+        if hold:
+            decision.held_updates[slot] = HeldUpdate(place, hold)
+            version = _held_version(update, inputs.rollback_policy.bake.state)
+            place = structs.replace(place, version=version)
+        elif deferred := update.replica.deferred:
+            decision.held_updates[slot] = HeldUpdate(deferred, WINDOW_HOLD)
+        decision.places[slot] = place
+    return decision
+
+
+def _find_hold(
+    update: ProposedUpdate, places: AssignedReplicas, inputs: DesiredStateInput
+) -> Hold | None:
+    """Return the first hold on an update, apart from the window and the disruption budget."""
+    before = update.interim
+    after = update.replica.chosen
+    # Run-once jobs get no other hold, and their dependants would wait for them.
+    if update.has_failed_dependency and update.replica.is_abandoned:
+        return FAILED_NEED_HOLD
+    if update.is_stopped:
+        hold = update_order.port_hold(before, after, places)
+    else:
+        readiness = inputs.site.readiness
+        hold = update_order.dependency_hold(before, after, places, inputs.observed, readiness)
+    hold = hold or _secret_hold(before, after, inputs)
+    if after.place.slot in inputs.site.data.in_handover and after.version > before.version:
+        hold = hold or HANDOVER_HOLD
+    return hold
+
+
+def _secret_hold(
+    before: ReplicaRevision, after: ReplicaRevision, inputs: DesiredStateInput
+) -> Hold | None:
+    """Return the hold on a service's rollout if only the new revision lacks a secret.
+
+    The old container would keep running without the hold, but could not restart or fail over.
+    """
+    signed = after.deployment
+    if before.version >= after.version or signed is None or signed.rollout is None:
+        return None
+    if before.workload is None or after.workload is None:
+        return None
+    device = inputs.rollback_policy.limits.device
+    old = desired_replicas.localise_workload(before.workload, device)
+    new = desired_replicas.localise_workload(after.workload, device)
+    stored = inputs.secret_versions
+    if old.run or new.run or desired_replicas.missing_secret_hold(signed.name, old, stored):
+        return None
+    if missing := desired_replicas.missing_secret_hold(signed.name, new, stored):
+        return Hold("secret", "blocks update", f"revision {after.version} is {missing.reason}")
+    return None
+
+
+def _needs_permit(replica: ResolvedReplica, inputs: DesiredStateInput) -> bool:
+    """Return whether an update stops a replica and so counts against the disruption budget."""
+    if replica.present is None:
+        return False
+    bake = inputs.rollback_policy.bake
+    place = replica.chosen.place
+    current = replica.present.place
+    change = RevisionChange(
+        place=place,
+        current=current,
+        newest=replica.newest,
+        has_failed=bake.has_failed(current.slot, current.version),
+        starts_first=_starts_first(replica.chosen, inputs),
+        is_running_as_blue=place in old_blue_green_replicas({current.slot: current}, bake.state),
+    )
+    return needs_update_permit(change)
+
+
+def _starts_first(chosen: ReplicaRevision, inputs: DesiredStateInput) -> bool:
+    """Return whether the new container can start before the old one stops."""
+    slot = chosen.place.slot
+    observed = inputs.observed
+    may_have_volumes = observed.has_image_volumes(slot) or not observed.is_complete
+    if may_have_volumes and desired_replicas.stops_for_image_volumes(chosen):
+        return False
+    if chosen.workload and observed.may_block_port_switch(slot, chosen.workload):
+        return False
+    revisions = inputs.rollback_policy.limits.revisions
+    return desired_replicas.starts_new_before_stopping_old(chosen, revisions)
+
+
+def _held_version(update: ProposedUpdate, bake: BakeState) -> int:
+    """Return the interim revision, or its blue side if the green one was never promoted."""
+    blue = bake.blue_revision(update.interim.place)
+    new = update.replica.chosen.deployment
+    return blue if blue and new and blue == new.fallback else update.interim.version
