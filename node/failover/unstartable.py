@@ -4,13 +4,30 @@ Such a takeover is given back when the former owner returns. The hub does not ad
 is waiting, so it would never move the replica back.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from edge import conditions
+from edge.names import Slot
 from edge.placement.ports import any_conflict
+from netmesh.view import MeshView
 from node.containers.replica import Replica
+from node.desired.agent import Agent
 from node.desired.observed import ObservedState
+from node.desired.site_config import SiteConfig
 from node.desired.site_decision import FailoverDecision
+
+
+def find_takeovers(
+    agent: Agent, site_config: SiteConfig, owned: Iterable[Slot], view: MeshView
+) -> Iterator[str]:
+    """Yield the takeovers that cannot start here, once the former owner is back."""
+    for slot in sorted(owned):
+        device, _ = site_config.planned.get(slot, ("", 0))
+        if device not in view.alive_devices or slot in agent.hub_assigned_replica_ids():
+            continue
+        replica = agent.replica(slot)
+        if is_unstartable(slot, replica, agent.replicas(), agent.site_decision, agent.observed):
+            yield from site_config.filter_movable_replicas([slot])
 
 
 def is_unstartable(

@@ -1,0 +1,103 @@
+"""Gathers the state machine's input from the documents, the mesh and the local containers."""
+
+from collections.abc import Callable
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from edge.names import Slot
+from netmesh.view import MeshView
+from node.desired.agent import Agent
+from node.desired.site_config import SiteConfig
+from node.failover import sick_devices, stopped_replicas
+from node.failover.layout_edits.tracker import LayoutEditTracker
+from node.failover.models import FailoverInput, LocalReplicaState
+from node.failover.power_cuts import PowerCutGuard
+from node.failover.revision_exchange import RevisionExchange
+from node.failover.sick_devices import VerdictExchange
+from node.failover.state_machine import FailoverStateMachine
+from node.rollout.revision_rules import missing_rollback_targets
+
+
+class FailoverInputBuilder(Struct, kw_only=True):
+    """Builds the `FailoverInput` of each iteration."""
+
+    agent: Agent
+    site_config: SiteConfig
+    failover: FailoverStateMachine
+    revisions: RevisionExchange
+    verdicts: VerdictExchange
+    power_cuts: PowerCutGuard
+    edits: LayoutEditTracker
+    clock: Callable[[], float]
+    process_started_at: Callable[[int], float | None]
+
+    def build(self, view: MeshView, *, is_leaving: bool) -> FailoverInput:
+        """Return the input, with the constraints of sick devices and of stopped replicas."""
+        ownership = self.failover.ownership
+        inputs = self._observe(view, is_leaving=is_leaving)
+        with_volumes = self.power_cuts.with_image_volumes
+        inputs = self.verdicts.constrain(inputs, ownership.owner_device_ids(), with_volumes)
+        if stops := [each for each in self.agent.site_stops() if each.workloads]:
+            held = stopped_replicas.held_replicas(inputs, ownership, stops, with_volumes)
+            inputs = replace(inputs, held=inputs.held | held)
+        return inputs
+
+    def local_replica(self, slot: Slot) -> LocalReplicaState:
+        """Return the state of a replica's containers on this device."""
+        local = self.agent.observed
+        now = self.clock()
+        running = [e for e in local.containers if e.slot == slot and e.is_running]
+        starts = (self.process_started_at(each.pid) for each in running)
+        since = min((each for each in starts if each is not None), default=None)
+        # A sick device keeps a job that is in the middle of a run, as it keeps a healthy service.
+        # The claim must say so before the mesh thread gossips the verdict.
+        monitor = self.agent.sickness
+        lacks_podman = monitor.is_podman_failing(now)
+        is_working_job = any(e.attempt for e in running) and (lacks_podman or monitor.verdict.cause)
+        return LocalReplicaState(
+            is_running=bool(running) or slot in local.busy,
+            is_starting=not running and slot in local.busy,
+            is_healthy=local.healthy_revision(slot) > 0 or bool(is_working_job),
+            running_for=max(0.0, now - since) if since is not None else 0.0,
+            is_prepared=self.agent.has_image_for_replica(slot),
+            version=self.agent.assigned_revision(slot),
+            ended=local.last_finished_job_run(slot),
+        )
+
+    def _observe(self, view: MeshView, *, is_leaving: bool) -> FailoverInput:
+        agent = self.agent
+        config = self.site_config
+        offered = self.edits.unlisted_replicas() | agent.hub_assigned_replica_ids()
+        status = agent.device_status()
+        owned = config.non_autoscaled_replicas(self.failover.ownership.owners)
+        movable = config.filter_movable_replicas({*config.planned, *offered, *owned})
+        removed = self.failover.leasing.holders.keys() - movable.keys()  # leased until they stop
+        # A member that has left its group must not keep the others from failing over.
+        unpinned = [slot for slot, each in movable.items() if not each.is_pinned]
+        ungrouped = {slot for slot, each in movable.items() if not each.co_located}
+        refused = agent.refused_takeovers(unpinned, ungrouped)
+        is_active = status.scheduling == "active"
+        verdict = agent.sickness.verdict
+        verdicts = self.verdicts.verdicts
+        return FailoverInput(
+            view=view,
+            movable=movable,
+            nodes=sick_devices.with_troubles(config.nodes, {**verdicts, self.failover.me: verdict}),
+            own_verdict=verdict,
+            verdicts=verdicts,
+            listed=config.listed,
+            planned=config.planned_owners(self.failover.ownership.owners),
+            versions=config.versions,
+            missing_revisions=missing_rollback_targets(
+                agent.ledger.deployments.values(), agent.revisions
+            ),
+            refused=refused | self.revisions.refused_takeovers(movable),
+            has_plan=config.has_plan,
+            assigned={slot: term for slot, term in offered.items() if slot in movable},
+            local={slot: self.local_replica(slot) for slot in (*movable, *removed)},
+            is_local_known=agent.observed.is_complete or bool(verdict.trouble),
+            voters=agent.ledger.voters.get(status.site),
+            can_take_over=status.is_ready and not status.is_revoked and is_active,
+            is_leaving=is_leaving or status.scheduling == "drained",
+        )

@@ -1,0 +1,95 @@
+"""Everything that the failover loop does for layout edits, in the order of its phases."""
+
+from collections.abc import Callable, Container, Mapping
+
+from msgspec.structs import replace
+
+from edge.names import Slot
+from netmesh.view import MeshView
+from node.desired.agent import Agent
+from node.desired.site_config import MovableReplica, SiteConfig
+from node.desired.site_decision import FailoverDecision
+from node.failover.claims import OwnershipClaim
+from node.failover.layout_edits.pinning import PinnedReplicas
+from node.failover.layout_edits.rename_rollback import RenameRollback
+from node.failover.layout_edits.successors import SuccessorTracker
+from node.failover.models import FailoverInput, FailoverOutcome, LocalReplicaState
+from node.failover.revision_exchange import RevisionExchange
+
+
+class LayoutEditTracker:
+    """Connects `pinning`, `successors` and `rename_rollback` to the failover loop."""
+
+    def __init__(
+        self,
+        agent: Agent,
+        site_config: SiteConfig,
+        revisions: RevisionExchange,
+        view: Callable[[], MeshView],
+        clock: Callable[[], float],
+    ) -> None:
+        """Create the three parts, and let the agent ask which predecessors must keep running."""
+        failover = revisions.failover
+        self._voter = failover.voter
+        self._revisions = revisions
+        self._view = view
+        self._pinned = PinnedReplicas(agent, failover, site_config, revisions)
+        self._renames = RenameRollback(agent)
+        self._successors = SuccessorTracker(agent, failover.leasing, view, clock, self._renames)
+        agent.serving_predecessors = self._successors.serving_predecessors
+
+    @property
+    def wake_at(self) -> float | None:
+        times = (self._pinned.wake_at, self._renames.wake_at)
+        return min((each for each in times if each is not None), default=None)
+
+    def obsolete_takeovers(
+        self,
+        view: MeshView,
+        outcome: FailoverOutcome,
+        local_state: Callable[[Slot], LocalReplicaState],
+    ) -> list[Slot]:
+        """Return the takeovers to give up, because an update has switched their failover off."""
+        return self._pinned.obsolete_takeovers(view, outcome, local_state)
+
+    def follow_failed_renames(self, leased: Container[str], now: float) -> None:
+        """Restore the old name of a failed rename, and let this voter grant it a lease."""
+        self._renames.step(leased, now)
+        self._voter.restored = self._renames.admitted_predecessors(self._revisions.records)
+
+    def unlisted_replicas(self) -> dict[Slot, int]:
+        """Return the terms of the predecessors that run here, although no document lists them."""
+        return self._successors.kept_offline()
+
+    def prepare_decision(
+        self, movable: Mapping[Slot, MovableReplica], on_desired_change: Callable[[], None]
+    ) -> None:
+        """Keep the terms of pinned replicas, and order each successor after its predecessor."""
+        self._pinned.keep_terms(movable)
+        self._successors.step(movable, on_desired_change)
+
+    def update_waits(self, inputs: FailoverInput, now: float) -> None:
+        """Find the replicas that must wait for a former ``strict`` container to stop."""
+        self._pinned.step(inputs, now)
+
+    def amend_decision(
+        self, decision: FailoverDecision, outcome: FailoverOutcome
+    ) -> FailoverDecision:
+        """Return a decision with the replicas that an edit delays, stops or hands over."""
+        replaced = self._successors.replaced
+        duplicates = self._pinned.duplicates(self._view(), outcome.leases)
+        ownership = replace(
+            decision.ownership,
+            reverted=self._renames.reverted,
+            handed_over=decision.ownership.handed_over.union(replaced, duplicates),
+        )
+        return replace(
+            decision,
+            ownership=ownership,
+            waits={**self._pinned.waits, **decision.waits},
+            lapsed=decision.lapsed | replaced,
+        )
+
+    def extra_claims(self, leased: Container[Slot]) -> dict[Slot, OwnershipClaim]:
+        """Return the claims to local replicas that no longer fail over."""
+        return self._pinned.stopping_claims(leased) | self._pinned.dormant_claims()

@@ -1,0 +1,16 @@
+"""Maintains the revisions from claims, which stand in for missing revision records.
+
+`node.rollout.older_releases.inferred_revisions` says when a record is missing, and reads these.
+"""
+
+from edge.names import Slot
+from node.desired.agent import Agent
+from node.failover.owners import OwnershipTable
+from node.rollout.older_releases.inferred_revisions import superseded_announcements
+
+
+def forget_outdated(agent: Agent, ownership: OwnershipTable) -> None:
+    """Forget superseded revisions that were replaced here, so that no takeover restores one."""
+    for slot, version in superseded_announcements(agent.ledger, ownership.versions).items():
+        if agent.assigned_revision(slot) not in {0, version}:
+            del ownership.versions[Slot(slot)]
