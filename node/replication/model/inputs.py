@@ -274,10 +274,6 @@ class UnitInput(Struct, frozen=True, kw_only=True):
         """Return a new cause for setting volumes aside."""
         return Cause(f"{self.new_epoch:016x}", reason)
 
-    def is_old_release(self, device: str) -> bool:
-        """Return whether a neighbour's notice is from a release without restore points."""
-        return any(e.device == device and not e.notice.keeps_points for e in self.peers)
-
     @property
     def copy_epochs(self) -> frozenset[int]:
         """Return the epochs of the neighbours' copies, including those that are away."""

@@ -57,18 +57,6 @@ def as_current(inputs: UnitInput, history: History) -> History:
     return replace(history, newer_on="", newer_generation=0, later_owners=(), former_owners=former)
 
 
-def with_former_owner(record: UnitRecord, device: str) -> UnitRecord:
-    """Return a renamed original's record, given the device that had the original before.
-
-    A hub that has missed the takeover assigns the renamed replicas to that device. It must not
-    count as a later owner for that reason.
-    """
-    history = record.history
-    if record.role != "primary" or not device or device in history.later_owners:
-        return record
-    return record.with_history(replace(history, former_owners=(*history.former_owners, device)))
-
-
 def newer_peers(inputs: UnitInput, record: UnitRecord) -> list[PeerData]:
     """Return the neighbours whose data is newer than this device's original."""
     return [each for each in inputs.peers if _is_newer(each, record.lineage, record.sync)]

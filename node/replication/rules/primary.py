@@ -33,6 +33,7 @@ from node.replication.model.orders import (
 )
 from node.replication.model.problem_codes import NO_POINT
 from node.replication.model.records import UNKNOWN_DIVERGENCE, MoveFailure, UnitRecord
+from node.replication.older_releases.restore_point_support import is_old_release, lacks_points
 from node.replication.rules import divergence, outdated, sides, startup
 from node.replication.rules.copy_lists import CopyListWriter
 from node.replication.rules.divergence import ForkDetector
@@ -392,7 +393,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
             move.problem = f"{inputs.name(inputs.me)}: its {part} has failed"
         elif not (inputs.is_busy or move.problem or move.snapshot):
             mode = move.step(inputs, _targets(inputs, record, move.goal))
-        if mode and cause != "request" and _lacks_points(inputs, record, move.target):
+        if mode and cause != "request" and lacks_points(inputs, record, move.target):
             move.problem = f"{inputs.name(move.target)}: {NO_POINT}"
         if move.snapshot and inputs.local.is_running:
             move.problem = "a container started during the last sync"
@@ -466,7 +467,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         due = self.schedule.due_times(inputs, _answering(inputs, record), every)
         first = min(due, key=due.__getitem__, default="")
         if first and due[first] <= inputs.now and can_sync:
-            if not _lacks_points(inputs, record, first):
+            if not lacks_points(inputs, record, first):
                 return self._send(inputs, record, first, "snapshot"), None
             result = OrderResult(problem=NO_POINT, code="no-point")
             self.schedule.record(first, result, inputs.now, settings.every)
@@ -531,7 +532,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         history = record.history
         has_notice = inputs.notice_of(peer) is not None
         # Release 0.3.0 refuses volumes that no workload mounts.
-        is_capable = peer == inputs.me or (has_notice and not inputs.is_old_release(peer))
+        is_capable = peer == inputs.me or (has_notice and not is_old_release(inputs, peer))
         unit = record.unit if is_capable else replace(record.unit, unmounted=())
         cause = self.move.goal.cause if self.move else ""
         offer = SyncOffer(
@@ -629,11 +630,6 @@ def _answering(inputs: UnitInput, record: UnitRecord) -> tuple[str, ...]:
     if not (record.history.marks.is_unverified or record.unit.unmounted):
         return record.standbys
     return tuple(e for e in record.standbys if inputs.notice_of(e) or e in inputs.heard)
-
-
-def _lacks_points(inputs: UnitInput, record: UnitRecord, device: str) -> bool:
-    """Return whether a sync of unverified data would replace a copy without a restore point."""
-    return record.history.marks.is_unverified and inputs.is_old_release(device)
 
 
 def with_highest_generation(inputs: UnitInput, record: UnitRecord) -> UnitRecord:

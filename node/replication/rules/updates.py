@@ -12,6 +12,7 @@ from edge.util.units import HOUR
 from node.replication.model.inputs import RevisionInfo, UnitInput
 from node.replication.model.models import Marks
 from node.replication.model.records import UnitRecord
+from node.replication.older_releases.restore_point_support import is_old_release
 from node.replication.rules.standbys import StandbySchedule
 
 SYNC_TIMEOUT, UPDATE_TIMEOUT = 25.0, 28.0
@@ -74,7 +75,7 @@ class UpdateGate(Struct):
         if new.spec == marks.spec and self._has_succeeded(marks) and not new.runs_jobs:
             return replace(marks, applied=wanted)  # it only stops, starts or moves replicas
         is_overdue = self._waited(wanted, inputs.now) >= SYNC_TIMEOUT
-        standbys = [each for each in record.standbys if not inputs.is_old_release(each)]
+        standbys = [each for each in record.standbys if not is_old_release(inputs, each)]
         schedule.expedite(self._since)
         if can_sync and not is_overdue and schedule.is_catching_up(inputs, standbys):
             return marks

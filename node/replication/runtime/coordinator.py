@@ -34,7 +34,6 @@ from node.replication.model.records import UnitRecord
 from node.replication.rules import (
     constraints,
     handover_log,
-    outdated,
     promotion,
     reporting,
     sync_health,
@@ -52,6 +51,7 @@ from node.replication.runtime import record_files
 from node.replication.runtime.backups import BackupRunner
 from node.replication.runtime.link import LinkTracker
 from node.replication.site import offers, site_units, units
+from node.replication.site.layout_edits import regrouping
 from node.replication.site.layout_edits.regrouping import Regroup
 from node.replication.site.observation import SiteObservation
 from node.replication.site.site_units import SiteUnits
@@ -367,16 +367,8 @@ class DataCoordinator(Struct, kw_only=True):
             self._units = site_units.find_units(site, self.records.values(), joinable)
             if not (remaining and any(map(self._regroup, self._units.regroups))):
                 break
-        moving = {
-            e.history.regrouping.source for e in self.records.values() if e.history.regrouping
-        }
-        pending = [self.records[name] for each in self._units.regroups for name in each.old]
-        pending += [record for each in self._units.regroups for record in each.new]
-        self._regrouping = frozenset(
-            name
-            for name, spec in self._units.specs.items()
-            if spec.unit.key in moving or any(e.unit.overlaps(spec.unit) for e in pending)
-            if not (name in self.records and self.records[name].is_in_transit)
+        self._regrouping = regrouping.paused_units(
+            self._units.specs, self.records, self._units.regroups
         )
 
     def _is_undisputed(self, name: str) -> bool:
@@ -402,7 +394,8 @@ class DataCoordinator(Struct, kw_only=True):
             return False
         source = self.machines.get(change.old[0])
         holder = source.original.holder if source else ""
-        if not self._write(change.old, [outdated.with_former_owner(e, holder) for e in change.new]):
+        new = [regrouping.with_former_owner(each, holder) for each in change.new]
+        if not self._write(change.old, new):
             return False
         for unit in involved:
             self.machines.pop(unit.id, None)

@@ -9,7 +9,7 @@ from edge.placement import Load
 from node.failover import takeover_order
 from node.replication.model.inputs import UnitInput
 from node.replication.model.orders import SyncOffer
-from node.replication.site import admission, site_units, units
+from node.replication.site import admission, revisions_in_use, units
 from node.replication.site.observation import SiteObservation
 from node.replication.site.units import UnitSpec
 
@@ -23,7 +23,7 @@ def match_offer(
     that resolve it may be on their way.
     """
     sent = offer.snapshot.unit
-    deployments = site_units.deployments_in_use(site)
+    deployments = revisions_in_use.resolve(site).deployments
     local = [each for each in specs if each.settings and each.unit.shares_volume(sent)]
     if any(each.unit.is_per_device for each in local):
         raise TemporaryError("has data of its own in these volumes")

@@ -156,6 +156,10 @@ def _values_for_site(workload: Workload, site: str) -> dict[str, ValueTable]:
     }
 
 
+def overlaps_any(unit: Unit, others: Iterable[UnitSpec]) -> bool:
+    return any(each.unit.overlaps(unit) for each in others)
+
+
 def has_data(spec: UnitSpec, with_anonymous_volumes: Collection[str]) -> bool:
     """Return whether a unit's replicas keep anything on their device."""
     is_anonymous = any(slot in with_anonymous_volumes for slot in spec.unit.slots)

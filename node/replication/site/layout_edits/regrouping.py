@@ -19,6 +19,7 @@ from edge.placement import volumes
 from node.replication.model.models import Unit
 from node.replication.model.notices import Announcement
 from node.replication.model.records import Cause, History, Regrouping, UnitRecord
+from node.replication.older_releases.unlinked_histories import has_second_history
 from node.replication.site.units import UnitSpec
 
 
@@ -160,7 +161,8 @@ class Grouping(Struct, frozen=True, kw_only=True):
         target = next((each for each in users if each.id != own.id), None)
         if target is None:
             return None
-        if not record.history.is_linked and self._has_second_history(record, target):
+        announcements = (*self.announcements, *self.former)
+        if not record.history.is_linked and has_second_history(record, target, announcements):
             return _retire(record)
         for occupant in (each for each in self.records if each.unit.id == target.id):
             # Unreplicated units have no parts, so two records may belong to one.
@@ -184,16 +186,6 @@ class Grouping(Struct, frozen=True, kw_only=True):
             if each.notice.has_data and each.is_about(unit) and not each.is_about(record.unit):
                 return self._evict(record)
         return None
-
-    def _has_second_history(self, record: UnitRecord, target: Unit) -> bool:
-        """Return whether release 0.3.0 has begun, or will begin, another history for a volume."""
-        for each in (*self.announcements, *self.former):
-            is_primary = each.notice.role == "primary"
-            if each.key == target.key and (is_primary or each.notice.role == record.role):
-                return True
-            if each.key == record.unit.key and is_primary and not each.notice.keeps_points:
-                return record.role == "copy"
-        return False
 
     def _evict(self, record: UnitRecord) -> Regroup:
         name = _spare_id(record.unit.deployment, record.unit.all_volumes) + "+"
@@ -225,6 +217,33 @@ class Grouping(Struct, frozen=True, kw_only=True):
         if self._taken_over_part(joined):
             return None
         return Regroup((first.unit.id, second.unit.id), (joined,))
+
+
+def paused_units(
+    specs: Mapping[str, UnitSpec], records: Mapping[str, UnitRecord], changes: Sequence[Regroup]
+) -> frozenset[str]:
+    """Return the IDs of the units that must wait until their records and folders have moved."""
+    moving = {e.history.regrouping.source for e in records.values() if e.history.regrouping}
+    pending = [records[name] for each in changes for name in each.old]
+    pending += [record for each in changes for record in each.new]
+    return frozenset(
+        name
+        for name, spec in specs.items()
+        if spec.unit.key in moving or any(e.unit.overlaps(spec.unit) for e in pending)
+        if not (name in records and records[name].is_in_transit)
+    )
+
+
+def with_former_owner(record: UnitRecord, device: str) -> UnitRecord:
+    """Return a renamed original's record, given the device that had the original before.
+
+    A hub that has missed the takeover assigns the renamed replicas to that device. It must not
+    count as a later owner for that reason.
+    """
+    history = record.history
+    if record.role != "primary" or not device or device in history.later_owners:
+        return record
+    return record.with_history(replace(history, former_owners=(*history.former_owners, device)))
 
 
 def _spare_id(deployment: str, names: Collection[str]) -> str:
