@@ -275,8 +275,8 @@ class SiteConfig(Struct, kw_only=True):
         replica = self._movable.get(slot)
         if replica is None or not replica.is_strict or self.versions[slot] == replica.version:
             return False
-        planned = replica_spec(slot, self.versions[slot], self.revisions())
-        return planned[1].failover == "none" if planned else slot not in tracked
+        mode = self.failover_mode(slot, self.versions[slot])
+        return mode == "none" if mode else slot not in tracked
 
     def non_autoscaled_replicas(self, slots: Iterable[str]) -> Iterator[str]:
         """Yield the given replicas that can fail over, except those added by the autoscaler."""
@@ -302,8 +302,12 @@ class SiteConfig(Struct, kw_only=True):
         if local is None or not local.is_strict or version <= local.version:
             return False
         owner, _ = self.planned.get(slot, (device, 0))
+        return owner == device and self.failover_mode(slot, version) == "none"
+
+    def failover_mode(self, slot: Slot, version: int) -> str | None:
+        """Return a replica's ``failover`` in a revision; None if this device does not know it."""
         spec = replica_spec(slot, version, self.revisions())
-        return owner == device and spec is not None and spec[1].failover == "none"
+        return spec[1].failover if spec else None
 
     def find_movable_replica(self, slot: str) -> MovableReplica | None:
         """Return the replica with this ID and its workload, or None if it cannot fail over."""

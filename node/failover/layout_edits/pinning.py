@@ -24,7 +24,6 @@ from msgspec import Struct
 
 from edge import site_features
 from edge.names import Slot
-from edge.placement.replica_revisions import replica_spec
 from netmesh.view import NEVER_TIMESTAMP, MeshView
 from node.desired.agent import Agent
 from node.desired.site_config import SiteConfig
@@ -169,6 +168,6 @@ class PinnedReplicas(Struct):
         for peer in view.peers.values():
             claim = read_claim(view, peer.device, slot) if peer.is_reachable else None
             if claim and claim.is_running_or_starting and claim.version < version:
-                spec = replica_spec(slot, claim.version, self.agent.revisions)
-                if spec is None or spec[1].failover == "strict":
+                mode = self.site_config.failover_mode(slot, claim.version)
+                if mode in {None, "strict"}:
                     yield peer.name
