@@ -35,7 +35,8 @@ from edge.util.units import DAY
 from hub.alerts import loop as alerts
 from hub.api import packages, server
 from hub.api.connections import forwarding
-from hub.api.routes import Api, ApiInfo
+from hub.api.hub_routes import ApiInfo
+from hub.api.routes import Api
 from hub.blobs.store import BlobStore
 from hub.broker import child_process
 from hub.broker.hub_client import HubMqttClient

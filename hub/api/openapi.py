@@ -90,6 +90,10 @@ def query_param(name: str, schema: object, text: str) -> JsonObject:
     return {"name": name, "in": "query", "schema": schema, "description": text}
 
 
+CURSOR_PARAM = query_param("after", str, "pagination cursor: start after this name")
+LIMIT_PARAM = query_param("limit", Counter, "maximum number of devices")
+
+
 def header_param(name: str, text: str) -> JsonObject:
     return {"name": name, "in": "header", "schema": str, "description": text}
 

@@ -5,6 +5,7 @@ Every error response is ``{"error": {"reason", "problem"}}``. A route raises
 """
 
 import asyncio
+from collections.abc import Callable
 from http import HTTPStatus
 from typing import TypeVar
 
@@ -18,6 +19,7 @@ from edge.api.hub import Error, Problem
 from edge.errors import RequestError
 from edge.events.query import EventFilter
 from edge.util import decoding
+from hub.api.polling import LongPoller
 from hub.fleet.rate_limits import QuotaReservation, rate_limit_key
 
 BodyT = TypeVar("BodyT")
@@ -33,6 +35,7 @@ QUOTA_EXEMPT_BODY_BYTES = 64 * 1024
 A client that exhausts the quota therefore cannot stop devices from enrolling.
 """
 QUERY_INT_MAX_DIGITS = 16  # of a number in a query; counters stay under 2**53
+PAGE_SIZE_MAX = 1000  # devices or events in one response
 WAIT_PARAM_MAX_SECONDS = 1e6  # seconds a client may request; `hub.api.polling` grants fewer
 
 
@@ -170,3 +173,18 @@ def parse_wait_param(request: Request) -> float:
     if not 0.0 <= seconds <= WAIT_PARAM_MAX_SECONDS:
         raise malformed_request_error(f"wait must be a number of seconds, not {value[:32]!r}")
     return seconds
+
+
+def page_size(request: Request) -> int:
+    """Return the ``limit`` in the query, from 1 to `PAGE_SIZE_MAX`."""
+    return max(min(get_int_query_param(request, "limit", PAGE_SIZE_MAX), PAGE_SIZE_MAX), 1)
+
+
+async def long_poll(request: Request, poller: LongPoller, render: Callable[[], object]) -> Response:
+    """Return the rendered body with its ETag, or 304 if the client already has it."""
+    etag = request.headers.get("if-none-match", "")
+    wait = parse_wait_param(request) if etag else 0.0
+    result = await poller.wait_for_change(render, etag, wait)
+    if result.tag == etag:
+        return Response(status_code=HTTPStatus.NOT_MODIFIED, headers={"ETag": etag})
+    return Response(result.body, media_type=JSON_MEDIA_TYPE, headers={"ETag": result.tag})

@@ -18,7 +18,7 @@ from edge.errors import RequestError
 from edge.web import pages
 from hub.api import requests
 from hub.api.access_routes import SHARE_LINK_PATH_PREFIX
-from hub.api.routes import Endpoint
+from hub.api.guard import Endpoint
 from hub.dashboard.routes import HTML_MEDIA_TYPE, PAGE_HEADERS, Dashboard
 from hub.dashboard.site_routes import SiteRoutes
 from hub.fleet.rate_limits import RateLimiter

@@ -25,8 +25,8 @@ from edge.api.links import ALL_SERIES
 from edge.errors import RequestError
 from edge.web import pages as web
 from hub.api import polling, requests
+from hub.api.guard import Endpoint
 from hub.api.polling import LongPoller
-from hub.api.routes import Endpoint
 from hub.dashboard import console_links
 from hub.dashboard.chart_loader import ChartLoader
 from hub.dashboard.console_links import ActionCheck

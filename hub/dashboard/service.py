@@ -8,7 +8,8 @@ from datetime import UTC, datetime
 from msgspec.structs import replace
 
 from edge.errors import StoreError
-from hub.api.routes import RATE_LIMIT, Api, ApiInfo
+from hub.api.hub_routes import ApiInfo
+from hub.api.routes import RATE_LIMIT, Api
 from hub.dashboard import certificate, console_links, redaction
 from hub.dashboard.chart_loader import ChartLoader
 from hub.dashboard.guest_access import SharedDashboardApp
@@ -36,7 +37,7 @@ class DashboardService:
         charts = ChartLoader(writer)
         self._dashboard = Dashboard(_render, self._take_snapshot, api.poll, writer.clock, charts)
         self._sites = SiteRoutes(writer, self._dashboard.snapshots, charts)
-        api.app.router.routes += self._dashboard.routes(api.require_session, self._may_act)
+        api.app.router.routes += self._dashboard.routes(api.guard.require_session, self._may_act)
 
     async def serve_shared_dashboard(self, settings: Settings, log: Callable[[str], None]) -> None:
         """Serve the dashboard to guests with a share link, if configured, until cancelled."""

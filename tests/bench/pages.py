@@ -16,8 +16,8 @@ from starlette.applications import Starlette
 from starlette.requests import Request
 from starlette.responses import Response
 
+from hub.api.guard import Endpoint
 from hub.api.polling import SLEEP_MAX_SECONDS, LongPoller
-from hub.api.routes import Endpoint
 from hub.dashboard.model import snapshot
 from hub.dashboard.model.snapshot import DashboardExtras, DashboardSnapshot
 from hub.dashboard.pages import render_page

@@ -23,7 +23,8 @@ from edge.documents import Deployment, Document, Scope, Session
 from edge.sealing import SigningKey
 from edge.util.rate_limit import RateLimit
 from hub.api import server
-from hub.api.routes import Api, ApiInfo
+from hub.api.hub_routes import ApiInfo
+from hub.api.routes import Api
 from hub.keys import identity
 from tests.support import asgi, builders, offline_hub
 from tests.support.builders import Device, signed

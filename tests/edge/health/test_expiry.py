@@ -16,7 +16,8 @@ from edge.util.units import DAY
 from hub.alerts import inputs
 from hub.alerts.lifecycle import RESOLVE_DELAY
 from hub.alerts.loop import AlertEvaluator
-from hub.api.routes import Api, ApiInfo
+from hub.api.hub_routes import ApiInfo
+from hub.api.routes import Api
 from hub.broker.hub_client import HubMqttClient
 from hub.dashboard import certificate
 from hub.dashboard.service import DashboardService

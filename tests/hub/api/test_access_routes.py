@@ -6,7 +6,8 @@ from msgspec.structs import replace
 
 from edge.documents import Scope
 from edge.trust import Ledger
-from hub.api.routes import Api, ApiInfo
+from hub.api.hub_routes import ApiInfo
+from hub.api.routes import Api
 from hub.intake.writer import StateWriter
 from hub.keys import links
 from tests.support import builders, offline_hub

@@ -4,7 +4,8 @@ from pathlib import Path
 import pytest
 
 from edge.documents import CertificateRequest, Scope
-from hub.api.routes import Api, ApiInfo
+from hub.api.hub_routes import ApiInfo
+from hub.api.routes import Api
 from hub.broker import access
 from hub.intake.writer import StateWriter
 from hub.keys import viewers

@@ -19,7 +19,8 @@ from edge.rollout.shapes import Limit, Rollout, Wave
 from edge.trust import Ledger, judge
 from edge.util.units import HOUR
 from hub.api import rows
-from hub.api.routes import Api, ApiInfo
+from hub.api.hub_routes import ApiInfo
+from hub.api.routes import Api
 from hub.broker.publisher import Publisher
 from node.desired.verification import DocumentVerifier
 from tests.support import builders, offline_hub

@@ -14,7 +14,8 @@ from edge.errors import StoreError
 from edge.mqtt.events import MqttMessage
 from edge.remote import frames
 from edge.remote.frames import RemoteCallFrame
-from hub.api.routes import Api, ApiInfo
+from hub.api.hub_routes import ApiInfo
+from hub.api.routes import Api
 from tests.support import asgi, offline_hub
 from tests.support.builders import FLEET, OPERATOR, Device
 

@@ -3,7 +3,8 @@ from pathlib import Path
 
 import pytest
 
-from hub.api.routes import Api, ApiInfo
+from hub.api.hub_routes import ApiInfo
+from hub.api.routes import Api
 from hub.intake.writer import StateWriter
 from tests.support import asgi, builders, offline_hub
 from tests.support.builders import Device, signed

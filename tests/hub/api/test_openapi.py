@@ -7,7 +7,8 @@ from starlette.routing import Route
 
 from edge.api import schemas
 from hub.api import openapi
-from hub.api.routes import ROUTE_GROUPS, Api, ApiInfo
+from hub.api.hub_routes import ApiInfo
+from hub.api.routes import ROUTE_GROUPS, Api
 from tests.support import asgi, offline_hub
 
 PUBLIC = {

@@ -21,7 +21,8 @@ from edge import documents, envelope
 from edge.documents import Session
 from edge.util.rate_limit import RateLimit
 from hub.api import openapi
-from hub.api.routes import ROUTE_GROUPS, Api, ApiInfo
+from hub.api.hub_routes import ApiInfo
+from hub.api.routes import ROUTE_GROUPS, Api
 from tests.support import asgi, builders, offline_hub
 from tests.support.asgi import AsgiResponse
 from tests.support.builders import OPERATOR, Device, signed

@@ -9,8 +9,9 @@ from edge.documents import Scope, Session
 from edge.errors import StoreError
 from edge.sealing import SigningKey
 from edge.util.rate_limit import RateLimit
-from hub.api import requests, routes
-from hub.api.routes import Api, ApiInfo
+from hub.api import requests, routes, session_routes
+from hub.api.hub_routes import ApiInfo
+from hub.api.routes import Api
 from hub.intake.writer import StateWriter
 from hub.store.records import WriteBatch
 from tests.support import asgi, builders, offline_hub
@@ -315,7 +316,7 @@ async def test_rejects_malformed_queries_and_unknown_paths(client: Client) -> No
 async def test_rejects_an_oversized_body(client: Client) -> None:
     answer = await client.post("/v1/documents", b" " * (envelope.BUNDLE_MAX + 1))
     assert problem(answer) == (413, "too-large")
-    answer = await client.post("/v1/sessions", b" " * (routes.LOGIN_BODY_MAX_BYTES + 1))
+    answer = await client.post("/v1/sessions", b" " * (session_routes.LOGIN_BODY_MAX_BYTES + 1))
     assert problem(answer) == (413, "too-large")
 
 

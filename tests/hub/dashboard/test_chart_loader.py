@@ -6,7 +6,8 @@ import pytest
 
 from edge.api.alerts import AlertRow, Alerts
 from edge.documents import Scope
-from hub.api.routes import RATE_LIMIT, ApiInfo
+from hub.api.hub_routes import ApiInfo
+from hub.api.routes import RATE_LIMIT
 from hub.dashboard.guest_access import GUEST_COOKIE_NAME, SharedDashboardApp
 from hub.dashboard.pages import metrics
 from hub.dashboard.service import DashboardService

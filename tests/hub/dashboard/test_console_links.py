@@ -3,7 +3,7 @@ import re
 import pytest
 
 from edge.documents import Scope
-from hub.api.routes import ApiInfo
+from hub.api.hub_routes import ApiInfo
 from hub.dashboard import console_links
 from hub.dashboard.service import DashboardService
 from tests.support import asgi, blob_hub, builders, offline_hub

@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from edge.web import pages
-from hub.api.routes import Api, ApiInfo
+from hub.api.hub_routes import ApiInfo
+from hub.api.routes import Api
 from hub.api.sessions import TOKEN_TTL
 from hub.dashboard.pages import RenderedPage
 from hub.dashboard.routes import Dashboard, SnapshotCache
@@ -48,7 +49,7 @@ async def client(tmp_path: Path) -> AsyncIterator[Operator]:
             return FakeSnapshot()
 
         dashboard = Dashboard(render, take_snapshot, api.poll, writer.clock)
-        api.app.router.routes += dashboard.routes(api.require_session, lambda *_: True)
+        api.app.router.routes += dashboard.routes(api.guard.require_session, lambda *_: True)
         operator = Operator(writer, api)
         await operator.log_in()
         yield operator

@@ -1,6 +1,7 @@
 from pathlib import Path
 
-from hub.api.routes import Api, ApiInfo
+from hub.api.hub_routes import ApiInfo
+from hub.api.routes import Api
 from hub.dashboard.service import DashboardService
 from hub.settings import Settings
 from tests.support import offline_hub

@@ -5,7 +5,8 @@ from msgspec.structs import replace
 
 from edge.mqtt.events import MqttMessage
 from edge.telemetry import messages
-from hub.api.routes import Api, ApiInfo
+from hub.api.hub_routes import ApiInfo
+from hub.api.routes import Api
 from hub.telemetry import cost, storage
 from hub.telemetry.history import METRICS_PER_DEVICE_MAX, MetricsHistory
 from tests.support import asgi, builders, offline_hub

@@ -33,7 +33,7 @@ from edge.manifest.references import Reference
 from edge.model import Image
 from edge.sim import fleet
 from edge.sim.simulation import Simulation
-from hub.api import routes
+from hub.api import hub_routes
 from hub.api.polling import LONG_POLL_REFRESH_INTERVAL
 from tests.sim.combined.hub_api import HUB_URL, SimApi
 
@@ -214,7 +214,7 @@ def workstation(simulation: Simulation, on_accepted: Callable[[Document], None])
             (sys, "stdin", io.StringIO()),
             (socket, "getaddrinfo", _refuse_network),
             (health_rows, "_broker_problem", lambda _: ""),
-            (routes, "read_storage_status", lambda *_: HubStorage()),  # the hub has no disk
+            (hub_routes, "read_storage_status", lambda *_: HubStorage()),  # the hub has no disk
             (Fleet, "_new_connection", lambda *_: _SimConnection(simulation, api)),
             (ImageResolver, "open_lookup", lambda *_: closing(_SimRegistry())),
         ):

@@ -7,7 +7,8 @@ from typing import Any
 from edge.ctl.hub.http_client import HttpReply
 from edge.documents import Document
 from edge.sim.hub import SimHub
-from hub.api.routes import Api, ApiInfo
+from hub.api.hub_routes import ApiInfo
+from hub.api.routes import Api
 from tests.support import asgi
 
 HUB_URL = "https://hub.example:8443"

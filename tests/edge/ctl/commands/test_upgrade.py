@@ -310,8 +310,7 @@ def test_without_arguments_the_hubs_package_must_have_edgectls_digest(operator, 
     sources.CHECKSUMS_PATH.write_text(f"{hashlib.sha256(content).hexdigest()}  {name}\n")
     assert operator.run("upgrade") == 1
     (operator.folder / "hub/packages").mkdir()
-    api, info = operator.hub.api, operator.hub.api._info  # noqa: SLF001
-    monkeypatch.setattr(api, "_info", replace(info, packages=(operator.folder / "hub/packages",)))
+    monkeypatch.setattr(operator.hub.api.packages, "folders", (operator.folder / "hub/packages",))
     served = write_deb(operator.folder / "hub/packages" / name, b"other")
     assert (operator.run("upgrade"), operator.signed) == (4, None)
     served.write_bytes(content)

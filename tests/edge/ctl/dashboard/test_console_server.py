@@ -13,7 +13,7 @@ from edge.ctl.actions import rollouts
 from edge.ctl.dashboard import local_server
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.hub.api import HubClient
-from hub.api.routes import ApiInfo
+from hub.api.hub_routes import ApiInfo
 from hub.dashboard.service import DashboardService
 from tests.edge.ctl.commands import test_move
 from tests.support import asgi, builders, console
