@@ -1,7 +1,18 @@
-"""Code shared by all Tutti programs: documents, trust, topics and placement.
+"""The shared core of all Tutti programs, and the operator's tools.
 
-Nothing here imports ``netmesh``, ``node`` or ``hub``, except the operator's tools
-(``edge.ctl``, ``edge.lab``), which are layered above them.
+The shared core has the documents, trust, placement and protocols. It imports nothing from
+``netmesh``, ``node`` or ``hub``. The operator's tools are `ctl`, `image`, `lab`, `sim` and the
+parser in `manifest`. Neither the hub nor a device may import them.
+
+The shared rules that need no package of their own include:
+
+* `names`: the names of devices and replicas, and site patterns.
+* `conditions`: the typed facts about a replica. `sickness`: why an online device cannot work.
+* `substitution`: a workload as one site or device runs it, with its placeholders and its hold.
+* `control_labels`: the labels in which `edgectl scale`, `stop` and `start` record their requests.
+* `site_features`: whether all devices of a site are new enough for a feature.
+* `backups`: backup settings. `audit`: the records of the audit log.
+* `sealing`: signing and encryption.
 """
 
 __version__ = "0.6.0.dev0"

@@ -2,6 +2,9 @@
 
 `edgectl` runs these checks itself, on documents that it has verified, because the hub may be
 hostile or older. What only the hub can observe reaches the other views through its alerts.
+
+* Each subject has a module, such as `addresses`, `backups` and `sensors`.
+* `recovery` predicts how long a failover takes, which gives an alert its grace period.
 """
 
 from collections.abc import Iterable

@@ -3,6 +3,9 @@
 Nothing is guessed: an unknown key, a missing unit or a contradiction raises
 `ManifestError` with file, line and path. Defaults are the hardened ones, and the result
 of `parse` and `resolve` can always be signed. The caller looks up image digests.
+
+* `values` and `site_settings` parse the ``@{key}`` placeholders, and `seeds` the volumes' seeds.
+* `metrics` parses ``collect`` and the sensor alerts.
 """
 
 from edge.manifest.config_files import with_files

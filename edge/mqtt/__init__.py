@@ -1,1 +1,4 @@
-"""The MQTT 5 client shared by hub and devices, and its message types."""
+"""The MQTT 5 client shared by hub and devices, and its message types.
+
+* `flood_filter` limits the rate of each topic of a subscription.
+"""

@@ -4,6 +4,12 @@
 (`edge.envelope`), signatures, strict parsing, fleet, the signers' authority, recipient,
 version. It changes nothing: the caller first writes the accepted bytes to disk, and
 then calls `Ledger.record`.
+
+* `root_rules`: the list of trusted keys. `recovery`: the recovery file in that list.
+* `rekeying`: retired hub keys.
+* `grants` and `release_rules`: deploy keys, and the revisions that they may sign.
+* `approvals`: which devices an operator has approved.
+* `succession`: the devices of an operator who was removed or has expired.
 """
 
 from edge.trust.grants import ReleaseHead

@@ -1,1 +1,9 @@
-"""Quorum leases and fencing, so that an at-most-once (`strict`) replica never runs twice."""
+"""Quorum leases and fencing, so that an at-most-once (`strict`) replica never runs twice.
+
+* `protocol` has the rules for a voter and for a holder, and `manager` runs them.
+* `guard` connects to the watchdog that kills a container whose lease has expired.
+* `groups`: the leases of a ``together`` group. `extension`: leases during a daemon restart.
+* `survey` finds out whether a lease that a voter does not know of can still be in force.
+* `copy_notes` records which copies of the data are current, for use after a power cut.
+* `layout_edits` keeps a renamed replica and its predecessor from running at once.
+"""

@@ -8,4 +8,7 @@
   `tunnel_epochs`; between sites: `gateways`.
 * `manager` keeps all of these up to date. The veth pairs of containers are created in
   `node.containers.network`.
+* During a rollout, `policy_view` chooses the revisions that define names, ports and policy, and
+  `target_ports` finds the container ports.
+* `monitor` reports the network faults that cause no error on this device.
 """

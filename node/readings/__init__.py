@@ -1,1 +1,5 @@
-"""Application metrics: records readings, and stores them until the hub has committed them."""
+"""Application metrics: records readings, and stores them until the hub has committed them.
+
+* `collect` subscribes to MQTT sensors, and `broker_holds` makes them wait for that.
+* `local_alerts` checks the limits of sensors on the device.
+"""

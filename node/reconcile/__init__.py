@@ -1,1 +1,12 @@
-"""The reconciler: pulls, starts, stops and restarts containers, with backoff."""
+"""The reconciler: pulls, starts, stops and restarts containers, with backoff.
+
+* `core` is one pass, which `loop` runs in the daemon.
+* `planner` compares the desired replicas with the containers, and `next_step` decides the actions
+  for one replica. `perform` carries them out.
+* `holds` lists why a replica must wait or stop. It uses `start_order` for ``needs``, and
+  `layout_edits` for a volume that moves between workloads.
+* `health` turns probe results into a verdict, and `backoff` delays restarts.
+* `backends` chooses the containers that get connections.
+* `standby` prepares the containers of replicas that may fail over to this device.
+* `stale_listing` corrects the list of containers while Podman hangs.
+"""

@@ -3,4 +3,7 @@
 The browser console shares `devices`, `reboots`, `replicas`, `rollouts` and `secrets` with the
 commands. An operation that needs confirmation has a step that prepares it and signs nothing, and a
 step that submits it. Messages go to `Fleet.ui`.
+
+* `holds` keeps a site on a revision, and `stops` stops a deployment at one site.
+* `replacements` finishes the replacement of a device, and `wipes` erases a device.
 """
