@@ -6,6 +6,8 @@ A document that gives instructions changes its schema only with a new payload ty
 (``…deployment.v2+json``). Unknown fields are rejected, so a device never acts on a
 partly understood document. Status reports (`TOLD`) may gain fields, which older readers
 skip. Reserved kinds are rejected until the features that need them exist.
+
+`older_releases` has the encodings that exist only for older readers.
 """
 
 from edge.documents.base import (

@@ -10,6 +10,7 @@ then calls `Ledger.record`.
 * `grants` and `release_rules`: deploy keys, and the revisions that they may sign.
 * `approvals`: which devices an operator has approved.
 * `succession`: the devices of an operator who was removed or has expired.
+* `older_releases`: the documents that exist only for older devices.
 """
 
 from edge.trust.grants import ReleaseHead
