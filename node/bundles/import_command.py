@@ -22,7 +22,7 @@ from edge.model import Failure, ReplicaStatus
 from edge.names import deployment_of
 from edge.util import files, text_utils
 from node import status
-from node.bundles import documents, progress, staging
+from node.bundles import documents, import_status, progress, staging
 from node.bundles.staging import ImportRecord, Staging
 from node.device.device import Device, open_device_state
 from node.settings import Settings
@@ -202,11 +202,7 @@ def _daemon_progress(record: ImportRecord, settings: Settings) -> dict[str, Any]
     current: dict[str, Any] = status.read(settings.run).get("bundle", {})
     if current.get("attempt") != record.attempt:
         return {}
-    if current["problem"]:
-        raise BundleError(current["problem"])
-    if current["is_superseded"]:
-        advice = "follow it with `edgectl rollout status`"
-        raise BundleError(f"the hub or a newer bundle has taken over the rollout; {advice}")
+    import_status.check_status(current)
     return current
 
 

@@ -13,7 +13,7 @@ from typing import Any
 
 from edge.bundles import layout
 from edge.errors import EdgeError, StoreError
-from node.bundles import documents, messages, progress
+from node.bundles import documents, import_status, messages, progress
 from node.bundles.context import OFFER_KEY, PROGRESS_KEY, BundleContext
 from node.bundles.messages import CHUNK_BYTES, FileRequest, Offer, Progress
 from node.bundles.reports import SiteReports
@@ -212,18 +212,14 @@ class BundleService(OptionalService):
         if has_copy and is_handled and (is_finished or not is_current):
             self._staging.remove_copy(record)
             has_copy = False
-        is_superseded = not has_copy and not is_current
-        if is_superseded:
+        is_obsolete = not has_copy and not is_current
+        if is_obsolete:
             self._staging.remove_all(record)
             self._wakeup.set()
-        status = {
-            "id": record.bundle,
-            "attempt": record.attempt,
-            "has_copy": has_copy,
-            "is_superseded": is_superseded,
-            "problem": self._problem if not is_handled or self._refused == record.bundle else "",
-            "devices": states,
-        }
+        problem = self._problem if not is_handled or self._refused == record.bundle else ""
+        status = import_status.encode_status(
+            record, states, problem, has_copy=has_copy, is_obsolete=is_obsolete
+        )
         if status != self.status:
             self.status = status
             self._context.on_status_change()

@@ -18,8 +18,8 @@ from edge import documents
 from edge.errors import StoreError
 from edge.events.details import DeviceEventFields
 from edge.model import Facts, ReplicaPlace
-from edge.names import Slot, deployment_of, workload_of
-from edge.placement.replica_revisions import is_superseded, superseded_in_plan
+from edge.names import Slot, deployment_of
+from edge.placement.replica_revisions import superseded_in_plan
 from edge.trust import Ledger
 from edge.upgrades import waves
 from edge.util.files import NO_SPACE_ERRORS
@@ -201,8 +201,7 @@ class Agent:
         if not may_prune:
             return
         with suppress(StoreError):  # the next call prunes what is left
-            used = (*self.assigned.values(), *self.rollback_targets(), *self._recorded_replicas())
-            self.device.store.prune(ledger, used)
+            self.device.store.prune(ledger, self._replicas_in_use())
 
     def _record_decision(self, decision: DesiredState) -> None:
         """Log the refused assignments of a new desired state, and remember its pending updates."""
@@ -221,17 +220,10 @@ class Agent:
         """Return the replicas at the older revisions that a rollback may still need."""
         return rollback_targets(self.assigned, self.rollouts.bake.state)
 
-    def _recorded_replicas(self) -> list[ReplicaPlace]:
-        """Return the neighbours' replicas whose superseded revisions a takeover would need."""
-        ownership = self.site_decision.ownership
-        return [
-            ReplicaPlace(
-                slot=slot, deployment=name, workload=workload_of(slot), version=version, term=1
-            )
-            for versions in (ownership.recorded, ownership.admitted, ownership.writers)
-            for slot, version in versions.items()
-            if is_superseded(version, self.ledger.deployments.get(name := deployment_of(slot)))
-        ]
+    def _replicas_in_use(self) -> tuple[ReplicaPlace, ...]:
+        """Return the replicas at each revision that runs here, or a rollback or takeover needs."""
+        remote = self.site_decision.ownership.superseded_replicas(self.ledger.deployments)
+        return (*self.assigned.values(), *self.rollback_targets(), *remote)
 
     def _set_assigned(self, places: dict[str, ReplicaPlace]) -> None:
         """Replace the assigned replicas, and log every rollback."""
@@ -509,8 +501,7 @@ class Agent:
 
     def _load_revisions(self) -> None:
         """Load the newest revisions, those that run at the site, and the rollback targets."""
-        places = (*self.assigned.values(), *self.rollback_targets(), *self._recorded_replicas())
-        used = [(each.deployment, each.version) for each in places]
+        used = [(each.deployment, each.version) for each in self._replicas_in_use()]
         used += sorted(superseded_in_plan(self.ledger.plan_slots, self.ledger.deployments))
         announced = self.site_decision.ownership.superseded
         used += [(deployment_of(slot), version) for slot, version in announced.items()]

@@ -23,15 +23,13 @@ Rules:
 from collections.abc import Container, Iterable, Mapping
 
 from msgspec import Struct
-from msgspec.structs import replace
 
-from edge.documents import Assignment, Deployment
+from edge.documents import Assignment
 from edge.model import Facts, ReplicaPlace
 from edge.names import deployment_of, workload_of
 from edge.placement import facts_labels, slot_kinds, volumes
 from edge.placement.layout_edits.renames import strict_predecessors
 from edge.placement.ports import any_conflict
-from edge.placement.replica_revisions import is_outgoing
 from edge.trust import Ledger, Refused
 from node.rollout import limits, revision_choice
 from node.rollout.layout_edits import rename_rollback
@@ -70,7 +68,11 @@ def check_assignment(
     predecessors = rename_rollback.restored_predecessors(current, status.ownership.reverted, rules)
     restored = {each.slot: each for each in predecessors}
     if assignment is None:
-        kept = {slot: e for slot, e in current.items() if not _is_obsolete_takeover(e, rules)}
+        kept = {
+            slot: place
+            for slot, place in current.items()
+            if not limits.is_obsolete_takeover(place, rules)
+        }
         return CheckedAssignment(current=current, kept=kept | restored)
     if assignment.ahead:
         from node.rollout import offline  # noqa: PLC0415 - bundles are rare
@@ -124,7 +126,7 @@ def _may_remove(place: ReplicaPlace, offered: AssignedReplicas, rules: Placement
     is_surplus = place.slot not in rules.device.planned and _is_autoscaled(place, rules)
     is_moved = is_drained or place.slot in rules.device.ownership.handed_over
     is_moved = is_moved and not _is_group_staying(place, offered, rules)
-    is_rolled_back = not is_taken_over and _rollback_removes(place, newest, rules)
+    is_rolled_back = not is_taken_over and limits.is_removed_by_rollback(place, newest, rules)
     return is_old or is_moved or is_surplus or is_rolled_back
 
 
@@ -184,26 +186,6 @@ def futile_takeovers(
     return futile
 
 
-def _is_obsolete_takeover(place: ReplicaPlace, rules: PlacementRules) -> bool:
-    """Return whether an update or a rollback rules out a replica that came here by failover.
-
-    If the hub never learned of the takeover, this device may get no assignment that omits it.
-    """
-    newest = rules.deployments[place.deployment]
-    workload = rules.workload(place)
-    if workload is None or workload.failover == "none" or place.term <= 1:
-        return False
-    is_planned = place.slot in rules.device.planned
-    if not is_planned and _rollback_removes(place, newest, rules):
-        return True
-    is_in_rollout = is_outgoing(place.version, newest) and is_planned
-    updated = limits.workload_of_replica(place, newest)
-    is_elsewhere = not is_planned or place.slot in rules.device.ownership.handed_over
-    if updated and updated.failover == "none" and is_elsewhere:
-        return True
-    return not rules.allows(replace(place, version=newest.version)) and not is_in_rollout
-
-
 def _has_lost_service(
     place: ReplicaPlace, present: Container[tuple[str, str]], rules: PlacementRules
 ) -> bool:
@@ -219,18 +201,6 @@ def _has_lost_service(
 def _is_autoscaled(place: ReplicaPlace, rules: PlacementRules) -> bool:
     workload = rules.workload(place)
     return workload is not None and slot_kinds.is_autoscaled_replica(workload, place.slot)
-
-
-def _rollback_removes(place: ReplicaPlace, newest: Deployment, rules: PlacementRules) -> bool:
-    """Return whether a rollback removes this replica from the device.
-
-    The rollback revision may have fewer replicas, or require other sites or labels.
-    """
-    back = replace(place, version=newest.fallback)
-    signed = rules.deployment_for_replica(back) if newest.fallback else None
-    if signed is None or not rules.device.rollout_gates.has_revision_failed(newest):
-        return False
-    return not rules.allows(back)
 
 
 def _refuse_removal(place: ReplicaPlace) -> Refused:

@@ -51,7 +51,7 @@ class BrokerRoutes(Protocol):
     """The part of `NetworkManager` that shows when a broker moves."""
 
     async def wait_for_routes(self) -> None: ...
-    def is_superseded(self, address: str) -> bool: ...
+    def is_draining(self, address: str) -> bool: ...
 
 
 class MqttTrigger(Struct, kw_only=True):
@@ -90,7 +90,7 @@ class MqttTrigger(Struct, kw_only=True):
                 located = self.locate_broker()
                 if isinstance(located, BrokerAddress):
                     for address in tasks.keys() - {located}:
-                        if not (self.routes and self.routes.is_superseded(address.host)):
+                        if not (self.routes and self.routes.is_draining(address.host)):
                             tasks.pop(address).cancel()
                     if located not in tasks:
                         tasks[located] = group.create_task(self._stay_connected(located))

@@ -216,7 +216,7 @@ class NetworkManager:
         """Wait for the next refresh of the nftables table, which follows each reconcile pass."""
         await self._routes_applied.wait()
 
-    def is_superseded(self, address: str) -> bool:
+    def is_draining(self, address: str) -> bool:
         """Return whether a container still runs, although another one serves its replica."""
         return address in self._connections.backends.superseded
 

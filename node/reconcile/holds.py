@@ -18,6 +18,7 @@ from node.desired import active_hours
 from node.desired.site_decision import FailoverDecision
 from node.desired.stages.update_holds import HeldUpdate
 from node.reconcile import start_order
+from node.reconcile.layout_edits import removed_workloads
 
 DATA_STOP_HOLD = "data-stop"
 EVICTION_REASON = "stopped because it fills the device's disk"
@@ -98,7 +99,7 @@ def _order_holds(replica: Replica, inputs: HoldInput) -> Iterator[Hold]:
     """Yield the holds for the order of starts and updates."""
     containers = inputs.containers
     needed = replica.workload.needs and start_order.awaited_dependency(
-        start_order.without_lost_needs(replica, inputs.replicas, inputs.revisions),
+        removed_workloads.without_lost_needs(replica, inputs.replicas, inputs.revisions),
         inputs.replicas,
         inputs.statuses,
         containers,
@@ -106,7 +107,7 @@ def _order_holds(replica: Replica, inputs: HoldInput) -> Iterator[Hold]:
     )
     if needed := needed or _awaited_at_site(replica, inputs):
         yield Hold("needs", "blocks start", f"waiting for {needed}")
-    if slot := start_order.awaited_removal(replica, inputs.replicas, containers):
+    if slot := removed_workloads.awaited_removal(replica, inputs.replicas, containers):
         yield Hold("volume", "blocks start", f"waiting for {slot} to stop")
     if update := inputs.held_updates.get(replica.slot):
         yield update.hold

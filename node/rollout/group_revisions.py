@@ -14,8 +14,11 @@ from collections.abc import Iterable, Mapping
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import workload_of
-from edge.placement.replica_revisions import RevisionsByKey, replica_spec
+from edge.placement.replica_revisions import RevisionsByKey
 from edge.runs import dependencies
+
+MemberWorkloads = Mapping[tuple[str, int], Workload]
+"""(Replica ID, revision) → the member's workload, if that revision is stored and has the member."""
 
 
 def startable_revisions(
@@ -23,6 +26,7 @@ def startable_revisions(
     oldest: Mapping[str, int],
     update: Deployment,
     revisions: RevisionsByKey,
+    resolved: MemberWorkloads,
 ) -> dict[str, int]:
     """Return revisions with which no member waits for the update of a dependency.
 
@@ -40,13 +44,13 @@ def startable_revisions(
         if old and (oldest[slot] > old.version or _may_be_renamed(slot, old, update)):
             result |= dict.fromkeys(needs[slot], update.version)
     for slot in ahead:
-        if replica_spec(slot, lowest(slot), revisions):
+        if (slot, lowest(slot)) in resolved:
             result[slot] = lowest(slot)
     return result
 
 
 def should_finish_update(
-    members: Mapping[str, int], update: Deployment, revisions: RevisionsByKey
+    members: Mapping[str, int], update: Deployment, resolved: MemberWorkloads
 ) -> bool:
     """Return whether a run-once job can start in the update, and the rest needs nothing new."""
     workloads = update.workloads_by_name
@@ -56,8 +60,7 @@ def should_finish_update(
     prerequisites = ([job, *_needed_members(job, members, update)] for job in jobs)
     if not any(all(members[e] == update.version for e in slots) for slots in prerequisites):
         return False
-    specs = (replica_spec(slot, version, revisions) for slot, version in members.items())
-    present = _images_and_secrets(each[1] for each in specs if each)
+    present = _images_and_secrets(resolved[each] for each in members.items() if each in resolved)
     return _images_and_secrets(update.workloads) <= present
 
 

@@ -14,9 +14,9 @@ from msgspec.structs import replace
 from edge import placement
 from edge.documents import Deployment, PlanSlot, Scheduling
 from edge.model import ReplicaPlace, Workload
-from edge.names import SLOT, SiteName
+from edge.names import SLOT, SiteName, deployment_of, workload_of
 from edge.placement import colocation, slot_kinds
-from edge.placement.replica_revisions import is_outgoing
+from edge.placement.replica_revisions import is_outgoing, is_superseded
 from edge.trust import Refused
 from node.rollout.revision_rules import DeploymentsByRevision, RolloutGates
 
@@ -56,6 +56,17 @@ class ReplicaOwnership(Struct, frozen=True, kw_only=True):
         """Return a copy in which this device no longer owns the given replicas."""
         ours = {slot: term for slot, term in self.ours.items() if slot not in slots}
         return replace(self, ours=ours)
+
+    def superseded_replicas(self, newest: Mapping[str, Deployment]) -> list[ReplicaPlace]:
+        """Return the neighbours' replicas whose superseded revisions a takeover would need."""
+        return [
+            ReplicaPlace(
+                slot=slot, deployment=name, workload=workload_of(slot), version=version, term=1
+            )
+            for versions in (self.recorded, self.admitted, self.writers)
+            for slot, version in versions.items()
+            if is_superseded(version, newest.get(name := deployment_of(slot)))
+        ]
 
 
 class DeviceStatus(Struct, frozen=True, kw_only=True):
@@ -130,6 +141,38 @@ def is_taken_over(place: ReplicaPlace, limits: PlacementRules, *, is_updated: bo
     if planned is None or workload is None or workload.failover == "none" or place.term <= 1:
         return False
     return planned.term < place.term or planned.node == limits.device.name
+
+
+def is_obsolete_takeover(place: ReplicaPlace, rules: PlacementRules) -> bool:
+    """Return whether an update or a rollback rules out a replica that came here by failover.
+
+    If the hub never learned of the takeover, this device may get no assignment that omits it.
+    """
+    newest = rules.deployments[place.deployment]
+    workload = rules.workload(place)
+    if workload is None or workload.failover == "none" or place.term <= 1:
+        return False
+    is_planned = place.slot in rules.device.planned
+    if not is_planned and is_removed_by_rollback(place, newest, rules):
+        return True
+    is_in_rollout = is_outgoing(place.version, newest) and is_planned
+    updated = workload_of_replica(place, newest)
+    is_elsewhere = not is_planned or place.slot in rules.device.ownership.handed_over
+    if updated and updated.failover == "none" and is_elsewhere:
+        return True
+    return not rules.allows(replace(place, version=newest.version)) and not is_in_rollout
+
+
+def is_removed_by_rollback(place: ReplicaPlace, newest: Deployment, rules: PlacementRules) -> bool:
+    """Return whether a rollback removes this replica from the device.
+
+    The rollback revision may have fewer replicas, or require other sites or labels.
+    """
+    back = replace(place, version=newest.fallback)
+    signed = rules.deployment_for_replica(back) if newest.fallback else None
+    if signed is None or not rules.device.rollout_gates.has_revision_failed(newest):
+        return False
+    return not rules.allows(back)
 
 
 def workload_of_replica(place: ReplicaPlace, deployment: Deployment | None) -> Workload | None:

@@ -162,13 +162,21 @@ def _group_revisions(slot: str, rules: PlacementRules) -> dict[str, int]:
     update = rules.revisions.get((newest.name, max(members.values(), default=0)))
     if update is None or not update.together or min(members.values()) == update.version:
         return {}
-    members = {e: version for e, version in members.items() if replica_spec(e, 0, {}, update)}
-    members = group_revisions.startable_revisions(members, oldest, update, rules.revisions)
+    resolved = {
+        (member, version): spec[1]
+        for version in sorted(set(members.values()))
+        for member in members
+        if (spec := replica_spec(member, version, rules.revisions))
+    }
+    members = {e: version for e, version in members.items() if (e, update.version) in resolved}
+    members = group_revisions.startable_revisions(
+        members, oldest, update, rules.revisions, resolved
+    )
     has_failed = (update.name, update.version) in ownership.rolled_back
     has_failed |= rules.device.rollout_gates.has_revision_failed(newest)
     if has_failed or update.version != newest.version:
         return members
-    if group_revisions.should_finish_update(members, update, rules.revisions):
+    if group_revisions.should_finish_update(members, update, resolved):
         return dict.fromkeys(members, update.version)
     return members
 

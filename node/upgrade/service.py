@@ -26,6 +26,7 @@ from node.upgrade import capabilities, decisions, events, local_blobs
 from node.upgrade.context import UpgradeContext
 from node.upgrade.decisions import Step, UpgradeInput
 from node.upgrade.messages import Health, Record, Request
+from node.upgrade.older_releases import event_log
 from node.uplink.hub_connection import PROXY_SCHEMA
 
 POLL_INTERVAL = 2.0
@@ -71,7 +72,7 @@ class UpgradeService(OptionalService):
         """Neighbour → when it last answered through its tunnel."""
         self._failed_tests: dict[str, str] | None = None
         """The result of the system tests; None before they have run."""
-        self._logged_faults = capabilities.logged_faults_before_trial(
+        self._logged_faults = event_log.logged_faults_before_trial(
             list(context.agent.journal.events)
         )
         self._is_down = record.phase == "staged"  # the last process may have begun a downtime
@@ -311,7 +312,7 @@ class UpgradeService(OptionalService):
         if record.phase != "trial" and not (record.candidate and decisions.is_rolling_back(record)):
             return {}
         if record.baseline.faults is None:
-            return capabilities.lost_without_baseline(faults, self._logged_faults, record.system)
+            return event_log.lost_without_baseline(faults, self._logged_faults, record.system)
         return {k: v for k, v in faults.items() if k not in record.baseline.faults}
 
     async def _check_download(self) -> None:

@@ -16,11 +16,12 @@ from edge.errors import ConfigError, EdgeError, StoreError, TrustError
 from edge.rollout.health_timer import HealthTimer
 from edge.upgrades import releases
 from node.device.device import STATE_FORMAT_VERSION
-from node.upgrade import capabilities, health_gate
+from node.upgrade import health_gate
 from node.upgrade.exchange import Exchange
 from node.upgrade.health_gate import Regression
 from node.upgrade.installer import Installer
 from node.upgrade.messages import Health, Record, Request
+from node.upgrade.older_releases import event_log
 
 POLL_INTERVAL = 2.0
 CONTROL_TIMEOUT = 120.0
@@ -214,7 +215,7 @@ class Updater(Struct, kw_only=True):
         health = self.exchange.read_health()
         if health is None or health.faults is not None:
             return health
-        return replace(health, faults=capabilities.logged_faults(self.exchange.read_events()))
+        return replace(health, faults=event_log.logged_faults(self.exchange.read_events()))
 
     def _run_control(self) -> None:
         """Check whether the old release has the problem for which the new one was rolled back."""

@@ -178,7 +178,7 @@ async def test_function_receives_from_both_containers_of_an_updated_broker(folde
     network = idle_network()
     refreshes = asyncio.Queue()
     network.wait_for_routes = refreshes.get
-    network.is_superseded = lambda _: True
+    network.is_draining = lambda _: True
     inbox = FunctionInbox(folder / "inbox")
     reports = []
     sink = InboxSink(inbox=inbox, on_message=list, on_problem=str, on_session_lost=list)

@@ -10,8 +10,8 @@ from collections.abc import Container
 
 from edge.model import ReplicaPlace
 from edge.names import deployment_of, parts_of
+from edge.placement import slot_kinds
 from edge.placement.layout_edits.renames import strict_only_in
-from edge.placement.replica_revisions import replica_spec
 from node.rollout.limits import AssignedReplicas, PlacementRules
 
 FIRST_TAKEOVER_TERM = 2
@@ -35,7 +35,7 @@ def find_predecessor(slot: str, rules: PlacementRules) -> ReplicaPlace | None:
     if newest.together or target.together or any(e.run or e.volumes for e in (*added, *removed)):
         return None
     former = f"{newest.name}/{removed[0].name}{separator}{suffix}"
-    if former in rules.device.planned or replica_spec(former, 0, {}, target) is None:
+    if former in rules.device.planned or not slot_kinds.workload_has_replica(removed[0], former):
         return None
     return ReplicaPlace(
         slot=former,

@@ -8,8 +8,9 @@ from msgspec.structs import replace
 from edge.sim.device.services import SimServices
 from node.device.event import Event
 from node.network import wireguard
-from node.upgrade import capabilities, health_gate
+from node.upgrade import health_gate
 from node.upgrade.health_gate import Regression
+from node.upgrade.older_releases import event_log
 from tests.node.upgrade.fixtures import (
     RELEASE,
     ScriptedUpgrade,
@@ -75,20 +76,20 @@ def test_the_warnings_of_a_failed_trial_do_not_excuse_the_next_one():
     kinds = ("upgrading", "weak", "started", "failed", "started", "upgrading", "weak", "started")
     texts = {"weak": NO_NFT, "failed": "nft -f failed: "}
     events = [Event(seq=0, at=0, kind=e, subject="network", text=texts.get(e, "")) for e in kinds]
-    assert not capabilities.logged_faults_before_trial(events)
-    assert set(capabilities.logged_faults(events)) == {"nftables"}
+    assert not event_log.logged_faults_before_trial(events)
+    assert set(event_log.logged_faults(events)) == {"nftables"}
 
 
 @pytest.mark.parametrize(("system", "lost"), [("package", set()), ("image", {"dns-test"})])
 def test_without_a_baseline_only_an_image_answers_for_its_programs(system: str, lost: set[str]):
     faults = {"dns-test": "", "tunnel-traffic": "", "cgroup-memory": ""}
-    assert set(capabilities.lost_without_baseline(faults, {}, system)) == lost
+    assert set(event_log.lost_without_baseline(faults, {}, system)) == lost
 
 
 @pytest.mark.parametrize("kind", ["dns", "wireguard"])
 def test_a_package_is_not_rolled_back_for_a_program_that_the_system_lacks(kind: str):
-    assert capabilities.lost_without_baseline({kind: ""}, {}, "package")
-    assert not capabilities.lost_without_baseline({kind: "", f"{kind}-test": ""}, {}, "package")
+    assert event_log.lost_without_baseline({kind: ""}, {}, "package")
+    assert not event_log.lost_without_baseline({kind: "", f"{kind}-test": ""}, {}, "package")
 
 
 def test_one_dead_tunnel_fails_the_gate_if_it_worked_before(device: ScriptedUpgrade, monkeypatch):
