@@ -1,7 +1,10 @@
 """The commands in the documentation work in a fresh checkout, and its links resolve."""
 
+import ast
 import re
 from pathlib import Path
+
+import pytest
 
 from edge.ctl.registry import resolver
 from tests.support import manual
@@ -16,6 +19,9 @@ ONLY_IN_VENV = re.compile(
 OPEN_JOIN_FILE = re.compile(r"token create[^`\n]*> ?\w.*")
 RELATIVE_LINK = re.compile(r'(?:\]\(|src="|srcset=")([^\s:)"]+)[)"]')
 PAGE_PATH = re.compile(r"docs/[\w/-]+\.md")
+REPLICA_PAGE = ROOT / "docs/internals/life-of-a-replica.md"
+# A path or a module, and optionally a name that it defines: `node/a.py:B.c` or `node.a.B.c`.
+CODE_REFERENCE = re.compile(r"`((?:edge|hub|netmesh|node)[/.][\w/.:]*)`")
 RELEASED_PAGES = (
     *("brokers", "edgectl", "firmware", "images", "install"),
     *("observability", "operations", "protocol", "systemd", "reference/systemd"),
@@ -64,3 +70,61 @@ def test_the_pages_that_programs_name_exist():
     texts = (path.read_text(errors="replace") for path in files if path.suffix != ".pyc")
     named = {name for text in texts for name in PAGE_PATH.findall(text)}
     assert {name for name in named | released if not (ROOT / name).exists()} == set()
+
+
+def defines(scope, names):
+    """Return whether a syntax tree defines the first name, which defines the second, and so on."""
+    if not names:
+        return True
+    for node in scope.body:
+        target = node.targets[0] if isinstance(node, ast.Assign) else getattr(node, "target", node)
+        if names[0] in {getattr(target, "name", ""), getattr(target, "id", "")}:
+            return defines(node, names[1:])
+        if isinstance(node, ast.ImportFrom) and names[0] in {each.name for each in node.names}:
+            return len(names) == 1
+    return False
+
+
+def code_exists(reference):
+    if "/" in reference:
+        location, _, name = reference.partition(":")
+        path = ROOT / location
+        names = name.split(".") if name else []
+    else:
+        path = ROOT
+        names = reference.split(".")
+        while names and (path / names[0] / "__init__.py").exists():
+            path /= names.pop(0)
+        is_module = names and (path / f"{names[0]}.py").exists()
+        path /= f"{names.pop(0)}.py" if is_module else "__init__.py"
+    return path.exists() and (not names or defines(ast.parse(path.read_text()), names))
+
+
+@pytest.mark.parametrize("page", [ROOT / "ARCHITECTURE.md", REPLICA_PAGE], ids=lambda e: e.name)
+def test_the_code_that_a_page_names_exists(page):
+    references = set(CODE_REFERENCE.findall(page.read_text()))
+    assert references
+    assert {each for each in references if not code_exists(each)} == set()
+
+
+def test_the_folders_in_the_map_of_features_exist():
+    section = manual.sections((ROOT / "ARCHITECTURE.md").read_text())["find-a-feature"]
+    lines = (line for line in section.splitlines() if line.startswith("|"))
+    header, _, *rows = (line.split("|")[2:-1] for line in lines)
+    paths = [
+        ROOT / package.strip(" `") / name
+        for row in rows
+        for package, cell in zip(header, row, strict=True)
+        for name in re.findall(r"`(.*?)`", cell)
+    ]
+    assert paths
+    assert [path for path in paths if not path.exists()] == []
+
+
+def test_the_state_files_of_a_replica_exist_in_the_code():
+    section = REPLICA_PAGE.read_text().partition("## The state files")[2]
+    names = re.findall(r"^\| `([^`]+)`", section, re.MULTILINE)
+    assert f"these {len(names)} files" in section
+    code = "".join(path.read_text() for path in (ROOT / "node").rglob("*.py"))
+    parts = {part for name in names for part in re.split(r"/REPLICA|KEY", name) if part}
+    assert {part for part in parts if f'"{part}' not in code and f'{part}"' not in code} == set()
