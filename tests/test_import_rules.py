@@ -28,6 +28,10 @@ PLANTED = {
         "import edge.placement.assignment",
     ),
     "The layers of node": ("node/containers/vault.py", "import node.failover.claims"),
+    "The layers of node.replication": (
+        "node/replication/model/lineage.py",
+        "import node.replication.rules.machine",
+    ),
     "The layers of hub": ("hub/fleet/devices.py", "import hub.store.state"),
     "The layers of edgectl": ("edge/ctl/output/progress_bar.py", "import edge.ctl.fleet.fleet"),
     "A step of a deploy imports only the steps before it": (
