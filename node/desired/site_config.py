@@ -255,7 +255,11 @@ class SiteConfig(Struct, kw_only=True):
         if not replica.co_located or self.running().get(replica.slot, 0) >= replica.version:
             return False
         return joining_members.is_withheld(
-            replica.slot, replica.version, replica.placement_request, self.ledger, self.revisions()
+            replica.slot,
+            replica.version,
+            replica.placement_request,
+            self.ledger,
+            self.failover_mode,
         )
 
     def planned_owners(self, tracked: Collection[Slot]) -> Mapping[Slot, tuple[str, int]]:
@@ -292,17 +296,6 @@ class SiteConfig(Struct, kw_only=True):
         """Return whether the newest revision has a replica, whatever the autoscaler decides."""
         spec = replica_spec(slot, 0, {}, self.ledger.deployments.get(deployment_of(slot)))
         return spec is not None and not slot_kinds.is_autoscaled_replica(spec[1], slot)
-
-    def has_lease_ended(self, slot: Slot, device: str, version: int) -> bool:
-        """Return whether a replica is ``strict`` here, but a peer's later revision has no failover.
-
-        The peer does not count if the failover plan names another owner.
-        """
-        local = self.find_movable_replica(slot)
-        if local is None or not local.is_strict or version <= local.version:
-            return False
-        owner, _ = self.planned.get(slot, (device, 0))
-        return owner == device and self.failover_mode(slot, version) == "none"
 
     def failover_mode(self, slot: Slot, version: int) -> str | None:
         """Return a replica's ``failover`` in a revision; None if this device does not know it."""

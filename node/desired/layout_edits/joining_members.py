@@ -5,17 +5,21 @@ hub then leaves the replica unassigned until the old one has stopped (`hub.place
 Without this rule, the rest of the group would start the replica, or follow it to its old device.
 """
 
+from collections.abc import Callable
+
 from edge import site_features
 from edge.documents import PlanSlot
 from edge.model import ReplicaPlace
 from edge.names import Slot, deployment_of
 from edge.placement import Ask, colocation
-from edge.placement.replica_revisions import RevisionsByKey, replica_spec
 from edge.trust import Ledger
+
+FailoverMode = Callable[[Slot, int], str | None]
+"""The signature of `SiteConfig.failover_mode`."""
 
 
 def is_withheld(
-    slot: Slot, version: int, request: Ask, ledger: Ledger, revisions: RevisionsByKey
+    slot: Slot, version: int, request: Ask, ledger: Ledger, failover_mode: FailoverMode
 ) -> bool:
     """Return whether the hub has placed a part of a group at a revision, but not this member."""
     if not (request.beside and site_features.has_transitions(ledger.plan)):
@@ -25,12 +29,15 @@ def is_withheld(
     if slot in updated or request.workload.failover == "strict":
         return False
     is_group_placed = any(e in updated for e, _ in colocation.colocated_replicas(request, slot))
-    return is_group_placed and _may_have_been_strict(slot, ledger, revisions)
+    return is_group_placed and _may_have_been_strict(slot, ledger, failover_mode)
 
 
-def _may_have_been_strict(slot: Slot, ledger: Ledger, revisions: RevisionsByKey) -> bool:
-    """Without a rollout, the device may not have the previous revision."""
+def _may_have_been_strict(slot: Slot, ledger: Ledger, failover_mode: FailoverMode) -> bool:
+    """Return whether a replica was ``strict`` in its previous revision, or may have been.
+
+    Without a rollout, the device may not have the previous revision.
+    """
     fallback = ledger.deployments[deployment_of(slot)].fallback
     version = next((each.version for each in ledger.plan_slots if each.slot == slot), fallback)
-    previous = replica_spec(slot, version, revisions)
-    return previous[1].failover == "strict" if previous else not fallback
+    mode = failover_mode(slot, version)
+    return mode == "strict" if mode else not fallback

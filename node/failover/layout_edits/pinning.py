@@ -125,7 +125,7 @@ class PinnedReplicas(Struct):
             for slot in sorted(waiting)
             for device in view.alive_devices
             if (claim := read_claim(view, device, slot))
-            if self.site_config.has_lease_ended(slot, device, claim.version)
+            if self._has_lease_ended(slot, device, claim.version)
             or claim.version == self.revisions.pinned.get(slot)
             if slot not in self.agent.hub_assigned_replica_ids()
             if not local_state(slot).is_running
@@ -157,8 +157,19 @@ class PinnedReplicas(Struct):
         for slot in leased:
             device, _ = self.site_config.planned.get(slot, ("", 0))
             claim = read_claim(view, device, slot)
-            if claim and self.site_config.has_lease_ended(slot, device, claim.version):
+            if claim and self._has_lease_ended(slot, device, claim.version):
                 yield slot
+
+    def _has_lease_ended(self, slot: Slot, device: str, version: int) -> bool:
+        """Return whether a replica is ``strict`` here, but a peer's later revision has no failover.
+
+        The peer does not count if the failover plan names another owner.
+        """
+        local = self.site_config.find_movable_replica(slot)
+        if local is None or not local.is_strict or version <= local.version:
+            return False
+        owner, _ = self.site_config.planned.get(slot, (device, 0))
+        return owner == device and self.site_config.failover_mode(slot, version) == "none"
 
     def _is_term_needed(self, slot: Slot) -> bool:
         return slot in self.agent.assigned or self.site_config.has_fixed_replica(slot)
