@@ -1,1 +1,4 @@
-"""Reads container logs and the device's event log for `edgectl logs`."""
+"""Reads container logs and the device's event log for `edgectl logs`.
+
+`sources` finds the logs, and `streaming` sends them. `forwarding` copies them for collectors.
+"""

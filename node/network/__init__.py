@@ -1,7 +1,7 @@
 """Container networking on a device: nftables rules, DNS and WireGuard tunnels.
 
 * Load balancing, port publishing (ingress) and network policy: `nft_table`,
-  `table.nft`, `firewall` and `backends`; after a daemon restart: `inherited`.
+  `table.nft` and `firewall`; after a daemon restart: `inherited`.
 * Ending connections that have lost their replica: `stale_connections` and `conntrack`.
 * Service discovery through /etc/hosts and DNS: `dns`.
 * The overlay network between devices: `overlay`, `peers`, `wireguard` and

@@ -1,1 +1,7 @@
-"""Desired-state rules that matter only during a layout edit."""
+"""Desired-state rules that matter only during a layout edit.
+
+* `joining_members` keeps a replica out of its new group while it may still run elsewhere.
+* `former_members` keeps a takeover from bringing back a replica that has left its group.
+
+`SiteConfig.planned_owners` also has a rule for a replica that becomes ``strict``.
+"""

@@ -1,1 +1,6 @@
-"""Holds that matter only during a layout edit."""
+"""Holds that matter only during a layout edit.
+
+* `volume_writers` keeps two workloads from writing to a volume that moves between them.
+* `removed_workloads` makes a renamed replica wait until its old container has stopped. It also
+  drops the ``needs`` that have left a replica's group.
+"""
