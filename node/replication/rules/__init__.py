@@ -6,7 +6,8 @@
   which devices get a copy and when, `moves` the steps of a planned move, and `updates` whether a
   new revision must wait for a sync.
 * `standby` has a copy or no data, and decides whether to promote its copy. `waiting` decides how
-  long it waits for the original, and gives the reason.
+  long it waits for the original, and gives the reason. `copy_verdicts` decides whether a copy has
+  writes that must be kept.
 * `transitions` has the temporary roles, in which an original was released or is being renamed.
 
 After a failure:
@@ -21,6 +22,8 @@ After a failure:
 
 Backups: `local_copy` decides when one is made, `backup_requests` whether a request is refused, and
 `restoring` when one is restored.
+
+`layout_edits` has the rules for an update that changes which replicas use the volumes.
 
 Results: `constraints` combines all units' decisions into the replicas that must wait or stop, and
 the limits for failover. `reporting`, `handover_log` and `sync_health` describe the state to others.

@@ -6,14 +6,14 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.model import ReplicaPlace
-from edge.names import Slot, workload_of
-from edge.placement.volumes import named_volumes
+from edge.names import Slot
 from node.containers.replica import Replica
 from node.desired.site_decision import DataDecision
 from node.failover.claims import Side
 from node.failover.models import FailoverInput
 from node.replication.model.inputs import UnitInput
 from node.replication.rules import reporting, restoring, takeover, updates
+from node.replication.rules.layout_edits import shared_volumes
 from node.replication.rules.machine import UnitMachine
 from node.replication.rules.primary import PrimaryRules
 from node.replication.rules.standby import StandbyRules
@@ -22,7 +22,6 @@ MOVE_POLL_INTERVAL = 0.1
 POLL_INTERVAL = 1.0
 EXCLUSIVE_STEPS = frozenset({"stopping", "handed-over", "starting"})
 """The steps of a move that an update waits for. It does not wait for the hours of copying."""
-SUPERSEDED = "its volumes belong to a replica of a later revision"
 
 
 class DecidedUnit(Struct, frozen=True):
@@ -44,7 +43,7 @@ def limit_replicas(
     copies = (each for each in stored if each.exists and each.record and each.record.role == "copy")
     waits: dict[str, str] = {}
     for each in in_use:
-        waits |= _waits_outside_unit(each, replicas)
+        waits |= shared_volumes.waits_outside_unit(each.inputs, each.machine.decision, replicas)
         name = each.inputs.unit.deployment
         allowed = each.machine.decision.allowed_revision
         if allowed is not None:
@@ -108,34 +107,6 @@ def _writers(decided: DecidedUnit) -> dict[str, int]:
     copy = decided.machine.copy if record.role == "copy" else None
     writer = (copy or record.history).marks.writer
     return dict.fromkeys(inputs.data_users, writer) if writer else {}
-
-
-def _waits_outside_unit(decided: DecidedUnit, replicas: Collection[Replica]) -> dict[str, str]:
-    """Return why replicas of other revisions must not start on a unit's volumes.
-
-    A workload that an update adds waits only while the unit waits, because the update may need that
-    workload. The unit's volumes include those that none of its replicas mounts, as in the middle of
-    a rename.
-    """
-    inputs = decided.inputs
-    if not (inputs.settings and (inputs.owner or inputs.local.is_assigned)):
-        return {}  # after a rollback, the unit's own replicas may never come
-    unit = inputs.unit
-    reason = decided.machine.decision.wait or decided.machine.decision.stop
-    waits: dict[str, str] = {}
-    for user in replicas:
-        if user.deployment != unit.deployment or user.slot in unit.slots:
-            continue
-        if ("@" in user.slot) != unit.is_per_device:
-            continue
-        mounted = named_volumes(user.workload)
-        if mounted.isdisjoint(unit.all_volumes):
-            continue
-        if user.version < inputs.newest.number and not mounted.isdisjoint(unit.volumes):
-            waits[user.slot] = SUPERSEDED
-        elif reason and user.workload.name not in map(workload_of, unit.slots):
-            waits[user.slot] = reason
-    return waits
 
 
 def next_step_at(

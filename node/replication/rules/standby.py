@@ -15,7 +15,7 @@ from node.replication.model import restore_points
 from node.replication.model.inputs import PeerData, RecordChange, UnitDecision, UnitInput
 from node.replication.model.lineage import Lineage
 from node.replication.model.models import Snapshot
-from node.replication.model.notices import device_hash, position_hash
+from node.replication.model.notices import device_hash
 from node.replication.model.orders import (
     DeleteOrder,
     InspectOrder,
@@ -25,7 +25,15 @@ from node.replication.model.orders import (
     SyncOffer,
 )
 from node.replication.model.records import History, UnitRecord
-from node.replication.rules import copy_lists, lost_target, outdated, restoring, waiting
+from node.replication.rules import (
+    copy_lists,
+    copy_verdicts,
+    lost_target,
+    outdated,
+    restoring,
+    waiting,
+)
+from node.replication.rules.layout_edits import retired_copies
 from node.replication.rules.waiting import CHECKING, OriginalTracker
 
 ASSIGNMENT_TIMEOUT = 20.0
@@ -76,7 +84,7 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
         if change := self._update_record(inputs, record):
             return change
         if record.history.is_retired:
-            return self._step_retired(inputs, original)
+            return retired_copies.decide(inputs, self.copy, original)
         if inputs.settings and self.copy and self.copy.position == original.released:
             self.taken_at = None if self.copy.is_damaged else original.held_at
         if self.copy and (result := self._step_complete(inputs, record, original, self.copy)):
@@ -120,7 +128,9 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
             return accept_sync(inputs.record, sender, offer, has_copy=True)
         if inputs.settings and new.lineage.generation <= copy.lineage.generation:
             return "has a newer copy of the data"
-        return _diverge(inputs, copy, f"a copy with writes that {inputs.name(sender)} lacked")
+        return copy_verdicts.diverge(
+            inputs, copy, f"a copy with writes that {inputs.name(sender)} lacked"
+        )
 
     def _needs_inspection(self, inputs: UnitInput, original: OriginalTracker) -> bool:
         is_due = inputs.now >= original.takeover_at(inputs)
@@ -168,7 +178,7 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
             if not (original.holder or copy.marks.is_updating):  # both devices lost power
                 new = new.with_history(replace(new.history, finished=copy.marks.applied))
             return RecordChange(new, text, lag)
-        return _diverge_on_verdict(inputs, copy)
+        return copy_verdicts.diverge_on_verdict(inputs, copy)
 
     def _takeover_view(
         self, inputs: UnitInput, record: UnitRecord, original: OriginalTracker
@@ -182,20 +192,6 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
         if age is None or age > (inputs.settings or Replicate()).max_lag:
             return inputs, record
         return lost_target.without_peer(inputs, record)
-
-    def _step_retired(
-        self, inputs: UnitInput, original: OriginalTracker
-    ) -> RecordChange | UnitDecision:
-        """Delete a surplus copy if the original has all of it, or else keep it as diverged."""
-        copy = self.copy
-        own = inputs.local_original
-        is_contained = copy and own and own.lineage.descends_from(copy.position, own.sync)
-        if copy is None or is_contained or _is_superseded(inputs, copy):
-            return UnitDecision(order=DeleteOrder(), hold="retired")
-        if own:
-            return _diverge(inputs, copy, "a copy from before a change of the manifest")
-        decision = UnitDecision(hold="retired", is_timed=original.lost_at is not None)
-        return _diverge_on_verdict(inputs, copy) or decision
 
     def _accept_release(
         self, inputs: UnitInput, record: UnitRecord, source: PeerData, copy: Snapshot
@@ -233,7 +229,7 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
         is_point = inputs.settings and 0 < self.copy.marks.applied < primary.notice.revision
         if is_point and inputs.now < self._received_at + restore_points.MAX_AGE:
             return False
-        return _is_superseded(inputs, self.copy)
+        return copy_verdicts.is_contained_in_original(inputs, self.copy)
 
     def _wait(
         self, inputs: UnitInput, record: UnitRecord, original: OriginalTracker
@@ -358,31 +354,6 @@ def _is_better(peer: PeerData, copy: Snapshot, me: str) -> bool:
         return notice.hold == "outdated"  # a copy of an outdated original is outdated too
     is_usable = peer.is_present and notice.role in {"copy", "released"} and not notice.is_damaged
     return is_usable and (notice.rank, peer.device) > (copy.rank, me)
-
-
-def _is_superseded(inputs: UnitInput, copy: Snapshot) -> bool:
-    primary = inputs.primary
-    own = copy.position
-    if primary is None or not primary.notice.is_settled or not primary.details.covers(inputs.unit):
-        return False
-    parent = primary.notice.parent
-    is_parent = own.epoch == parent.epoch and own.sync <= parent.sync
-    is_recent = is_parent or own.epoch == primary.notice.position.epoch
-    return is_recent or position_hash(own) in primary.details.superseded
-
-
-def _diverge_on_verdict(inputs: UnitInput, copy: Snapshot) -> RecordChange | None:
-    primary = inputs.primary
-    if primary is None or position_hash(copy.position) not in primary.details.diverged:
-        return None
-    return _diverge(inputs, copy, f"a copy with writes that {inputs.name(primary.device)} lacked")
-
-
-def _diverge(inputs: UnitInput, copy: Snapshot, reason: str) -> RecordChange:
-    assert inputs.record is not None  # noqa: S101 - a copy has one
-    history = replace(inputs.record.history, cause=inputs.cause(reason))
-    record = UnitRecord(unit=inputs.record.unit, role="diverging", snapshot=copy, history=history)
-    return RecordChange(record, f"{reason} is kept as diverged")
 
 
 def _may_be_assigned_late(inputs: UnitInput, copy: Snapshot, source: PeerData) -> bool:

@@ -1,0 +1,39 @@
+"""Holds back the replicas that mount a unit's volumes during an update, but are not part of it."""
+
+from collections.abc import Collection
+
+from edge.names import workload_of
+from edge.placement.volumes import named_volumes
+from node.containers.replica import Replica
+from node.replication.model.inputs import UnitDecision, UnitInput
+
+SUPERSEDED = "its volumes belong to a replica of a later revision"
+
+
+def waits_outside_unit(
+    inputs: UnitInput, decision: UnitDecision, replicas: Collection[Replica]
+) -> dict[str, str]:
+    """Return why replicas of other revisions must not start on a unit's volumes.
+
+    A workload that an update adds waits only while the unit waits, because the update may need that
+    workload. The unit's volumes include those that none of its replicas mounts, as in the middle of
+    a rename.
+    """
+    if not (inputs.settings and (inputs.owner or inputs.local.is_assigned)):
+        return {}  # after a rollback, the unit's own replicas may never come
+    unit = inputs.unit
+    reason = decision.wait or decision.stop
+    waits: dict[str, str] = {}
+    for user in replicas:
+        if user.deployment != unit.deployment or user.slot in unit.slots:
+            continue
+        if ("@" in user.slot) != unit.is_per_device:
+            continue
+        mounted = named_volumes(user.workload)
+        if mounted.isdisjoint(unit.all_volumes):
+            continue
+        if user.version < inputs.newest.number and not mounted.isdisjoint(unit.volumes):
+            waits[user.slot] = SUPERSEDED
+        elif reason and user.workload.name not in map(workload_of, unit.slots):
+            waits[user.slot] = reason
+    return waits
