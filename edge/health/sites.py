@@ -21,7 +21,7 @@ def check_reachability(rows: FleetRows) -> Iterator[Problem]:
     for site, devices in rows.devices_by_site.items():
         if {row.state for row in devices} - {"dead", "leaving"} == {"offline"}:
             summary = f"site {site} has lost power or its uplink; its replicas may be down"
-            advice = "check the site's power and uplink"
+            advice = "check the site's power and uplink, and its HTTP proxy if it has one"
             yield Problem(Kind.SITE_UNREACHABLE, site_subject(site), "warning", summary, advice)
 
 

@@ -29,6 +29,7 @@ from edge.util.units import GIB, MIB
 
 _NEWEST_SCHEMA = schemas.newest_schema()
 _EVERY_WITHOUT_LABEL = ("", slot_kinds.ONE_REPLICA_PER_DEVICE, slot_kinds.ONE_REPLICA_PER_SITE)
+NOT_HEARD_FROM = "not heard from"
 UNSUPPORTED_LIMIT_MESSAGES = {
     "memory": "cannot limit memory: add cgroup_enable=memory to its kernel's command "
     "line (Raspberry Pi: /boot/firmware/cmdline.txt) and reboot it",
@@ -191,7 +192,7 @@ def _is_reporting(ask: Ask, node: NodeView) -> str | None:
     # A per-device replica cannot go elsewhere, so it waits for its device.
     if node.reporting or ask.stays or slot_kinds.is_per_device(ask.workload):
         return None
-    return node.trouble if node.has_resigned and node.trouble else "not heard from"
+    return node.trouble if node.has_resigned and node.trouble else NOT_HEARD_FROM
 
 
 def _can_run_containers(ask: Ask, node: NodeView) -> str | None:

@@ -126,6 +126,17 @@ def test_only_a_wide_ps_explains_the_restore_of_an_offline_site(world):
     assert "promote" not in output_of(world, "status", ExitCode.FAILURE)
 
 
+def test_a_deploy_to_an_offline_site_advises_no_restore_and_no_new_device(world):
+    assert deploy(world, {"db": REPLICATED, "web": SERVICE}) == ExitCode.OK
+    for node in world.run_for(30).nodes.values():
+        node.cut_power()
+    write_shop({"db": REPLICATED, "web": SERVICE | NEW_IMAGE})
+    command = "deploy shop.toml --yes --timeout 30s"
+    output = output_of(world.run_for(120), command, ExitCode.TIMED_OUT)
+    assert "promote" not in output
+    assert "add a" not in output
+
+
 @TWO_SITES
 def test_an_offline_site_hides_no_other_fault_in_status(world):
     assert deploy(world, {"db": DB}) == ExitCode.OK

@@ -21,7 +21,7 @@ from edge.names import site_and_number, workload_of
 from edge.runs import dependencies
 from edge.runs.history import FAILED_OUTCOMES
 from edge.util import units
-from edge.util.text_utils import join_truncated
+from edge.util.text_utils import join_truncated, without_advice
 
 MAX_RESTARTS_BEFORE_FAILURE = 6
 """Restarts after which a replica counts as failed, even if its device reports no failure.
@@ -111,6 +111,8 @@ def _unit(
     is_refused = row.state == "failed" and not is_job
     is_failing = is_current and (is_refused or is_crash_looping or failure is not None)
     reason = (failure.reason if failure else "") or row.reason
+    if conditions.find(row, conditions.RECOVERY, "restore"):
+        reason = without_advice(reason)  # the site may only have lost its uplink
     unverified = conditions.unverified_code(row) if row.revision == version else ""
     is_stopped = conditions.is_stopped(row)
     return RolloutReplicaView(

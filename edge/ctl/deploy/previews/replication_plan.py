@@ -19,6 +19,7 @@ from edge.model import Workload
 from edge.model.replication import TAILS_FEATURE, VERSIONS_FEATURE, Replicate
 from edge.names import NodeName, deployment_of, workload_of
 from edge.placement import Load, NodeView, colocation, data_moves, slot_kinds, volumes
+from edge.placement.filters import NOT_HEARD_FROM
 from edge.secrets import secret_values
 from edge.status import replicated_data
 from edge.trust import Ledger, secrets
@@ -211,6 +212,8 @@ def _shortage(
         problem = f"site {site} has a device for only {suitable} of {wanted} copies"
     reasons = format_reasons(by_reason)
     advice = "add a suitable device to the site"
+    if offline := by_reason.get(NOT_HEARD_FROM):
+        advice = f"check the power and the network of {join_truncated(offline)}"
     if TOO_MANY_DIVERGED in by_reason:
         advice = "upgrade edge-node, or remove those that you do not need; see `edgectl volumes`"
     if unapproved := by_reason.get(NOT_APPROVED, [])[: wanted - suitable]:
