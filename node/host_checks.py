@@ -74,8 +74,10 @@ class HostChecks(Struct, kw_only=True):
             self.report_due.set()
 
     def read_system_info(self) -> SystemInfo:
-        """Return the versions of the system software, for the inventory."""
-        self._system = facts.read_system_info(facts.FILESYSTEM_ROOT, self.runtime.podman_version)
+        """Return the versions of the system software and the proxy, for the inventory."""
+        system = facts.read_system_info(facts.FILESYSTEM_ROOT, self.runtime.podman_version)
+        proxy = self.agent.device.proxy
+        self._system = structs.replace(system, proxy=proxy.address if proxy else "")
         return self._system
 
     def refresh_facts(self) -> None:

@@ -1,4 +1,4 @@
-"""Handles ``network-trial`` and ``network-confirm``: tries a new proxy or ``network.toml``.
+"""Handles ``network-trial`` and ``network-check``: tries a new proxy or ``network.toml``.
 
 Settings on trial exist only in memory and in the run folder. They are stored when an operator
 confirms them over a connection that uses them, so a power cut or a crash restores the old ones.

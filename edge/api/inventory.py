@@ -33,6 +33,7 @@ class InventoryRow(Struct, frozen=True, kw_only=True, gc=False):
     podman: str = ""
     tutti: str = ""
     reboot_required: Annotated[bool | None, doc("whether /run/reboot-required exists")] = None
+    proxy: Annotated[str, doc("host and port of the device's HTTP proxy")] = ""
     images: tuple[InventoryImage, ...] = ()
 
 

@@ -156,13 +156,15 @@ class Facts(Value, frozen=True):
 
 
 class SystemInfo(Value, frozen=True):
-    """The versions of a device's system software, for the inventory; "" if unknown."""
+    """A device's system software and proxy, for the inventory; "" if unknown."""
 
     os: Short = ""
     kernel: Short = ""
     podman: Short = ""
     needs_reboot: bool = False
     """Whether an installed package update takes effect only after a reboot."""
+    proxy: Text = ""
+    """The host and port of the HTTP proxy that the device uses, without the login."""
 
 
 WIFI_PROBLEM = "wifi-link"

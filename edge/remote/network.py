@@ -1,4 +1,4 @@
-"""The bodies of the remote calls ``network-trial`` and ``network-confirm``.
+"""The bodies of the remote calls ``network-trial`` and ``network-check``.
 
 The requests may hold passwords. Like every call, they are encrypted for the device.
 """
@@ -38,6 +38,6 @@ class NetworkProgress(msgspec.Struct, frozen=True, kw_only=True):
     """The state of a trial."""
 
     state: Literal["waiting", "trying", "connected", "kept", "reverted"]
-    """After ``connected``, the device expects another ``network-confirm``."""
+    """After ``connected``, the device expects another ``network-check``."""
     reason: str = ""
     """What the trial waits for, why it failed, or a warning about the settings that were kept."""

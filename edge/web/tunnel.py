@@ -23,6 +23,7 @@ HEADERS_BYTES_MAX = 16 * 1024
 STATUS_LINE_PATTERN = re.compile(rb"HTTP/1\.[01] (\d{3})")
 BASIC_CHALLENGE_PATTERN = re.compile(rb"(?im)^proxy-authenticate:.*\bbasic\b")
 NAME_MISMATCH_CODES = frozenset({62, 64})  # X509_V_ERR_HOSTNAME_MISMATCH, …_IP_ADDRESS_MISMATCH
+HUB_PORTS = frozenset({8443, 8883})
 OLD_TLS_REASONS = frozenset({"TLSV1_ALERT_PROTOCOL_VERSION", "UNSUPPORTED_PROTOCOL"})
 """How a handshake fails if the peer lacks TLS 1.3, which every hub has."""
 
@@ -134,12 +135,14 @@ def _check_response(response: bytearray, proxy: ProxySetting, host: str, port: i
     if status >= HTTPStatus.MULTIPLE_CHOICES:
         problem = f"the proxy {proxy.address} refuses CONNECT to {host} port {port} (HTTP {status})"
         advice = "ask its administrator to allow that name and port"
+        if port in HUB_PORTS:
+            advice += ", or run `edge-hub install --shared-port 443` on the hub"
         raise ProxyError("proxy-refused", problem, advice)
 
 
 def _login_error(proxy: ProxySetting, *, accepts_basic: bool) -> ProxyError:
     fault = "rejects the login" if proxy.user else "requires a login"
-    advice = "correct the user name and password in proxy.toml"
+    advice = "give the device the right user name and password"
     if not accepts_basic:
         advice = "ask its administrator to allow Basic authentication, or no login for this device"
     return ProxyError("proxy-login", f"the proxy {proxy.address} {fault} (HTTP 407)", advice)

@@ -46,6 +46,7 @@ def _inventory_row(view: FleetView, device: DeviceStatus) -> InventoryRow:
         podman=system.podman,
         tutti=device.agent_version,
         reboot_required=reported.needs_reboot if reported else None,
+        proxy=system.proxy,
         images=tuple(e for status in device.replicas for e in _images(view, device.site, status)),
     )
 

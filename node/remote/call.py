@@ -85,7 +85,7 @@ class HandlerContext:
     reboot: "Callable[[RemoteCall, CallStream], Awaitable[None]]"
     """Handles ``reboot``, which needs the layers above this one."""
     network_trial: "Callable[[RemoteCall, CallStream], Awaitable[None]]"
-    """Handles ``network-trial`` and ``network-confirm``, which need the layers above this one."""
+    """Handles ``network-trial`` and ``network-check``, which need the layers above this one."""
     copies: Callable[[], Copies]
     """Loads the replication code, which needs the layers above this one."""
     has_copies: Callable[[], bool]

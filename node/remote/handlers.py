@@ -76,7 +76,7 @@ HANDLERS: Mapping[str, HandlerSpec] = MappingProxyType(
         "network-trial": HandlerSpec(
             serve=_network_trial, targets_container=False, targets_host=True
         ),
-        "network-confirm": HandlerSpec(
+        "network-check": HandlerSpec(
             serve=_network_trial, targets_container=False, targets_host=True
         ),
         "port-forward": HandlerSpec(serve=port_forward_handler.serve),

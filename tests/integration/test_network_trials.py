@@ -66,6 +66,10 @@ def assert_online(lab: Lab, node: str, *, is_proxied: bool) -> None:
     lab.edgectl("logs", node, "--tail", "1")
 
 
+def inventory_proxy(lab: Lab, node: str) -> str:
+    return next(row["proxy"] for row in lab.rows("get", "inventory") if row["name"] == node)
+
+
 def audited_actions(lab: Lab) -> list[str]:
     entries = map(json.loads, lab.edgectl("audit", "-o", "json").stdout.splitlines())
     return [each["action"] for each in entries if each["action"].startswith("network-")]
@@ -80,6 +84,8 @@ def test_bad_input_changes_nothing(lab):
         (("n1", "--proxy", "none", "--no-proxy", "a.test"), 2),
         (("n1", "--proxy", "none", "--timeout", "1s"), 2),
         (("n1", "--proxy", f"socks5://u:{WRONG_PASSWORD}@a.test"), 1),
+        (("n1", f"http://u:{WRONG_PASSWORD}@a.test"), 2),
+        (("n1", "--proxy", "http://u@a.test"), 1),  # stdin has no password
         (("n1", invalid), 1),
         (("n1", "missing.toml"), 1),
         (("n9", "--proxy", "none"), 3),
@@ -99,11 +105,12 @@ def test_only_an_approved_device_gets_a_password(lab):
 def test_a_confirmed_proxy_outlasts_a_power_cut_and_can_be_removed(lab):
     url = f"http://{squid.USER}@{proxy_address(lab)}"
     change_proxy(lab, "n1", url, "3m", code=0, given=f"{squid.PASSWORD}\n")
-    assert {"network-trial", "network-confirm"} == set(audited_actions(lab))
+    assert {"network-trial", "network-check"} == set(audited_actions(lab))
     assert proxy_file(lab, "n1").stat().st_mode & 0o077 == 0
     lab.lab("kill", "n1")
     lab.lab("boot", "n1")
     assert_online(lab, "n1", is_proxied=True)
+    wait(lambda: inventory_proxy(lab, "n1") == proxy_address(lab), "the inventory has the proxy")
     assert lab.address("n1") in (lab.layout.logs / "proxy.access.log").read_text()
     change_proxy(lab, "n1", "none", "3m", code=0)
     assert_online(lab, "n1", is_proxied=False)

@@ -41,7 +41,12 @@ def change_network(fleet: Fleet, name: str, request: NetworkRequest, *, has_secr
         f"{name}: trying the new settings; it returns to the old ones"
         f" unless this command confirms them within {request.timeout:g} s"
     )
-    result = _confirm_trial(fleet, name, request)
+    try:
+        result = _confirm_trial(fleet, name, request)
+    except KeyboardInterrupt:
+        problem = f"interrupted; unless {name} has just saved the new settings, it returns"
+        problem += f" to the old ones within {request.timeout:g} s; {_events_advice(name)}"
+        raise CommandExit(ExitCode.INTERRUPTED, problem) from None
     if result.state == "reverted":
         problem = f"{name} has returned to its old network settings: {result.reason}"
         raise CommandExit(ExitCode.ROLLOUT_FAILED, problem)
@@ -68,7 +73,7 @@ def _confirm_trial(fleet: Fleet, name: str, request: NetworkRequest) -> NetworkP
     deadline = time.monotonic() + request.timeout + RETURN_TIMEOUT
     while time.monotonic() < deadline:
         try:
-            stream = call_client.open_call(fleet, name, "network-confirm", request)
+            stream = call_client.open_call(fleet, name, "network-check", request)
             for progress in read_progress(stream, name, NetworkProgress):
                 if progress.state in {"kept", "reverted"}:
                     return progress
@@ -79,8 +84,11 @@ def _confirm_trial(fleet: Fleet, name: str, request: NetworkRequest) -> NetworkP
                 raise
         time.sleep(RETRY_INTERVAL)
     problem = f"{name} has not confirmed the new network settings, and has not returned yet"
-    advice = f"`edgectl events -l name={name}` will show which settings it uses"
-    raise CommandExit(ExitCode.ROLLOUT_FAILED, f"{problem}; {advice}")
+    raise CommandExit(ExitCode.ROLLOUT_FAILED, f"{problem}; {_events_advice(name)}")
+
+
+def _events_advice(name: str) -> str:
+    return f"`edgectl events -l name={name}` will show which settings it uses"
 
 
 def _is_temporary(error: EdgeError) -> bool:

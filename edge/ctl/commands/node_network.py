@@ -48,12 +48,15 @@ def network(  # noqa: PLR0913 - one parameter for each option
     connection in time, the device returns to its old settings, also after a power cut. The command
     then exits with 6.
 
-    If the proxy's URL has a user name but no password, the command asks for the password.
+    If the proxy's URL has a user name but no password, the command asks for the password, or
+    reads it from stdin.
     """
     from edge.ctl.actions import network_trials
 
     if (file is None) == (not proxy):
         raise click.UsageError("give either FILE or --proxy")
+    if file is not None and not file.exists() and any(each in str(file) for each in ":@"):
+        raise click.UsageError("put --proxy before a proxy's URL")  # it may have a password
     if no_proxy and proxy in {None, "none"}:
         raise click.UsageError("--no-proxy needs --proxy with a URL")
     if not TIMEOUT_MIN <= timeout <= TIMEOUT_MAX:
