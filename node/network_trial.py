@@ -166,6 +166,10 @@ class NetworkTrialService(OptionalService):
     async def _start(self, call: RemoteCall, stream: CallStream) -> None:
         """Wait until the site can spare the device, and begin the trial."""
         request = call.decode_body(NetworkRequest)
+        if fault := await self._find_proxy_fault(self._read_change(request)):
+            self._emit(f"keeping the old network settings: {fault}")
+            await _send(stream, NetworkProgress(state="reverted", reason=fault))
+            return
         while True:
             change = self._read_change(request)
             self._check_change(change)
@@ -176,11 +180,27 @@ class NetworkTrialService(OptionalService):
                 break
             await _send(stream, NetworkProgress(state="waiting", reason=blocker))
             await asyncio.sleep(2 * POLL_INTERVAL)
-        is_new_proxy = isinstance(change, ProxyChange) and change.new is not None
-        allows_neighbour = bool(self._hub.proxy_url) and not is_new_proxy
+        allows_neighbour = self._allows_neighbour(change)
         self._trial = Trial(request=request, change=change, allows_neighbour=allows_neighbour)
         self._requested.put_nowait(self._trial)
         await _send(stream, self._trial.progress)
+
+    async def _find_proxy_fault(self, change: ProxyChange | FileChange) -> str:
+        """Test a proxy beside the working connection; return why it fails, or "".
+
+        The device could not open that connection again if its old login has expired.
+        """
+        self._check_change(change)
+        if isinstance(change, ProxyChange) and not self._allows_neighbour(change):
+            try:
+                await self._hub.check_route(change.new)
+            except EdgeError as error:
+                return str(error)
+        return ""
+
+    def _allows_neighbour(self, change: ProxyChange | FileChange) -> bool:
+        is_new_proxy = isinstance(change, ProxyChange) and change.new is not None
+        return bool(self._hub.proxy_url) and not is_new_proxy
 
     async def _confirm(self, call: RemoteCall, stream: CallStream) -> None:
         """Keep the settings if this call came over the new connection; report the trial's state."""

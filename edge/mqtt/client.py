@@ -17,8 +17,9 @@ idempotent.
 
 import asyncio
 import math
+import socket
 from collections import Counter
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from random import Random
 from typing import Self
 
@@ -207,19 +208,26 @@ class MqttClient:
             pause_max = settings.retry_refused if end.is_refusal else settings.retry_last
             pause = min(pause * 2, pause_max)
 
+    async def open_socket(self, targets: Sequence[DialTarget]) -> socket.socket:
+        """Return a new socket to the broker, through the first target that works."""
+        settings = self._settings
+        return await dial.open_first(
+            settings.host,
+            targets,
+            tls=settings.tls,
+            check_certificate=settings.check_certificate,
+            within=settings.response_timeout,
+        )
+
     async def _session(self) -> Disconnected:
         """Connect, wait until the connection ends, and return the reason."""
         settings = self._settings
         addresses = settings.addresses or ((settings.host, settings.port),)
         targets = [DialTarget(host, port, proxy=settings.proxy) for host, port in addresses]
+        if settings.through:
+            targets = [DialTarget(*settings.through)]
         try:
-            opened = await dial.open_first(
-                settings.host,
-                [DialTarget(*settings.through)] if settings.through else targets,
-                tls=settings.tls,
-                check_certificate=settings.check_certificate,
-                within=settings.response_timeout,
-            )
+            opened = await self.open_socket(targets)
         except EdgeError as error:
             self.counters["failed"] += 1
             is_refusal = isinstance(error, TrustError)

@@ -174,7 +174,7 @@ async def _open_through_proxy(
             on_failure.callback(plain.close)
             async with asyncio.timeout(within):
                 await tunnel.request_tunnel(plain, proxy, target.host, target.port)
-                with tunnel.detect_inspection(proxy, host):
+                with tunnel.detect_inspection(proxy, target.host):
                     opened = await _start_tls(plain, host, tls, check_certificate)
             on_failure.pop_all()
     except TimeoutError as error:

@@ -25,6 +25,7 @@ from edge.errors import ConfigError, EdgeError, StoreError, WireError
 from edge.events import details
 from edge.mqtt import connection
 from edge.mqtt.client import MqttClient
+from edge.mqtt.dial import DialTarget
 from edge.mqtt.events import Connected, Disconnected, MqttMessage, PublishResult
 from edge.mqtt.messages import ConnectionState, NodeStatus
 from edge.names import FleetName, NodeName
@@ -204,6 +205,15 @@ class HubConnection(Struct, kw_only=True):
         except ConfigError as error:
             advice = f"on {self.agent.device.name}: correct the file, and restart edge-node"
             self._proxy_monitor().report_fault("proxy-file", str(error), advice)
+
+    async def check_route(self, proxy: ProxySetting | None) -> None:
+        """Raise unless a second connection reaches the broker through a proxy, or without one."""
+        trust = self.agent.ledger.trust
+        if self._broker is None or trust is None:
+            return
+        routes = shared_port.routes(trust.hubs, has_proxy=proxy is not None)
+        targets = [DialTarget(*broker_address(each), proxy=proxy) for each in routes]
+        (await self._broker.open_socket(targets)).close()
 
     async def set_proxy(self, proxy: ProxySetting | None) -> None:
         """Use another HTTP proxy, or none, for all new connections, and reconnect to the broker.

@@ -6,7 +6,9 @@ The tests share one lab and run in order.
 
 import json
 import tarfile
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 
@@ -75,6 +77,27 @@ def audited_actions(lab: Lab) -> list[str]:
     return [each["action"] for each in entries if each["action"].startswith("network-")]
 
 
+@contextmanager
+def rejected_at_proxy(lab: Lab, hook: str, match: str) -> Iterator[None]:
+    """Reset the TCP connections of the proxy's machine that match a rule of nftables."""
+    rule = f"{match} meta l4proto tcp reject with tcp reset"
+    chain = f"chain {hook} {{ type filter hook {hook} priority 0; {rule}; }}"
+    lab.run("proxy", f"nft 'table ip no_{hook} {{ {chain}; }}'")
+    try:
+        yield
+    finally:
+        lab.run("proxy", f"nft delete table ip no_{hook}")
+
+
+def without_api(lab: Lab):
+    """Let the proxy reach only the broker, so that a trial begins but cannot be confirmed."""
+    return rejected_at_proxy(lab, "output", f"ip daddr {lab.prefix}.2")
+
+
+def wait_for_trial(lab: Lab, node: str) -> None:
+    wait(lambda: "through the proxy" in str(sites.status(lab, node)), "the trial", within=120)
+
+
 def test_bad_input_changes_nothing(lab):
     valid = lab.manifest("valid", 'ntp = ["192.0.2.1"]')
     invalid = lab.manifest("invalid", '[ethernet]\naddress = "192.0.2.10"')
@@ -118,12 +141,15 @@ def test_a_confirmed_proxy_outlasts_a_power_cut_and_can_be_removed(lab):
 
 def test_a_wrong_proxy_is_reverted_although_a_neighbour_relays_the_confirmation(lab):
     wait(lambda: sites.see_each_other(lab, ("n1", "n2")), "the neighbours see each other")
-    with ThreadPoolExecutor() as pool:
-        command = pool.submit(change_proxy, lab, "n1", f"{lab.prefix}.9:1", "90s", code=6)
-        wait(lambda: "through a neighbour" in str(sites.status(lab, "n1")), "a relay", within=120)
-    assert f"{lab.prefix}.9:1" in command.result()
+    assert f"{lab.prefix}.9:1" in change_proxy(lab, "n1", f"{lab.prefix}.9:1", "90s", code=6)
+    url = proxyfile.render_url(squid.device_setting(lab.layout))
+    with without_api(lab), ThreadPoolExecutor() as pool:
+        command = pool.submit(change_proxy, lab, "n1", url, "100s", code=6)
+        wait_for_trial(lab, "n1")
+        with rejected_at_proxy(lab, "input", f"ip saddr {lab.address('n1')}"):
+            wait(lambda: "a neighbour" in str(sites.status(lab, "n1")), "a relay", within=120)
+            command.result()
     assert_online(lab, "n1", is_proxied=False)
-    print(audited_actions(lab))
 
 
 def test_a_device_keeps_the_proxy_that_is_its_only_route(lab):
@@ -136,16 +162,18 @@ def test_a_device_keeps_the_proxy_that_is_its_only_route(lab):
     assert_online(lab, "n3", is_proxied=True)
 
 
+def test_a_wrong_password_spares_a_connection_that_could_not_be_opened_again(lab):
+    url = f"http://{squid.USER}:{WRONG_PASSWORD}@{proxy_address(lab)}"
+    with rejected_at_proxy(lab, "output", "tcp flags == syn"):
+        change_proxy(lab, "n3", url, "30s", code=6)
+        lab.edgectl("logs", "n3", "--tail", "1")
+
+
 def test_a_proxy_that_reaches_only_the_broker_is_reverted(lab):
     lab.edgectl("node", "approve", "n2")
-    rule = f"ip daddr {lab.prefix}.2 meta l4proto tcp reject with tcp reset"
-    chain = "chain output { type filter hook output priority 0; " + rule + "; }"
-    lab.run("proxy", f"nft 'table ip no_api {{ {chain}; }}'")
-    try:
-        url = proxyfile.render_url(squid.device_setting(lab.layout))
+    url = proxyfile.render_url(squid.device_setting(lab.layout))
+    with without_api(lab):
         assert "API" in change_proxy(lab, "n2", url, "45s", code=6)
-    finally:
-        lab.run("proxy", "nft delete table ip no_api")
     assert_online(lab, "n2", is_proxied=False)
 
 
@@ -155,11 +183,11 @@ def test_a_power_cut_ends_the_trial_and_the_neighbour_leaves_the_data_alone(lab)
     (other,) = {"n1", "n2"} - {home}
     earlier = len(sites.events_on_disk(lab, other))
     url = f"http://{squid.USER}@{proxy_address(lab)}"
-    with ThreadPoolExecutor() as pool:
-        command = pool.submit(change_proxy, lab, home, url, "10m", code=6, given=WRONG_PASSWORD)
-        wait(lambda: "proxy-login" in str(sites.status(lab, home)), "the trial", within=120)
+    with without_api(lab), ThreadPoolExecutor() as pool:
+        command = pool.submit(change_proxy, lab, home, url, "10m", code=6, given=squid.PASSWORD)
+        wait_for_trial(lab, home)
         commands = (leak_search.content(each) for each in Path("/proc").glob("[0-9]*/cmdline"))
-        assert not [each for each in commands if WRONG_PASSWORD.encode() in each]
+        assert not [each for each in commands if squid.PASSWORD.encode() in each]
         lab.lab("kill", home)
         wait(lambda: sites.peers(lab, other).get(home) == "dead", "the neighbour notices")
         with pytest.raises(AssertionError, match="in vain"):

@@ -61,6 +61,9 @@ def _start_trial(fleet: Fleet, name: str, request: NetworkRequest) -> None:
     for progress in read_progress(stream, name, NetworkProgress, START_TIMEOUT):
         if progress.state == "trying":
             return
+        if progress.state == "reverted":
+            problem = f"{name} keeps its old network settings: {progress.reason}"
+            raise CommandExit(ExitCode.ROLLOUT_FAILED, problem)
         if progress.reason != last:
             fleet.ui.print_message(f"{name}: {progress.reason}")
             last = progress.reason
