@@ -106,11 +106,17 @@ def test_false_sites_and_placements_give_each_device_exactly_its_own_values(flee
 @pytest.mark.long
 @pytest.mark.timeout(attack.WITHIN)
 def test_forged_and_hidden_documents_give_no_device_another_value(fleet, tmp_path, seed):
+    completed = 0
     for episode in range(20):
-        _, distributor = connect(fleet, tmp_path / "home", f"{seed} {episode}", forgeries=5)
+        try:
+            _, distributor = connect(fleet, tmp_path / "home", f"{seed} {episode}", forgeries=5)
+        except TrustError:
+            continue  # a forged list of keys ends the command before it seals anything
+        completed += 1
         documents = sync_and_rotate(distributor)
         for device in (*OWN_VALUES, *map(a.Device, test_edgectl.ROGUES)):
             assert opened_by(device, documents) <= OWN_VALUES.get(device, set())
+    assert completed >= 10
 
 
 @pytest.mark.parametrize("is_hidden", [False, True])
