@@ -668,6 +668,7 @@ class LeaseHolder(Struct, kw_only=True):
         return f"{text} ({', '.join(denials)})" if denials else text
 
     def _finish_round(self, voters: frozenset[str], now: float) -> None:
+        """Take the lease if a majority has granted it; retry later if a majority is impossible."""
         current = self.open_round
         if current is None:
             return
