@@ -41,7 +41,7 @@ from hub.placement.inputs import (
     outgoing_spec,
     target_spec,
 )
-from hub.placement.layout_edits import remounts, removed_members, renamed_writers
+from hub.placement.layout_edits import dissolved_groups, remounts, removed_members, renamed_writers
 from hub.placement.older_releases import unreadable_entries
 from hub.placement.restores import RestorePlanner
 
@@ -302,6 +302,8 @@ def _hold_for_rollout(
         status = current.statuses.get(holder)
         if status is not None and not moves.is_drained_or_revoked(status):
             result[slot] = holder
+        elif device := dissolved_groups.device_of_old_group(desired, current, slot, places):
+            result[slot] = device
     owners = {**current.slot_owners, **_takeover_owners(current)}
     return _colocated(desired, previous, owners, result)
 

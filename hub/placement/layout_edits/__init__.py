@@ -5,6 +5,7 @@
 - `renamed_writers`: which old replicas stop at once, because a new one writes to their volume.
 - `failover_changes`: what waits while ``failover`` changes to or from ``strict``.
 - `removed_members`: whether a group may move without a member that a rollout removes.
+- `dissolved_groups`: where a drained member runs until a rollout has dissolved its group.
 - `new_volumes`: whether replicated volumes exist nowhere, so that a device may create them.
 - `remounts`: whether a replica returns to the device with volumes that it mounts again.
 """
