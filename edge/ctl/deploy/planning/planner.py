@@ -13,6 +13,7 @@ from edge import placement
 from edge.ctl.deploy.loading.request import DeployRequest
 from edge.ctl.deploy.planning import next_revision, permissions, secret_changes
 from edge.ctl.deploy.revisions import port_conflicts, wave_resolution
+from edge.ctl.deploy.revisions.layout_edits import renamed_groups
 from edge.ctl.deploy.revisions.port_conflicts import SitePortConflict
 from edge.ctl.failover import initial_voters
 from edge.ctl.failover.initial_voters import FailoverPlan
@@ -89,10 +90,17 @@ def _schedule(
     deployed = [*others, *older, running] if running else others
     placed = _predict_placement(deployment, deployed, views, rows)
     where = device_rows.devices_by_replica(rows.replicas, deployment.name)
-    devices = wave_resolution.rollout_devices(views, placed.places, where, rows.replicas)
-    deployment, has_failed = next_revision.revision_to_deploy(
-        fleet, request, deployment, rows, devices
-    )
+    draft = deployment
+
+    def resolve_waves(places: Mapping[Slot, NodeName]) -> tuple[Deployment, bool]:
+        devices = wave_resolution.rollout_devices(views, places, where, rows.replicas)
+        return next_revision.revision_to_deploy(fleet, request, draft, rows, devices)
+
+    deployment, has_failed = resolve_waves(placed.places)
+    staged = renamed_groups.beside_old_members(deployment, placed, where, views)
+    if staged != placed:
+        placed = staged
+        deployment, has_failed = resolve_waves(placed.places)
     is_new = deployment is not before
     inputs = FailoverInput(
         deployment=deployment,

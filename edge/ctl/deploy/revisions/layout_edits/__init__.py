@@ -1,1 +1,1 @@
-"""Rules that refuse an unsafe layout edit (`edge.placement.layout_edits` defines the term)."""
+"""Rules that plan or refuse a layout edit (`edge.placement.layout_edits` defines the term)."""
