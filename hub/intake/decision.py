@@ -16,7 +16,16 @@ from msgspec.structs import replace
 from edge import documents, envelope, placement
 from edge.documents import Assignment, Beacon, Deployment, Document, Report
 from edge.names import NodeName, Slot
-from edge.placement import NodeView, Placement, Unplaced, data_moves, left_behind, replica_counts
+from edge.placement import (
+    Held,
+    NodeView,
+    Placement,
+    Unplaced,
+    data_moves,
+    left_behind,
+    replica_counts,
+)
+from edge.placement.layout_edits import unreported_volumes
 from edge.placement.left_behind import LeftBehindVolume
 from edge.sealing import SigningKey
 from edge.trust import Ledger
@@ -29,7 +38,7 @@ from hub.placement import assignments, drains, offline_sites, site_plans, takeov
 from hub.placement.assignments import AssignmentChanges
 from hub.placement.colocation import TakenOverReplicas
 from hub.placement.inputs import CurrentPlacement, DesiredPlacement
-from hub.placement.layout_edits import remounts
+from hub.placement.layout_edits import remounts, unreported_predecessors
 from hub.placement.moves import DeploymentsToSchedule, awaiting_ports
 from hub.placement.site_plans import FailoverPlanUpdate
 from hub.rollouts import empty_waves, health_reports, manager, outcomes, secret_rotation, units
@@ -198,6 +207,7 @@ def apply_scheduling_decision(
     times.append(decision.plan.wake_at)
     state.lease_ends = decision.plan.lease_ends
     state.in_transit = decision.plan.in_transit
+    state.former_owners = decision.plan.former_owners
     state.next_decision_at = min((at for at in times if at is not None), default=None)
     state.scales = decision.scales
     state.placement = decision.placement
@@ -304,7 +314,7 @@ def _schedule(
     ledger = state.ledger
     targets = targets.with_replica_counts(snapshot.sizes)
     lapsed = find_lapsed_revisions(targets.deployments, ledger, state.cache.history, now)
-    placed, views = _place(state, snapshot, targets, lapsed)
+    placed, views, unreported = _place(state, snapshot, targets, lapsed)
     drain_input = _drain_input(state, snapshot, targets, lapsed)
     inputs = CurrentPlacement(
         fleet=ledger.fleet,
@@ -315,6 +325,7 @@ def _schedule(
         fenced_terms=state.fenced_terms,
         lease_ends=state.lease_ends,
         in_transit=state.in_transit,
+        former_owners=state.former_owners,
         now=now,
         seq_floors=state.seq_floors,
         taken_over=snapshot.taken_over,
@@ -337,6 +348,7 @@ def _schedule(
         previous=targets.previous,
         superseded=targets.superseded,
         history=state.cache.history,
+        unreported=unreported,
     )
     if not targets.rolling:
         return placed, inputs, desired
@@ -358,7 +370,8 @@ def _place(
     snapshot: _FleetSnapshot,
     targets: DeploymentsToSchedule,
     lapsed: LapsedRevisions,
-) -> tuple[Placement, dict[NodeName, NodeView]]:
+) -> tuple[Placement, dict[NodeName, NodeView], dict[Slot, Held]]:
+    """Run the scheduler; also return its devices, and `DesiredPlacement.unreported`."""
     sealed = devices.secret_names_by_device(state.ledger)
     sizes = snapshot.sizes
     before = (replica_counts.with_replica_counts(each, sizes) for each in state.placed.values())
@@ -380,9 +393,18 @@ def _place(
 
     views = [data_moves.without_old_handovers(each, term_of) for each in views]
     views = [replace(e, reporting=True) if e.name in snapshot.exported else e for e in views]
+    old = unreported_predecessors.find_unconfirmed(
+        targets.deployments,
+        state.cache.history,
+        snapshot.statuses,
+        state.assignments,
+        state.slot_owners,
+    )
+    unreported = unreported_volumes.find_unreported(targets.deployments, views, old)
+    views = unreported_volumes.with_assumed_volumes(views, unreported)
     first = _renaming(state, targets)
     placed = placement.assign(targets.deployments.values(), views, current, first)
-    return placed, {each.name: each for each in views}
+    return placed, {each.name: each for each in views}, unreported
 
 
 def _renaming(state: HubState, targets: DeploymentsToSchedule) -> set[str]:

@@ -35,13 +35,21 @@ from hub.placement.colocation import TakenOverReplicas
 from hub.placement.inputs import (
     CurrentPlacement,
     DesiredPlacement,
+    FormerOwner,
     PreviousPlacements,
     ReplicaOwner,
     ReplicaOwners,
     outgoing_spec,
     target_spec,
 )
-from hub.placement.layout_edits import dissolved_groups, remounts, removed_members, renamed_writers
+from hub.placement.layout_edits import (
+    dissolved_groups,
+    former_owners,
+    remounts,
+    removed_members,
+    renamed_writers,
+    unreported_predecessors,
+)
 from hub.placement.older_releases import unreadable_entries
 from hub.placement.restores import RestorePlanner
 
@@ -68,6 +76,7 @@ class AssignmentChanges(Struct, frozen=True, kw_only=True):
     in_transit: frozenset[Slot] = frozenset()
     fenced_terms: Mapping[Slot, int] | None = None
     """The next `CurrentPlacement.fenced_terms`, if it changed and must be stored."""
+    former_owners: Mapping[Slot, FormerOwner] = field(default_factory=dict)
     wake_at: float | None = None
     is_handing_over: bool = False
     """Whether any replica's move is waiting for a status report from a device."""
@@ -88,8 +97,11 @@ def compute_assignment_changes(
     fenced = fenced_moves.fence_replicas(desired, current, previous, known_owners, places)
     places = fenced.places
     owners = _new_owners(places, known_owners, current.reported_terms)
-    for slot in _replicas_away_from_data(desired, current, owners):
-        owners[slot] = ReplicaOwner(node=owners[slot].node, term=2)
+    successors = unreported_predecessors.find_waiting_successors(desired, current, owners)
+    for slot in (*_replicas_away_from_data(desired, current, owners), *successors):
+        owners[slot] = ReplicaOwner(node=owners[slot].node, term=max(owners[slot].term, 2))
+    awaited = former_owners.update_former_owners(desired, current, owners, successors)
+    current = replace(current, former_owners=awaited)
     lingering = _kept_during_drain(desired, current, previous, places)
     contents = {
         node: [job_runs.with_finished_run(e, desired, current, previous, node) for e in replicas]
@@ -111,7 +123,9 @@ def compute_assignment_changes(
         wake_at=fenced.wake_at,
         deferred=deferred,
         finished_runs=None if finished_runs == current.finished_runs else finished_runs,
-        is_handing_over=bool(lingering or current.handed_over or fenced.waiting),
+        former_owners=awaited,
+        is_handing_over=bool(lingering or current.handed_over or fenced.waiting)
+        or former_owners.is_report_due(current, owners),
     )
 
 

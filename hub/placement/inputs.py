@@ -11,6 +11,7 @@ from edge.documents import Assignment, Deployment, PlanSlot, Report, Voters
 from edge.documents.upgrades import UpgradePermit
 from edge.model import ReplicaPlace, Workload
 from edge.names import NodeName, Slot, deployment_of
+from edge.placement import Held
 from edge.placement.replica_revisions import RevisionsByKey, replica_spec
 from hub.fleet.backup_records import BackupsByDevice
 from hub.fleet.devices import DeviceStatus
@@ -30,6 +31,16 @@ class ReplicaOwner(Struct, frozen=True, kw_only=True, gc=False):
 
 
 ReplicaOwners = Mapping[Slot, ReplicaOwner]
+
+
+class FormerOwner(Struct, frozen=True, kw_only=True):
+    """The device whose next report shows whether a replica's volumes were ever created."""
+
+    node: NodeName
+    device: str
+    slot: Slot
+    """The replica's ID on that device, which differs after a rename."""
+    volumes: frozenset[str]
 
 
 class DesiredPlacement(Struct, frozen=True, kw_only=True):
@@ -58,6 +69,8 @@ class DesiredPlacement(Struct, frozen=True, kw_only=True):
     """Replicas that move into an empty rollout wave (`hub.rollouts.empty_waves`)."""
     permits: Mapping[str, UpgradePermit] = field(default_factory=dict)
     """The permits for an upgrade, by device name."""
+    unreported: Mapping[Slot, Held] = field(default_factory=dict)
+    """The renamed replicas that may have created volumes which no device has reported."""
 
 
 class CurrentPlacement(Struct, frozen=True, kw_only=True):
@@ -99,6 +112,8 @@ class CurrentPlacement(Struct, frozen=True, kw_only=True):
     """The waiting replicas that were assigned until their move began."""
     fenced_terms: Mapping[Slot, int] = field(default_factory=dict)
     """The last term of each renamed ``strict`` replica whose site has confirmed its end."""
+    former_owners: Mapping[Slot, FormerOwner] = field(default_factory=dict)
+    """The replicas whose volumes are new, unless a device that has yet to report has them."""
     now: float = 0.0
 
 

@@ -65,6 +65,9 @@ class RestorePlanner:
             names = data_moves.backed_up_volumes(*spec)
             if _reports_data(device, place, names):
                 continue
+            is_awaited = place.slot in self._current.former_owners
+            if is_awaited and not self._new_volumes.is_confirmed_absent(Slot(place.slot), device):
+                continue
             if permit := self._find_permit(device, place, names):
                 yield permit
 

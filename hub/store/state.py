@@ -33,7 +33,7 @@ from hub.keys import enrolment, viewers
 from hub.keys.enrolment import IssuedCertificate
 from hub.keys.viewers import ReadOnlyCertificates
 from hub.placement.gateways import RelayAddress
-from hub.placement.inputs import ReplicaOwner
+from hub.placement.inputs import FormerOwner, ReplicaOwner
 from hub.placement.moves import DeploymentsToSchedule
 from hub.rollouts import manager, outcomes
 from hub.rollouts.health_reports import (
@@ -172,6 +172,8 @@ class HubState(Struct, kw_only=True):
     """See `CurrentPlacement.lease_ends`. It is not stored, so a new leader waits again."""
     in_transit: frozenset[Slot] = frozenset()
     """See `CurrentPlacement.in_transit`. It is not stored either."""
+    former_owners: Mapping[Slot, FormerOwner] = field(default_factory=dict)
+    """See `CurrentPlacement.former_owners`. After a restart, these replicas need an operator."""
     is_handing_over: bool = False
     """Whether a drained device is waiting for a replacement to report healthy."""
     aborted: dict[str, int] = field(default_factory=dict)

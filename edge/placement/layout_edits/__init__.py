@@ -4,4 +4,5 @@ A layout edit changes the name, ``every``, ``failover``, ``replicate``, volumes 
 workload that is ``strict``, is in a ``together`` group or has a named volume.
 
 - `renames` decides which ``strict`` replicas are each other's predecessor and successor.
+- `unreported_volumes` places a renamed replica with volumes that no device has reported yet.
 """

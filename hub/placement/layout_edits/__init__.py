@@ -7,5 +7,7 @@
 - `removed_members`: whether a group may move without a member that a rollout removes.
 - `dissolved_groups`: where a drained member runs until a rollout has dissolved its group.
 - `new_volumes`: whether replicated volumes exist nowhere, so that a device may create them.
+- `former_owners`: which offline device must first report that it lacks them.
+- `unreported_predecessors`: which renamed replicas may have data that no device has reported.
 - `remounts`: whether a replica returns to the device with volumes that it mounts again.
 """

@@ -3,6 +3,7 @@
 By itself, a device creates them only in the replica's first term. In a later term it needs the
 hub's permit, because it does not know whether another device has the volumes. There are two cases:
 an edit adds a volume to a replica that moves or has moved, or a removed replica is deployed again.
+If the replica's last device is offline, the permit waits for its report (`former_owners`).
 """
 
 from collections.abc import Collection
@@ -15,6 +16,7 @@ from edge.placement import data_moves, replicated, volumes
 from hub.fleet import backup_records
 from hub.fleet.devices import DeviceStatus
 from hub.placement.inputs import CurrentPlacement, DesiredPlacement, ReplicaOwner, target_spec
+from hub.placement.layout_edits.unreported_predecessors import may_still_run
 
 
 class NewVolumes:
@@ -27,6 +29,8 @@ class NewVolumes:
     def may_create(self, device: DeviceStatus, place: ReplicaPlace) -> bool:
         """Return whether a replica in a later term has replicated volumes that exist nowhere."""
         slot = Slot(place.slot)
+        if slot in self._current.former_owners:
+            return self.is_confirmed_absent(slot, device)
         owner = self._current.slot_owners.get(slot)
         is_moving = owner is not None and owner.term < place.term
         is_updating = any(e.slot == slot and e.version < place.version for e in device.replicas)
@@ -37,10 +41,28 @@ class NewVolumes:
         if spec is None or not data_moves.replication_settings(*spec):
             return False
         names = volumes.named_volumes(spec[1])
-        is_new = self._lacked_volumes(changing, slot, names) if changing else had_permit
+        is_new = had_permit
+        if changing:
+            former = self._current.statuses.get(changing.node)
+            is_online = former is not None and former.is_reporting
+            is_new = is_online and self.lacked_volumes(changing, slot, names)
         is_new = is_new or (is_returning and self._is_first_use(slot, spec[0], names))
-        keys = (backup_records.volume_key(slot, name) for name in names)
-        return bool(names) and is_new and self._reported.isdisjoint(keys)
+        return bool(names) and is_new and not self.is_reported(slot, names)
+
+    def is_reported(self, slot: Slot, names: Collection[str]) -> bool:
+        """Return whether any device has reported one of a replica's volumes, or a copy."""
+        return any(backup_records.volume_key(slot, name) in self._reported for name in names)
+
+    def is_confirmed_absent(self, slot: Slot, device: DeviceStatus) -> bool:
+        """Return whether a replica's former owner and its whole site are back, without volumes."""
+        former = self._current.former_owners[slot]
+        status = self._current.statuses[former.node]
+        if status.site in self._silent_sites or self._desired.places.get(slot) != device.name:
+            return False
+        if status is not device and may_still_run(status, former.slot, self._current.last):
+            return False
+        stored = (e.volume for e in status.volumes or () if e.deployment == deployment_of(slot))
+        return former.volumes.isdisjoint(stored)
 
     def _is_returning(self, place: ReplicaPlace) -> bool:
         """Return whether the preceding revision lacked a replica that is only now assigned."""
@@ -92,14 +114,14 @@ class NewVolumes:
         keys = ((deployment_of(slot), name) for name in names)
         return any(self._separators.get(key, set()) - {separator} for key in keys)
 
-    def _lacked_volumes(self, owner: ReplicaOwner, slot: Slot, names: Collection[str]) -> bool:
-        """Return whether a replica's last device is online, and never had or awaited the volumes.
+    def lacked_volumes(self, owner: ReplicaOwner, slot: Slot, names: Collection[str]) -> bool:
+        """Return whether a replica's last device never had or awaited the volumes, by its report.
 
         A device that was waiting for its data lacks the volumes too, but they existed elsewhere.
         If it waits for other volumes, a rollback would use the permit to create those.
         """
         former = self._current.statuses.get(owner.node)
-        if former is None or not former.is_reporting or former.volumes is None:
+        if former is None or former.volumes is None:
             return False
         stored = {each.volume for each in former.volumes if each.deployment == deployment_of(slot)}
         if not stored.isdisjoint(names):

@@ -30,6 +30,7 @@ from edge.errors import RequestError, TrustError
 from edge.model import Workload
 from edge.names import NodeName, Slot
 from edge.placement import NodeView, Placement, replica_counts
+from edge.placement.layout_edits import unreported_volumes
 
 
 class PlannedRevision(msgspec.Struct, frozen=True, kw_only=True):
@@ -157,6 +158,8 @@ def _predict_placement(
     rows: FleetStatus,
 ) -> Placement:
     current = device_rows.current_replica_assignments(rows.replicas, deployed)
+    unreported = unreported_volumes.find_unreported({deployment.name: deployment}, views, current)
+    views = unreported_volumes.with_assumed_volumes(views, unreported)
     return placement.assign([_with_current_counts(deployment, rows)], views, current)
 
 

@@ -1,0 +1,70 @@
+"""Assumes that a renamed replica has created its volumes, even if no device has reported them.
+
+A device that loses its uplink during the first image pull starts the replica unseen. The successor
+has a new ID and no history, so it would otherwise start on another device with empty volumes.
+"""
+
+from collections.abc import Collection, Iterable, Mapping
+
+from msgspec.structs import replace
+
+from edge.model import VolumeStatus
+from edge.names import NodeName, Slot, deployment_of, parts_of
+from edge.placement import slot_kinds, volumes
+from edge.placement.colocation import Request
+from edge.placement.views import Held, NodeView
+
+
+def find_unreported(
+    requests: Mapping[str, Request], nodes: Collection[NodeView], old: Mapping[Slot, Held]
+) -> dict[Slot, Held]:
+    """Return the ``old`` replicas that are renamed, and whose volumes no device has reported."""
+    inherited = {
+        slot: names
+        for slot, held in old.items()
+        if (request := requests.get(deployment_of(slot)))
+        if (names := _inherited_volumes(request, slot, held))
+    }
+    if not inherited:
+        return {}
+    reported: set[tuple[str, str, str]] = set()
+    for node in nodes:
+        reported.update(_key(each.slot, each.volume) for each in node.volumes or () if each.slot)
+        for data in (each for each in node.data or () if each.role != "none" or each.hold):
+            reported.update(_key(data.slots[0], name) for name in data.volumes)
+    return {
+        slot: old[slot]
+        for slot, names in inherited.items()
+        if reported.isdisjoint(_key(slot, name) for name in names)
+    }
+
+
+def with_assumed_volumes(
+    nodes: Iterable[NodeView], unreported: Mapping[Slot, Held]
+) -> list[NodeView]:
+    """Return the devices as if they had reported the volumes of these replicas."""
+    assumed: dict[NodeName, list[VolumeStatus]] = {}
+    for slot, held in unreported.items():
+        for name in sorted(volumes.named_volumes(held.workload)):
+            assumed.setdefault(held.node, []).append(VolumeStatus(deployment_of(slot), name, slot))
+    return [
+        replace(node, volumes=(*node.volumes, *assumed[node.name]))
+        if node.name in assumed and node.volumes is not None
+        else node
+        for node in nodes
+    ]
+
+
+def _inherited_volumes(request: Request, slot: Slot, held: Held) -> frozenset[str]:
+    """Return the volumes that other workloads take over after a rename or a change of ``every``."""
+    name, separator, _ = parts_of(slot)
+    if separator == "@" or not held.workload.volumes:
+        return frozenset()
+    for workload in request.workloads:
+        if (workload.name, slot_kinds.replica_id_separator(workload)) == (name, separator):
+            return frozenset()
+    return volumes.named_volumes(held.workload) & volumes.all_named_volumes(request.workloads)
+
+
+def _key(slot: str, volume: str) -> tuple[str, str, str]:
+    return deployment_of(slot), volume, parts_of(slot)[2]

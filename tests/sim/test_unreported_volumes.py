@@ -1,0 +1,65 @@
+"""A renamed workload does not start empty while its device may have volumes that nobody knows."""
+
+import pytest
+
+from tests.sim.combined import scenario
+from tests.sim.combined.script import Command, Fault, Script
+
+pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
+
+PROGRAM = {
+    "image": "registry.example/app:1",
+    "env": {"PROGRAM": "db", "BUILD": "1"},
+    "health": {"tcp": ":80", "every": "2s"},
+    "volumes": ["data:/data"],
+}
+REPLICATED = PROGRAM | {"replicate": {"every": "10s", "failover_after": "0s"}}
+PINNED = PROGRAM | {"failover": "none"}
+CANARY = {"rollout": {"strategy": "canary", "healthy_for": "3s"}}
+ELSEWHERE = {"require": {"role": "front"}}
+DURING_PULL = 4.03
+BEFORE_DEPLOY = 3.9
+
+
+def deploy(at, name, workload, **settings):
+    manifest = {"name": "shop", "workload": {name: workload}, **settings}
+    return Command(at=at, line="deploy shop.toml --yes --timeout 60s", manifest=manifest)
+
+
+def starts(original, *edits, cut_at=DURING_PULL):
+    """Return the devices and revisions of all starts, if n1 loses its uplink at ``cut_at``."""
+    pairs = (("broker", "n1"), ("n1", "broker"))
+    cut = Fault(at=cut_at, kind="cut", seconds=60, pairs=pairs)
+    first = deploy(4.0, "db", original | {"require": {"role": "back"}})
+    script = Script(
+        seed=1,
+        sites={"a": 1, "b": 2},
+        roles={"n1": "back", "n2": "front", "n3": "front"},
+        steps=tuple(sorted((first, cut, *edits), key=lambda each: each.at)),
+    )
+    with scenario.started(script) as run:
+        run.simulation.run_for(90)
+        return [(each.node, each.started_in) for each in run.facts.runs("shop")]
+
+
+@pytest.mark.parametrize(
+    ("workload", "settings"),
+    [(REPLICATED, {}), (REPLICATED, CANARY), (PINNED, {})],
+    ids=["replicated", "canary", "pinned"],
+)
+def test_successor_waits_for_the_device(workload, settings):
+    assert starts(workload, deploy(40.0, "store", workload, **settings)) == [("n1", 1), ("n1", 2)]
+
+
+def test_second_rename_waits_too():
+    renames = deploy(40.0, "store", REPLICATED), deploy(50.0, "shelf", REPLICATED)
+    assert starts(REPLICATED, *renames) == [("n1", 1), ("n1", 3)]
+
+
+def test_successor_at_another_site_does_not_start_empty():
+    assert starts(REPLICATED, deploy(40.0, "store", REPLICATED | ELSEWHERE)) == [("n1", 1)]
+
+
+def test_successor_at_another_site_starts_if_the_volume_was_never_created():
+    rename = deploy(40.0, "store", REPLICATED | ELSEWHERE)
+    assert starts(REPLICATED, rename, cut_at=BEFORE_DEPLOY) == [("n2", 2)]
