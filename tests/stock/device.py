@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from edge.image.qemu_command import VmHardware
 from edge.install import apparmor, packages
 from edge.services.site_dns import PROCESS_NAME
 from node.network.wireguard import INTERFACE_PREFIX, OVERLAY_NETWORK
@@ -94,6 +95,26 @@ class Device:
         self.machine.guest.hardware = replace(self.machine.guest.hardware, clock=clock)
         self.machine.start()
         self.machine.wait()
+
+    @contextmanager
+    def with_cmpxchg16b(self) -> Iterator[None]:
+        """Reboot with that instruction, which the kernel still avoids: see `debian.PROCESSOR`."""
+        guest = self.machine.guest
+        original = guest.hardware
+        kernel = f"{debian.KERNEL} clearcpuid=cx16"
+        arguments = (each.replace("cx16=off", "cx16=on") for each in original.extra_args)
+        changed = tuple(each.replace(debian.KERNEL, kernel) for each in arguments)
+
+        def reboot(hardware: VmHardware) -> None:
+            self.run("sync")
+            guest.hardware = hardware
+            self.power_cycle()
+
+        reboot(replace(original, extra_args=changed))
+        try:
+            yield
+        finally:
+            reboot(original)
 
     def set_secret(self, name: str, value: str) -> None:
         self.lab.edgectl("secret", "set", name, "--from-file", "-", "--yes", given=value)

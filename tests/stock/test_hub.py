@@ -1,14 +1,16 @@
-"""The hub's package under its unit, which runs it as a temporary user. It has no fleet here."""
+"""The hub's package under its unit, which runs it as a temporary user."""
 
+import json
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from hub.install import ROUTER_UNIT
 from hub.settings import DEFAULT_STATE_FOLDER
 from tests.stock.device import STILL_STARTING, Device
-from tests.support import receivers
+from tests.support import hubs, receivers
 
 NAME = "fleet.test"
 
@@ -50,3 +52,46 @@ def test_the_hub_can_read_an_alerts_file_that_root_wrote_and_tested(hub: Device)
     pid = hub.run("systemctl show -p MainPID --value edge-hub")
     user = hub.run(f"awk '/^Uid/ {{ print $2 }}' /proc/{pid}/status")
     assert hub.run(f"nsenter -t {pid} --mount -S {user} -G {user} cat {path}") == text.strip()
+
+
+@pytest.fixture
+def processor_for_haproxy(hub: Device) -> Iterator[None]:
+    with hub.with_cmpxchg16b():
+        yield
+
+
+@pytest.mark.usefixtures("processor_for_haproxy")
+def test_the_installer_adds_and_removes_the_shared_port(hub: Device, tmp_path: Path) -> None:
+    def install(port: int) -> None:
+        hub.run(f"edge-hub install --shared-port {port} || [ $? = {STILL_STARTING} ]")
+
+    def serves_api() -> bool:
+        return hub.succeeds(f"curl -fk -m 30 https://{hub.address}:443/v1/hub")
+
+    def serves_broker() -> bool:
+        """Only the broker asks for a client certificate."""
+        connect = f"openssl s_client -msg -alpn mqtt -connect {hub.address}:443 </dev/null"
+        return hub.succeeds(f"{connect} | grep CertificateRequest")
+
+    settings = DEFAULT_STATE_FOLDER / "hub.toml"
+    hub.wait(lambda: hub.run("ss -Hltn sport = 443"), "the dashboard")
+    hub.run(f"sed -i /^dashboard/d {settings}")  # the running hub still has port 443
+    hub.run("edge-hub install --shared-port 443", code=1)
+    assert "shared_port" not in hub.run(f"cat {settings}")
+    hub.run("systemctl stop edge-hub")
+    install(443)
+    hub.wait(serves_api, "the API")
+    fingerprint = json.loads(hub.run("edge-hub status -o json"))["fingerprint"]
+    operator = hubs.Site(folder=tmp_path, host=hub.address, port=443, broker_port=443)
+    options = ("--hub", operator.url, "--fingerprint", fingerprint, "--no-passphrase")
+    operator.edgectl("fleet", "init", "acme", *options)  # the broker starts only in a fleet
+    hub.wait(serves_broker, "the broker")
+    hub.run("systemctl restart edge-hub")
+    hub.wait(serves_api, "the API after a restart")
+    assert hub.run(f"systemctl show -p NRestarts --value {ROUTER_UNIT}") == "0"
+    hub.run("sync")
+    hub.power_cycle()
+    hub.wait(serves_api, "the API after a boot")
+    install(0)
+    assert not hub.run("ss -Hltn sport = 443")
+    assert not hub.succeeds(f"systemctl cat {ROUTER_UNIT}")
