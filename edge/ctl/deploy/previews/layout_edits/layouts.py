@@ -1,0 +1,58 @@
+"""Recognises layout edits.
+
+A layout edit changes the name, ``every``, ``failover``, ``replicate``, named volumes or group of a
+workload that is ``strict``, is in a ``together`` deployment, or has a named volume.
+"""
+
+from msgspec import Struct
+
+from edge.ctl.deploy.revisions import overrides
+from edge.documents import Deployment
+from edge.model.replication import Replicate
+from edge.placement import volumes
+
+
+class Layout(Struct, frozen=True, kw_only=True):
+    """The settings that decide which replicas, leases and data a workload has."""
+
+    every: str
+    failover: str
+    replication: Replicate | None
+    volumes: frozenset[str]
+    group: frozenset[str]
+    """The names of the workloads that are ``together``; empty without that setting."""
+
+    @property
+    def is_stateful(self) -> bool:
+        """Return whether the replicas have a lease, a group or data that an edit must pass on."""
+        return bool(self.failover == "strict" or self.group or self.volumes)
+
+
+def layouts_by_workload(revision: Deployment) -> dict[str, Layout]:
+    group = frozenset(revision.workloads_by_name if revision.together else ())
+    return {
+        workload.name: Layout(
+            every=overrides.without_overrides(workload).every,  # `edgectl stop` clears it
+            failover=workload.failover,
+            replication=workload.replication,
+            volumes=volumes.named_volumes(workload),
+            group=group,
+        )
+        for workload in revision.workloads
+    }
+
+
+def edited_workloads(before: Deployment, after: Deployment) -> set[str]:
+    """Return the workloads whose layout differs, with both names of each possible rename."""
+    old = layouts_by_workload(before)
+    new = layouts_by_workload(after)
+    edited = {
+        name
+        for name in old.keys() & new.keys()
+        if old[name] != new[name] and (old[name].is_stateful or new[name].is_stateful)
+    }
+    for removed in old.keys() - new.keys():
+        for added in new.keys() - old.keys():
+            if old[removed].is_stateful or new[added].is_stateful:
+                edited |= {removed, added}
+    return edited
