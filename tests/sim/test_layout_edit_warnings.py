@@ -16,7 +16,7 @@ from edge.sim import fleet, network
 from hub.api import rows
 from tests.sim import test_commands
 from tests.sim.test_command_output import last_output
-from tests.sim.test_commands import CRASH, REPLICATED, ROLLOUT, SERVICE, deploy, run
+from tests.sim.test_commands import CRASH, REPLICATED, SERVICE, deploy, run
 
 pytestmark = pytest.mark.long
 world = test_commands.world
@@ -113,7 +113,7 @@ def test_deploy_and_apply_warn_and_keep_their_exit_code(world) -> None:
     disconnect(world, "n2")
     first_exit = deploy(world, {"db": MORE_DATA | AT_SITES})
     assert not warned_sites(world)
-    write({"db": DATA | AT_SITES})
+    write({"db": DATA | AT_SITES | {"volumes": ["data:/data", "spool:/spool"]}})
     assert run(world, "plan shop.toml -o json") == ExitCode.OK
     printed, _ = json.JSONDecoder().raw_decode(last_output(world))
     assert any("site b" in each for each in printed["warnings"])

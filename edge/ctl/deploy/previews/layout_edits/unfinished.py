@@ -23,7 +23,7 @@ class EditProgress(Struct, frozen=True, kw_only=True):
 
     current: CurrentRevision
     revisions: Mapping[int, Deployment]
-    """The revisions that replicas have, and the one before the newest, if the hub still has them."""
+    """The newest revision, the one before, and those of replicas; pruned ones are absent."""
     replicas: Sequence[ReplicaRow]
     nodes: Mapping[str, NodeRow]
 
