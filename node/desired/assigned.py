@@ -32,7 +32,7 @@ from edge.placement.layout_edits.renames import strict_predecessors
 from edge.placement.ports import any_conflict
 from edge.trust import Ledger, Refused
 from node.rollout import limits, revision_choice
-from node.rollout.layout_edits import rename_rollback
+from node.rollout.layout_edits import pinned_rollback, rename_rollback
 from node.rollout.limits import AssignedReplicas, DeviceStatus, PlacementRules
 from node.rollout.revision_rules import Candidates
 
@@ -72,6 +72,7 @@ def check_assignment(
             slot: place
             for slot, place in current.items()
             if not limits.is_obsolete_takeover(place, rules)
+            if not pinned_rollback.is_duplicate(place, rules)
         }
         return CheckedAssignment(current=current, kept=kept | restored)
     if assignment.ahead:

@@ -3,6 +3,7 @@
 import pytest
 
 from edge.ctl.output.exits import ExitCode
+from edge.sim import network
 from edge.sim.simulation import Simulation
 from tests.sim.enumeration import cases, transitions
 from tests.sim.test_commands import CRASH, ROLLOUT, SERVICE, deploy, run, world
@@ -100,3 +101,58 @@ def test_move_from_a_silent_device_starts_only_if_it_could_fail_over(mode, start
         played.simulation.nodes["n1"].kill_daemon()
         played.perform(after)
         assert (running_nodes(played.simulation.run_for(40)) != {"n1"}) == starts
+
+
+def fail_over_in_a_rollout(world, pinned: dict, mode: str, side: str, **settings: object) -> tuple:
+    """Turn failover on, and cut the owner off; return the links. ``side`` keeps the uplink."""
+    assert deploy(world, pinned, **settings) == ExitCode.OK
+    (owner,) = running_nodes(world.run_for(15))
+    sides = {"owner": [owner], "standbys": sorted(world.nodes.keys() - {owner})}
+    sides[side].append(network.BROKER)
+    links = network.links_between_groups(*sides.values())
+    world.kernel.after(15, lambda: world.network.cut_links(links))
+    movable = {name: each | {"failover": mode} for name, each in pinned.items()}
+    assert deploy(world, movable, rollout={"healthy_for": "100s"}, **settings) == ExitCode.TIMED_OUT
+    assert len({each.node for each in world.container_runs}) == 2
+    return links
+
+
+def abort_and_heal(world, links: tuple) -> None:
+    assert run(world, "rollout abort shop") == ExitCode.OK
+    world.run_for(30).network.restore_links(links)
+    world.run_for(60)
+
+
+@pytest.mark.parametrize("side", ["owner", "standbys"])
+@pytest.mark.parametrize(
+    ("mode", "names"), [("available", ["db"]), ("available", ["db", "web"]), ("strict", ["db"])]
+)
+def test_rollback_to_none_ends_a_second_copy_when_the_split_heals(world, mode, names, side) -> None:
+    pinned = dict.fromkeys(names, NONE)
+    abort_and_heal(
+        world, fail_over_in_a_rollout(world, pinned, mode, side, together=len(names) > 1)
+    )
+    running = [each.slot for each in world.container_runs if each.is_running]
+    assert sorted(running) == [f"shop/{name}.1" for name in names]
+    assert len(running_nodes(world)) == 1
+    assert run(world, "rollout watch shop --timeout 10s") == ExitCode.ROLLOUT_FAILED
+
+
+@pytest.mark.parametrize("side", ["owner", "standbys"])
+def test_rollback_to_none_never_stops_the_only_original_of_a_volume(world, side) -> None:
+    pinned = {"db": NONE | {"volumes": ["data:/data"]}}
+    abort_and_heal(world, fail_over_in_a_rollout(world, pinned, "available", side))
+    assert world.container_runs[0].is_running
+
+
+@pytest.mark.parametrize("is_owner_lost", [False, True])
+def test_takeover_that_rolls_back_alone_yields_only_to_the_owner(world, is_owner_lost) -> None:
+    links = fail_over_in_a_rollout(world, {"db": NONE}, "available", "owner")
+    first, takeover = world.container_runs
+    takeover.is_hung = True
+    if is_owner_lost:
+        world.nodes[first.node].cut_power()
+        assert running_nodes(world.run_for(90))
+    else:
+        world.run_for(20).network.restore_links(links)
+        assert len(running_nodes(world.run_for(90))) == 1

@@ -38,6 +38,7 @@ from node.failover.state_machine import (
     has_heard_all_peers,
 )
 from node.lease.protocol import RENEW_AFTER_LEASE_FRACTION
+from node.rollout.layout_edits import pinned_rollback
 
 
 class PinnedReplicas(Struct):
@@ -159,6 +160,18 @@ class PinnedReplicas(Struct):
             claim = read_claim(view, device, slot)
             if claim and self._has_lease_ended(slot, device, claim.version):
                 yield slot
+        yield from self._pinned_by_rollback(view)
+
+    def _pinned_by_rollback(self, view: MeshView) -> Iterator[Slot]:
+        """Yield the unassigned replicas that a neighbour has rolled back to ``none``."""
+        unassigned = self.agent.assigned.keys() - self.agent.hub_assigned_replica_ids().keys()
+        for slot in map(Slot, sorted(unassigned)):
+            claims = (read_claim(view, device, slot) for device in view.alive_devices)
+            if rivals := [(each.version, each.term) for each in claims if each]:
+                place = self.agent.assigned[slot]
+                rules = self.agent.placement_rules()
+                if any(pinned_rollback.yields_to(place, each, rules) for each in rivals):
+                    yield slot
 
     def _has_lease_ended(self, slot: Slot, device: str, version: int) -> bool:
         """Return whether a replica is ``strict`` here, but a peer's later revision has no failover.
