@@ -2,14 +2,15 @@
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
-from msgspec import Struct
+from msgspec import Struct, json
 
 from edge.documents import Deployment
-from edge.model import VolumeStatus
+from edge.model import VolumeStatus, Workload
 from edge.model.replication import DataStatus
-from edge.names import NodeName, Slot, deployment_of, slot_order, workload_of
-from edge.placement import replicated, volumes
+from edge.names import NodeName, Slot, SlotName, deployment_of, parts_of, slot_order, workload_of
+from edge.placement import replicated, slot_kinds, volumes
 from edge.placement.views import NodeView
+from edge.util import decoding
 
 
 class LeftBehindVolume(Struct, frozen=True, kw_only=True):
@@ -112,7 +113,8 @@ def find_left_behind_volumes(
             awaits_rename = is_removed and places.get(slot) == node.name
             if workload_of(slot) not in owners and not awaits_rename:
                 replicas = [slots.get((name, owner), ()) for owner in owners]
-                slot = _likely_user(volume, node, owners, replicas)
+                waiting = _unassigned_successor(volume, owning, places)
+                slot = waiting or _likely_user(volume, node, owners, replicas)
         runs_on = places.get(slot)
         if not runs_on or runs_on == node.name or deployment_of(slot) != deployment.name:
             continue
@@ -187,6 +189,19 @@ def _has_own_data(node: NodeView, slots: Sequence[str]) -> bool:
     """Return whether a device has volumes of these replicas that it did not receive in a move."""
     has_received = any(e.role == "primary" and slots[0] in e.slots for e in node.data or ())
     return not has_received and any(each.slot in slots for each in node.volumes or ())
+
+
+def _unassigned_successor(
+    volume: VolumeStatus, owners: Iterable[Workload], assigned: Collection[Slot]
+) -> Slot:
+    """Return the renamed replica that waits for a volume, with its last user's number or site."""
+    _, separator, suffix = parts_of(volume.slot)
+    for workload in owners:
+        slot = Slot(f"{volume.deployment}/{workload.name}{separator}{suffix}")
+        is_valid = decoding.try_decode(json.encode(slot), SlotName)  # a device reports any text
+        if is_valid and slot not in assigned and slot_kinds.workload_has_replica(workload, slot):
+            return slot
+    return Slot("")
 
 
 def _likely_user(

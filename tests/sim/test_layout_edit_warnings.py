@@ -297,3 +297,15 @@ def test_scoped_operator_is_warned_only_of_her_own_site(world) -> None:
     disconnect(world, "n1")
     submit(world, {"db": DATA}, sites=["a"])
     assert plan(world, {"store": DATA}, sites=["a"]) == {"a"}
+
+
+@two_sites
+@pytest.mark.parametrize("spread", [AT_SITES, {"replicas": 2}], ids=["site", "numbered"])
+def test_volume_of_a_rename_that_waits_is_not_called_left_behind(world, spread) -> None:
+    """The advice for such a volume is to remove it, but it is the replica's only copy."""
+    assert deploy(world, {"db": DATA | spread}) == ExitCode.OK
+    disconnect(world, "n2")
+    submit(world, {"store": DATA | spread})
+    run(world.run_for(20), "status")
+    assert "volumes remove" not in last_output(world)
+    assert not world.hub.writer.state.left_behind
