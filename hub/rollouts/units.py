@@ -32,6 +32,7 @@ from edge.rollout.waves import finder, is_pair
 from hub.fleet.devices import DeviceStatus
 from hub.placement import assignments, fencing, kept_revisions, moves
 from hub.placement.inputs import CurrentPlacement
+from hub.placement.layout_edits import renamed_writers
 from hub.rollouts.inputs import FleetSnapshot, LeavingReplicas, ReportedReplicas, RolloutSpec
 from hub.rollouts.layout_edits import held_replicas
 from hub.rollouts.models import RolloutReplica, RolloutScope, UnexpectedUpdatedReplica
@@ -261,6 +262,7 @@ def _with_replaced(
         for slot, (revision, old) in leaving.items()
         if old.name in strict_predecessors(revision, newest).get(new.name, ())
         or any_conflict(new.ports, old.ports)
+        or renamed_writers.takes_over_volume((revision, old), (newest, new))
         or (new.ports and old.name == new.name and workload_has_replica(new, slot))
     )
     return replace(unit, replaces=tuple(replaced))

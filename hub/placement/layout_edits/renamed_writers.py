@@ -61,6 +61,24 @@ def drop_renamed_replicas(
     return {s: n for s, n in places.items() if s not in renamed}
 
 
+def takes_over_volume(old: moves.WorkloadSpec, new: moves.WorkloadSpec) -> bool:
+    """Return whether an added service writes to a volume of a removed one, which must stop."""
+    old_revision, old_workload = old
+    new_revision, new_workload = new
+    if old_workload.run or new_workload.run:
+        return False
+    if _has_workload(new_revision, old_workload) or _has_workload(old_revision, new_workload):
+        return False
+    written = set(volumes.writable_mount_sources(old_workload))
+    return not written.isdisjoint(volumes.writable_mount_sources(new_workload))
+
+
+def _has_workload(revision: Deployment, workload: Workload) -> bool:
+    namesake = revision.workloads_by_name.get(workload.name)
+    separator = slot_kinds.replica_id_separator(workload)
+    return namesake is not None and slot_kinds.replica_id_separator(namesake) == separator
+
+
 def _data_scopes(current: CurrentPlacement, slot: Slot, node: NodeName) -> Iterator[str]:
     """Yield the ID suffixes of the replicas that may use the same replicated data.
 
