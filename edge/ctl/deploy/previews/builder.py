@@ -22,7 +22,7 @@ from edge.ctl.deploy.previews import (
     wifi_links,
 )
 from edge.ctl.deploy.previews.impact import ImpactInput
-from edge.ctl.deploy.previews.layout_edits import strict_renames
+from edge.ctl.deploy.previews.layout_edits import new_groups, strict_renames
 from edge.ctl.deploy.previews.plan import (
     DeployPlan,
     add_missing_labels,
@@ -55,11 +55,13 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
     older = impact_input.older_workloads
     plan = make_deploy_plan(before, deployment, planned.placement, planned.current_nodes, older)
     plan = mark_kept_containers(plan, before, deployment, older, impact_input.nodes)
+    rows = request.expected_status(fleet.snapshot)
+    plan = new_groups.mark_restarts(plan, data_input, rows.replicas)
     plan = impact.add_rollout_impact(plan, impact_input)
     plan = network_policy.add_policy_changes(plan, fleet.snapshot.deployments(), deployment)
     plan = data_warnings.add_data_warnings(plan, data_input, request.default_failover)
     is_staged = plan.is_new_version and deployment.fallback
-    replicas = request.expected_status(fleet.snapshot).replicas if is_staged else ()
+    replicas = rows.replicas if is_staged else ()
     plan = replace(
         plan,
         warnings=(
