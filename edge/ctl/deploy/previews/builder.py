@@ -60,14 +60,13 @@ def build_preview(fleet: Fleet, request: DeployRequest, planned: PlannedRevision
     plan = impact.add_rollout_impact(plan, impact_input)
     plan = network_policy.add_policy_changes(plan, fleet.snapshot.deployments(), deployment)
     plan = data_warnings.add_data_warnings(plan, data_input, request.default_failover)
-    is_staged = plan.is_new_version and deployment.fallback
-    replicas = rows.replicas if is_staged else ()
+    staged_rows = rows.replicas if plan.is_new_version and deployment.fallback else ()
     plan = replace(
         plan,
         warnings=(
             *plan.warnings,
             *strict_renames.overlap_warnings(data_input, plan.changes),
-            *wave_resolution.failing_target_warnings(deployment, replicas),
+            *wave_resolution.failing_target_warnings(deployment, staged_rows),
             *_old_program_warnings(planned),
         ),
         voters=planned.failover.voters,

@@ -9,9 +9,7 @@ from edge.ctl.deploy.previews.layout_edits.unfinished import EditProgress
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.rollout import old_revisions, outcome
-from edge.ctl.rollout.current_revision import CurrentRevision
 from edge.documents import Deployment
-from edge.status.rollout_status import ROLLBACK_PHASES
 
 
 def unfinished_edit_warnings(fleet: Fleet, draft: PreparedDeploy) -> Iterator[str]:
@@ -41,12 +39,9 @@ def _fetch_progress(fleet: Fleet, newest: Deployment, replicas: list[ReplicaRow]
     revisions = {each.version: each for each, _ in signed if isinstance(each, Deployment)}
     revisions[newest.version] = newest
     is_staged = outcome.has_staged_rollout(newest)
-    rollout = fleet.hub.get_rollout_with_encrypted_logs(name) if is_staged else None
-    effective = newest
-    if rollout and rollout.phase in ROLLBACK_PHASES:
-        effective = revisions.get(newest.fallback, newest)
     return EditProgress(
-        current=CurrentRevision(newest=newest, effective=effective, rollout=rollout),
+        newest=newest,
+        rollout=fleet.hub.get_rollout_with_encrypted_logs(name) if is_staged else None,
         revisions=revisions,
         replicas=replicas,
         nodes={row.name: row for row in fleet.snapshot.nodes()},

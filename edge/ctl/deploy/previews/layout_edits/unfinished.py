@@ -5,13 +5,14 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from msgspec import Struct
 
 from edge import conditions, control_labels
+from edge.api.deployments import RolloutRow
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.deploy.previews.layout_edits.layouts import edited_workloads
-from edge.ctl.rollout.current_revision import CurrentRevision
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import parts_of, site_and_number
 from edge.placement import slot_kinds
+from edge.status.rollout_status import ROLLBACK_PHASES
 from edge.util.text_utils import join_truncated
 
 ACTIVE_MOVE_STATES = frozenset({"copying", "stopping", "handed-over", "starting"})
@@ -21,18 +22,31 @@ PENDING_STATES = frozenset({"waiting", "pulling", "starting"})
 class EditProgress(Struct, frozen=True, kw_only=True):
     """How far a deployment's earlier revisions have got, according to the hub."""
 
-    current: CurrentRevision
+    newest: Deployment
+    rollout: RolloutRow | None
+    """None if the newest revision has no staged rollout."""
     revisions: Mapping[int, Deployment]
     """The newest revision, the one before, and those of replicas; pruned ones are absent."""
     replicas: Sequence[ReplicaRow]
     nodes: Mapping[str, NodeRow]
 
+    @property
+    def phase(self) -> str:
+        return self.rollout.phase if self.rollout else "done"
 
-def _previous_version(current: CurrentRevision) -> int:
-    """Return the number of the revision that the effective one replaces."""
-    if current.is_rolled_back:
-        return current.newest.version
-    return current.newest.fallback or current.newest.version - 1
+    @property
+    def effective(self) -> Deployment:
+        """Return the newest revision, or its rollback target if it was rolled back."""
+        if self.phase in ROLLBACK_PHASES:
+            return self.revisions.get(self.newest.fallback, self.newest)
+        return self.newest
+
+    @property
+    def previous_version(self) -> int:
+        """Return the number of the revision that the effective one replaces."""
+        if self.phase in ROLLBACK_PHASES:
+            return self.newest.version
+        return self.newest.fallback or self.newest.version - 1
 
 
 def overlap_warnings(
@@ -56,7 +70,7 @@ def overlap_warnings(
     change = f"this changes the layout of {join_truncated(sorted(edited))}"
     risk = "so replicas may stay down or run twice"
     if editing:
-        advice = _advice(progress, editing, _edit_condition(progress.current))
+        advice = _advice(progress, editing, _edit_condition(progress))
         problem = f"an earlier layout edit is unfinished {_at(editing)}"
         yield f"{change} while {problem}, {risk}. {advice}"
     if moving:
@@ -67,7 +81,7 @@ def overlap_warnings(
 
 def _newly_edited(progress: EditProgress, after: Deployment) -> set[str]:
     """Return the workloads that ``after`` edits, or adds while a removed one is still there."""
-    effective = progress.current.effective
+    effective = progress.effective
     workloads = effective.workloads_by_name
     edited = edited_workloads(effective, after)
     added = after.workloads_by_name.keys() - workloads.keys()
@@ -89,12 +103,12 @@ def _unfinished_edits(
     progress: EditProgress, after: Deployment
 ) -> Iterator[tuple[ReplicaRow, set[str]]]:
     """Yield each replica that has not finished a layout edit, and the workloads of that edit."""
-    effective = progress.current.effective
+    effective = progress.effective
     workloads = effective.workloads_by_name
     to_effective = {e: edited_workloads(old, effective) for e, old in progress.revisions.items()}
     to_after = {e: edited_workloads(old, after) for e, old in progress.revisions.items()}
-    latest = to_effective.get(_previous_version(progress.current), set())
-    unproved = _unproved_replicas(progress.current)
+    latest = to_effective.get(progress.previous_version, set())
+    unproved = _unproved_replicas(progress)
     for row in (each for each in progress.replicas if each.node):
         is_like_after = row.workload not in to_after.get(row.revision, ())
         if row.revision == effective.version:
@@ -111,11 +125,11 @@ def _unfinished_edits(
             yield row, to_after[row.revision]
 
 
-def _unproved_replicas(current: CurrentRevision) -> set[str]:
+def _unproved_replicas(progress: EditProgress) -> set[str]:
     """Return the IDs of the replicas whose bake time may still end in a rollback."""
-    if current.rollout is None or current.is_done or current.is_rolled_back:
+    if progress.rollout is None or progress.phase in {"done", *ROLLBACK_PHASES}:
         return set()
-    return {each.slot for each in current.rollout.units if not (each.proved or each.unverified)}
+    return {each.slot for each in progress.rollout.units if not (each.proved or each.unverified)}
 
 
 def _is_pending(row: ReplicaRow) -> bool:
@@ -128,7 +142,7 @@ def _is_pending(row: ReplicaRow) -> bool:
 
 def _is_numbered_predecessor(row: ReplicaRow, progress: EditProgress) -> bool:
     """Return whether a replica is being replaced by one that may be at any site, or unassigned."""
-    workload = progress.current.effective.workloads_by_name.get(row.workload)
+    workload = progress.effective.workloads_by_name.get(row.workload)
     return parts_of(row.slot)[1] == "." and not _is_replica_of(row, workload)
 
 
@@ -138,7 +152,7 @@ def _is_replica_of(row: ReplicaRow, workload: Workload | None) -> bool:
 
 def _unfinished_moves(progress: EditProgress) -> Iterator[ReplicaRow]:
     """Yield the replicas at both ends of each planned move."""
-    workloads = progress.current.effective.workloads_by_name
+    workloads = progress.effective.workloads_by_name
     assigned = {row.slot for row in progress.replicas if row.wanted}
     rows = [row for row in progress.replicas if row.slot in assigned and row.node in progress.nodes]
     moving = {
@@ -167,10 +181,10 @@ def _at(rows: Collection[ReplicaRow]) -> str:
     return f"at {'sites' if sites[1:] else 'site'} {join_truncated(sites)}"
 
 
-def _edit_condition(current: CurrentRevision) -> str:
+def _edit_condition(progress: EditProgress) -> str:
     """Return what the operator must do until the earlier edit has finished."""
-    name = current.newest.name
-    phase = current.rollout.phase if current.rollout else "done"
+    name = progress.newest.name
+    phase = progress.phase
     watch = f"wait until `edgectl rollout watch {name}` ends"
     if phase == "paused":
         return f"resume or abort the paused rollout, and {watch}"
@@ -178,7 +192,8 @@ def _edit_condition(current: CurrentRevision) -> str:
         return f"promote or abort the rollout, and {watch}"
     if phase in {"rolling", "going-back"}:
         return watch
-    return f"wait until `edgectl ps` shows {name} running only revision {current.effective.version}"
+    version = progress.effective.version
+    return f"wait until `edgectl ps` shows {name} running only revision {version}"
 
 
 def _advice(progress: EditProgress, rows: Collection[ReplicaRow], condition: str) -> str:
