@@ -1,7 +1,8 @@
 """Keeps a replica from running twice while an update ends its ``strict`` mode.
 
 A voter that takes over during an update to ``available`` first waits for the lease that it granted
-to the former owner. The rest concerns an update to ``none``.
+to the former owner. An owner waits for a neighbour that is taking the ``strict`` revision over. The
+rest concerns an update to ``none``.
 
 Invariant: the ``none`` container runs beside a ``strict`` one only if the other device has
 taken over without hearing of the update, and is out of reach when the ``none`` container starts.
@@ -67,6 +68,7 @@ class PinnedReplicas(Struct):
             for slot in dormant
         }
         self._await_former_leases(inputs, now)
+        self.waits.update(self._strict_takeovers(inputs))
         if not (dormant and inputs.voters and site_features.has_transitions(ledger.plan)):
             return
         for place in ledger.assigned_replicas:
@@ -96,6 +98,24 @@ class PinnedReplicas(Struct):
             for slot, vote in promised.items()
         }
         self.wake_at = min((vote.until + margin for vote in promised.values()), default=None)
+
+    def _strict_takeovers(self, inputs: FailoverInput) -> Iterator[tuple[Slot, str]]:
+        """Yield the local replicas that a neighbour is taking over at a ``strict`` revision.
+
+        That neighbour starts as soon as it has the lease, which needs no vote from this device.
+        """
+        running = {each.slot for each in self.agent.observed.containers if each.is_alive}
+        for slot in map(Slot, self.agent.assigned.keys() - running):
+            replica = inputs.movable.get(slot)
+            if replica is None or replica.is_strict:
+                continue
+            term = self.failover.ownership.current_term(slot)
+            for peer in inputs.view.peers.values():
+                claim = read_claim(inputs.view, peer.device, slot) if peer.is_reachable else None
+                if claim is None or claim.term <= term or claim.version >= replica.version:
+                    continue
+                if self.site_config.failover_mode(slot, claim.version) == "strict":
+                    yield slot, f"waiting for {peer.name}, which is taking it over"
 
     def stopping_claims(self, leased: Container[Slot]) -> dict[Slot, OwnershipClaim]:
         """Return claims to the ``strict`` containers that are stopping for a pinned replica."""
