@@ -1,11 +1,14 @@
 """Draws a scenario from a seed. Each step depends on the state of the fleet at its time."""
 
+from collections.abc import Callable
+from itertools import cycle
 from random import Random
 
 from edge.sim import fleet
 from tests.sim.combined import manifests
 from tests.sim.combined.exception_operator import ExceptionOperator
 from tests.sim.combined.incidents import Incidents
+from tests.sim.combined.layout_edits import LayoutOperator
 from tests.sim.combined.random_operator import RandomOperator
 from tests.sim.combined.scenario import CombinedResult, CombinedRun, started
 from tests.sim.combined.script import Script, Wait
@@ -17,6 +20,13 @@ SHOP_FLEETS = (
     {"shop-1": 2, "shop-2": 2},
     {"shop-1": 3, "shop-2": 1},
     {"shop-1": 2, "shop-2": 2, "office": 1},
+)
+LAYOUT_FLEETS = (
+    {"shop-1": 2},
+    {"shop-1": 3},
+    {"shop-1": 3},
+    {"shop-1": 3, "shop-2": 1},
+    {"shop-1": 2, "shop-2": 2},
 )
 SITE_SHARE = 0.7
 """The share of seeds that also draw the keys for applications at every site."""
@@ -39,7 +49,22 @@ def play(seed: int) -> CombinedResult:
         return run.finish()
 
 
-def _draw_steps(run: CombinedRun, operator: RandomOperator, rng: Random) -> None:
+def play_layout_edits(seed: int) -> CombinedResult:
+    """Play a scenario with at least one edit, in which every edit is a layout edit."""
+    rng = Random(f"{seed} layout")
+    sites = rng.choice(LAYOUT_FLEETS)
+    names = [each.name for each in fleet.device_specs(sites)]
+    # The fleet has both roles, because a deploy that needs a missing one is refused.
+    roles = dict(zip(names, cycle(rng.sample(manifests.ROLES, 2)), strict=False))
+    with started(Script(seed=seed, sites=sites, roles=roles)) as run:
+        operator = LayoutOperator(run)
+        _draw_steps(run, operator, rng, operator.edit_layout)
+        return run.finish()
+
+
+def _draw_steps(
+    run: CombinedRun, operator: RandomOperator, rng: Random, *certain_steps: Callable[[], None]
+) -> None:
     incidents = Incidents(run)
     exceptions = ExceptionOperator(run)
     for name in rng.choice([["shop"], ["shop"], ["shop", "till"]]):
@@ -50,6 +75,7 @@ def _draw_steps(run: CombinedRun, operator: RandomOperator, rng: Random) -> None
         steps.append(operator.deploy_twice)
     if rng.random() < REVOCATION_SHARE:
         steps.append(incidents.lose_device)
+    steps += certain_steps
     rng.shuffle(steps)
     if rng.random() < STALL_SHARE:
         steps.append(incidents.stall_link)

@@ -51,11 +51,14 @@ class SiteManifestGenerator(ManifestGenerator):
 
     def edit_in_site_waves(self, table: Table, first_site: str) -> Table:
         """Return a revision that goes to one site first, and usually changes the workloads."""
-        edits = {self._rename: 3, self._remove_workload: 2, self._add_workload: 2}
-        table = self._apply_one(table, edits | {self._set_failover: 2, self._update: 1})
+        table = self._edit_workloads(table)
         waves = {"waves_by": "site", "waves": [f"site={first_site}", "100%"], "healthy_for": "10s"}
         staged = table | {"rollout": _quick_rollout() | waves}
         return staged if self._accept(staged) else table
+
+    def _edit_workloads(self, table: Table) -> Table:
+        edits = {self._rename: 3, self._remove_workload: 2, self._add_workload: 2}
+        return self._apply_one(table, edits | {self._set_failover: 2, self._update: 1})
 
     def _shop(self, name: str) -> Table:
         rng = self._rng
