@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from tests.sim.combined import minimiser, scenario, script, seeds
 from tests.sim.combined.convergence import Cause
-from tests.sim.combined.failures import Limit
+from tests.sim.combined.failures import UNDOCUMENTED, Allowance, Limit
 from tests.sim.combined.script import Command, Fault, Script
 from tests.sim.enumeration.cases import FLEET
 from tests.sim.enumeration.transitions import DATABASE, OLD, ROLLING, STRICT, WEB, deploy
@@ -20,10 +20,15 @@ ROOT = Path(__file__).parents[2]
 
 
 def test_each_exemption_names_a_section_of_the_manual() -> None:
-    for exemption in (*Limit, *Cause):
+    exemptions = (*Limit, *Cause, *Allowance)
+    assert len({each.name for each in exemptions}) == len(exemptions)
+    undocumented = {each for each in exemptions if each.endswith(UNDOCUMENTED)}
+    assert len(undocumented) <= 9, "a new exemption needs a sentence of the manual"
+    for exemption in set(exemptions) - undocumented:
         page, anchor = re.search(r"\((\S+\.md)#?(\S*)\)$", exemption).groups()
         headings = re.findall(r"^#+ (.*)", (ROOT / "docs" / page).read_text(), re.MULTILINE)
-        assert anchor in {"", *(each.lower().replace(" ", "-") for each in headings)}, exemption
+        anchors = {each.lower().replace(",", "").replace(" ", "-") for each in headings}
+        assert anchor in {"", *anchors}, exemption
 
 
 def test_minimiser_keeps_only_what_the_failure_needs() -> None:
@@ -39,8 +44,9 @@ def test_minimiser_keeps_only_what_the_failure_needs() -> None:
 
 
 @pytest.mark.long
-def test_saved_script_repeats_its_seed(tmp_path) -> None:
-    drawn = seeds.play(8000001)
+@pytest.mark.parametrize("play", [seeds.play, seeds.play_layout_edits])
+def test_saved_script_repeats_its_seed(tmp_path, play) -> None:
+    drawn = play(8000001)
     script.save(drawn.script, tmp_path / "script.jsonl")
     assert scenario.play(script.load(tmp_path / "script.jsonl")).lines == drawn.lines
 

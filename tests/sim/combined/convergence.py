@@ -10,7 +10,9 @@ from edge.model import Workload
 from edge.names import deployment_of, workload_of
 from edge.sim.device.runtime import ContainerRun
 from edge.sim.results import invariants
+from tests.sim.combined import affected_sites
 from tests.sim.combined.facts import PLACEHOLDER, Facts, is_bad, is_within_hours, signed_at
+from tests.sim.combined.failures import Allowance
 from tests.sim.combined.succession import is_same_replica
 
 ROLLBACK_SECONDS = 15.0
@@ -47,6 +49,8 @@ class Gap:
     related: frozenset[str] = frozenset()
     """The workloads whose problems can explain a replica's gap."""
     is_outage: bool = False
+    allowances: frozenset[Allowance] = frozenset()
+    """What a halted rollout may leave behind without a further gap."""
 
     def without_causes(self) -> "Gap":
         return replace(self, causes=frozenset())
@@ -84,23 +88,39 @@ def _deployment_gaps(facts: Facts, newest: Deployment) -> list[Gap]:
     causes = frozenset[Cause]().union(*(e.causes for e in gaps if not _is_spare(e)))
     causes |= set(_rollout_causes(facts, newest))
     has_finished = (newest.name, newest.version) in facts.converged
-    if not causes and (has_finished or not _was_interrupted(facts, signed_at(newest))):
+    if not causes and (has_finished or not _was_rollout_interrupted(facts, newest)):
         return gaps
     halted = Gap(newest.name, f"is not rolled out: {gaps[0]}", causes | {Cause.ROLLOUT_HALTED})
     if _must_roll_back(facts, newest, fallback):
         return [halted, *_revision_gaps(facts, fallback)]
     # Wherever a rollout halts, the replicas of both revisions must run one of them.
     old = {each.subject: each for each in _revision_gaps(facts, fallback)}
-    common = dict(facts.slots(newest)).keys() & dict(facts.slots(fallback)).keys() & old.keys()
-    common -= set(_blue_green_pairs(facts, newest, fallback))
+    common = dict(facts.slots(newest)).keys() & dict(facts.slots(fallback)).keys()
+    wrong = common & old.keys() & {each.subject for each in gaps}
     is_stalled = bool(causes) or _is_paused(facts, newest)
-    common -= set(_left_at_earlier_revision(facts, newest, fallback, is_stalled=is_stalled))
-    if is_stalled:
-        common -= set(_renamed_by_earlier_revision(facts, newest, fallback))
-    down = (each.with_causes_of(old[each.subject]) for each in gaps if each.subject in common)
+    excuses = dict(_halt_excuses(facts, newest, fallback, is_stalled=is_stalled))
+    allowances = {excuses[each] for each in wrong & excuses.keys()}
+    if old.keys() - common:
+        allowances.add(Allowance.HALF_EDITED)
+    halted = replace(halted, allowances=frozenset(allowances))
+    wrong -= excuses.keys()
+    down = (each.with_causes_of(old[each.subject]) for each in gaps if each.subject in wrong)
     # The halt itself explains an infeasible replica that has never started.
     started = {each.slot for each in facts.runs(newest.name)}
     return [halted, *(each if each.subject in started else each.with_halt() for each in down)]
+
+
+def _halt_excuses(
+    facts: Facts, newest: Deployment, fallback: Deployment, *, is_stalled: bool
+) -> Iterator[tuple[str, Allowance]]:
+    """Yield the replicas that need not run exactly one of a halted rollout's two revisions."""
+    earlier = list(_left_at_earlier_revision(facts, newest, fallback, is_stalled=is_stalled))
+    if is_stalled:
+        earlier += _renamed_by_earlier_revision(facts, newest, fallback)
+    for slot in earlier:
+        yield slot, Allowance.EARLIER_REVISION
+    for slot in _blue_green_pairs(facts, newest, fallback):
+        yield slot, Allowance.BLUE_GREEN_PAIR
 
 
 def _rollout_causes(facts: Facts, revision: Deployment) -> Iterator[Cause]:
@@ -223,11 +243,9 @@ def _is_only_working_revision(facts: Facts, run: ContainerRun, newest: Deploymen
     return has_outlived and any(each.version == newest.fallback for each in bad)
 
 
-def _was_interrupted(facts: Facts, since: float) -> bool:
-    """Return whether a fault or a command has changed a device since a time."""
-    is_changed = any(signed_at(each) > since for each in facts.devices.values())
-    is_changed |= any(each.began_at > since for each in facts.stops.periods)
-    return is_changed or bool(facts.disturbed_since(since))
+def _was_rollout_interrupted(facts: Facts, revision: Deployment) -> bool:
+    sites = affected_sites.rollout_sites(facts, revision)
+    return affected_sites.was_interrupted(facts, revision.name, sites, signed_at(revision))
 
 
 def _must_roll_back(facts: Facts, newest: Deployment, fallback: Deployment) -> bool:
@@ -256,9 +274,8 @@ def _revision_gaps(facts: Facts, revision: Deployment) -> Iterator[Gap]:
             yield Gap(run.slot, f"is not in revision {revision.version}, but runs on {run.node}")
     for slot, workload in slots.items():
         own = [each for each in runs if each.slot == slot]
-        is_cordoned = "@" in slot and slot.partition("@")[2] not in facts.schedulable_devices()
-        if is_cordoned and not any(each.is_running for each in own):
-            continue  # a cordoned device gets no new replicas
+        if _is_kept_off_device(facts, slot):
+            continue
         check = _job_gap if workload.run else _service_gap
         if text := check(facts, workload, own):
             causes = frozenset(find_causes(facts, revision, slot, workload))
@@ -271,6 +288,21 @@ def _revision_gaps(facts: Facts, revision: Deployment) -> Iterator[Gap]:
     if revision.together:
         for text in invariants.find_colocation_violations(runs, [revision.name]):
             yield Gap(revision.name, text)
+
+
+def find_allowances(facts: Facts, gaps: list[Gap]) -> Iterator[Allowance]:
+    """Yield the allowances without which `find_gaps` would have found more than these gaps."""
+    for gap in gaps:
+        yield from gap.allowances
+    slots = (slot for revision in facts.newest.values() for slot, _ in facts.slots(revision))
+    if any(_is_kept_off_device(facts, each) for each in slots):
+        yield Allowance.CORDONED
+
+
+def _is_kept_off_device(facts: Facts, slot: str) -> bool:
+    """Return whether a per-device replica does not run, and its device gets no new replicas."""
+    is_cordoned = "@" in slot and slot.partition("@")[2] not in facts.schedulable_devices()
+    return is_cordoned and all(each.slot != slot for each in facts.running())
 
 
 def _has_left_takeover_behind(facts: Facts, runs: list[ContainerRun]) -> bool:
@@ -511,9 +543,11 @@ def _data_causes(
         return
     names = {volume.source for each in group for volume in each.volumes}
     users = {e.node for e in facts.runs(revision.name) if e.is_running and e.volumes & names}
+    drained_at = signed_at(device)
+    is_interrupted = affected_sites.was_interrupted(facts, revision.name, {device.site}, drained_at)
     if not any(facts.devices[each].site == device.site for each in candidates - users):
         yield Cause.DATA_ELSEWHERE
-    elif _was_interrupted(facts, signed_at(device)) or signed_at(revision) > signed_at(device):
+    elif is_interrupted or signed_at(revision) > drained_at:
         yield Cause.MOVE_INTERRUPTED
 
 

@@ -14,10 +14,10 @@ from edge.names import deployment_of, parts_of, workload_of
 from edge.placement.replica_revisions import is_superseded
 from edge.sim.device.runtime import IMAGE_PULL_SECONDS, SLOW_STOP_SECONDS, ContainerRun
 from edge.sim.network import BROKER, links_of_host
-from tests.sim.combined import convergence
+from tests.sim.combined import affected_sites, convergence
 from tests.sim.combined.convergence import Cause
 from tests.sim.combined.facts import Facts, is_within_hours, signed_at
-from tests.sim.combined.failures import Limit, Rule
+from tests.sim.combined.failures import Allowance, Limit, Rule
 from tests.sim.combined.succession import is_same_replica
 
 POLL_INTERVAL = 0.5
@@ -150,16 +150,9 @@ class DowntimeMonitor:
 
     def _check_outage(self, replica: _Replica, requests: list[_Request]) -> None:
         facts = self._facts
-        allowed = max(map(_failover_seconds, requests))
-        if any(_awaits_cancelled_move(facts, each) for each in requests):
-            allowed += Replicate().failover_after
-        if self._is_updating(replica) or self._is_moving(replica):
-            allowed += CHANGE_SECONDS
-        alive = facts.site_of(replica.run.node) - self._silent
-        if any(
-            self._silent_at.get(each, 0.0) > replica.served_at - RETURN_SECONDS for each in alive
-        ):
-            allowed += RETURN_SECONDS
+        usual = max(map(_failover_seconds, requests))
+        extensions = dict(self._find_extensions(replica, requests))
+        allowed = usual + sum(extensions.values())
         excuses = (excuse for each in requests for excuse in self._find_excuses(replica, each))
         if excuse := next(excuses, None):
             if facts.now - replica.served_at > allowed:
@@ -173,6 +166,26 @@ class DowntimeMonitor:
                 f"{rule}: {replica.run.slot}, last on {replica.run.node}, was down for"
                 f" {seconds:.0f} s from {replica.excused_at:.1f} s; {allowed:.0f} s are allowed"
             )
+            return
+        for extension, extra in extensions.items():
+            if seconds > usual:
+                facts.exemptions.add(extension.name)
+            usual += extra
+        if facts.now - replica.served_at > allowed:
+            facts.exemptions.add(Allowance.CLOCK_RESTARTED.name)
+
+    def _find_extensions(
+        self, replica: _Replica, requests: list[_Request]
+    ) -> Iterator[tuple[Allowance, float]]:
+        """Yield the seconds that an outage may last beyond a failover, usual ones first."""
+        if self._is_updating(replica) or self._is_moving(replica):
+            yield Allowance.STOP_FIRST, CHANGE_SECONDS
+        alive = self._facts.site_of(replica.run.node) - self._silent
+        since = replica.served_at - RETURN_SECONDS
+        if any(self._silent_at.get(each, 0.0) > since for each in alive):
+            yield Allowance.NEIGHBOUR_AWAITED, RETURN_SECONDS
+        if any(_awaits_cancelled_move(self._facts, each) for each in requests):
+            yield Allowance.CANCELLED_MOVE, Replicate().failover_after
 
     def _is_updating(self, replica: _Replica) -> bool:
         newest = self._facts.newest[deployment_of(replica.run.slot)]
@@ -221,14 +234,20 @@ class DowntimeMonitor:
             yield from self._takeover_limits(replica, request, alive)
         if workload.failover == "strict" and self._has_booted_apart(site, VOTER_WAIT_SECONDS):
             yield Limit.BOOT_WAIT
-        disturbed = facts.disturbed_since(facts.now)
-        is_interrupted = disturbed and replica.run.was_stopped and self._is_moving(replica)
+        is_interrupted = self._is_move_interrupted(replica, request)
         needs_help = is_interrupted and not self._must_move_without_hub(replica)
         if needs_help and not self._must_survive_move(replica.run, request):
             yield Limit.MOVING
         if self._awaits_dependency(request, alive):
             yield Limit.DEPENDENCY
         yield from convergence.find_causes(facts, request.revision, request.slot, workload)
+
+    def _is_move_interrupted(self, replica: _Replica, request: _Request) -> bool:
+        """Return whether a replica has stopped for a move, and one of its sites has a fault."""
+        facts = self._facts
+        sites = affected_sites.move_sites(facts, replica.run, request.slot, request.workload)
+        faulty = affected_sites.sites_of(facts, facts.disturbed_since(facts.now))
+        return bool(sites & faulty) and replica.run.was_stopped and self._is_moving(replica)
 
     def _must_move_without_hub(self, replica: _Replica) -> bool:
         """Return whether an edit moves a ``strict`` replica within a site whose devices work."""
@@ -254,7 +273,7 @@ class DowntimeMonitor:
             return False
         site = facts.site_of(source.node)
         lost = site & self._silent
-        is_only_fault = len(lost) == 1 and facts.disturbed_since(source.ended_at) == lost
+        is_only_fault = len(lost) == 1 and site & facts.disturbed_since(source.ended_at) == lost
         if not is_only_fault or request.workload.failover == "none":
             return False
         is_expected = any(facts.now < facts.grace_ends_at.get(each, 0.0) for each in lost)

@@ -4,17 +4,21 @@ The hub's view of a device lags during a fault, so only undisturbed devices prov
 """
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import deployment_of, replica_of, workload_of
 from edge.sim.device.runtime import ContainerRun
+from tests.sim.combined.affected_sites import sites_of
 from tests.sim.combined.convergence import with_dependencies
 from tests.sim.combined.edgectl import Process
 from tests.sim.combined.facts import Facts, is_bad, may_have_paused
+from tests.sim.combined.failures import Allowance
 from tests.sim.combined.succession import is_same_replica
 
+Excuses = dict[Allowance, object]
+"""The condition of each allowance, for `Facts.is_excused`."""
 REPORT_DELAY = 3.0
 """Seconds by which the hub's view of an undisturbed device may lag."""
 
@@ -24,45 +28,78 @@ def check_deployed(
 ) -> Iterator[str]:
     """Every service has been healthy in this revision, and every run-once job has succeeded."""
     began_at = process.began_at
-    disturbed = facts.disturbed_since(began_at)
     for slot, workload in facts.slots(revision):
         if facts.stops.was_stopped(slot, facts.site_of_slot(slot), began_at - REPORT_DELAY):
             continue
-        runs = [each for each in facts.runs(revision.name) if each.slot == slot]
-        current = [each for each in runs if facts.has_content(each, workload)]
-        allowed = facts.allowed_devices(slot, workload)
+        current = _current_runs(facts, slot, workload)
         if workload.run:
-            is_met = workload.run.at or workload.needs or any(e.exit_code == 0 for e in current)
+            steps = with_dependencies(revision, workload) if workload.needs else [workload]
+            is_scheduled = any(each.run and each.run.at for each in steps)
+            is_met = is_scheduled or any(each.exit_code == 0 for each in current)
         else:
-            recent = (e for e in current if _ran_since(facts, e, began_at) or e.node in disturbed)
-            is_met = any(map(facts.was_ready, recent))
-        if is_met or ("@" in slot and not allowed <= facts.schedulable_devices() - disturbed):
+            is_met = any(_ran_since(facts, e, began_at) and facts.was_ready(e) for e in current)
+        if is_met:
             continue
-        if _may_be_paused(facts, revision, workload, began_at) and (
-            "not verified" in process.output or any(map(facts.was_ready, current))
-        ):
-            continue  # docs/guides/deploy.md#operating-hours
-        if workload.site_needs:  # it counts as offline while a dependency is
-            sites = {facts.devices[each].site for each in allowed}
-            allowed = {name for name, each in facts.devices.items() if each.site in sites}
-        offline = {facts.devices[each].site for each in allowed & disturbed}
-        if (facts.fallback(revision) and offline) or (changed_site and offline - {changed_site}):
-            continue  # a staged rollout waits for no offline device, and a hold only at its site
-        if not workload.run and _fails_with_both_revisions(facts, revision, runs):
-            continue  # `deploy` only warns (docs/guides/rollouts.md)
-        is_partial = "partly deployed" in process.output
-        if is_partial and _needs_failing_service(facts, revision, workload, allowed):
-            continue
-        yield f"{slot} has not been healthy in revision {revision.version}"
+        excuses = _deploy_excuses(facts, revision, slot, process)
+        excuses |= _offline_excuses(facts, revision, slot, began_at, changed_site)
+        excuses[Allowance.STEP_UNFINISHED] = workload.run and workload.needs
+        if not facts.is_excused(excuses):
+            yield f"{slot} has not been healthy in revision {revision.version}"
+
+
+def _current_runs(facts: Facts, slot: str, workload: Workload) -> list[ContainerRun]:
+    runs = (each for each in facts.runs(deployment_of(slot)) if each.slot == slot)
+    return [each for each in runs if facts.has_content(each, workload)]
+
+
+def _deploy_excuses(facts: Facts, revision: Deployment, slot: str, process: Process) -> Excuses:
+    """Return why a deploy may succeed without a replica, although its devices are online."""
+    workload = dict(facts.slots(revision))[slot]
+    runs = [each for each in facts.runs(revision.name) if each.slot == slot]
+    was_ready = any(map(facts.was_ready, _current_runs(facts, slot, workload)))
+    is_paused = _may_be_paused(facts, revision, workload, process.began_at)
+    allowed = facts.allowed_devices(slot, workload)
+    is_failing = not workload.run and _fails_with_both_revisions(facts, revision, runs)
+    devices = _awaited_devices(facts, slot, workload)
+    lacks_need = _needs_failing_service(facts, revision, workload, devices)
+    return {
+        Allowance.CORDONED: "@" in slot and not allowed <= facts.schedulable_devices(),
+        Allowance.NOT_VERIFIED: is_paused and (was_ready or "not verified" in process.output),
+        Allowance.ALREADY_FAILING: is_failing,
+        Allowance.NEED_FAILING: lacks_need and "partly deployed" in process.output,
+    }
+
+
+def _offline_excuses(
+    facts: Facts, revision: Deployment, slot: str, began_at: float, changed_site: str
+) -> Excuses:
+    """Return why a deploy may succeed without a replica whose devices have had a fault."""
+    workload = dict(facts.slots(revision))[slot]
+    disturbed = facts.disturbed_since(began_at)
+    unheard = (each for each in _current_runs(facts, slot, workload) if each.node in disturbed)
+    offline = sites_of(facts, _awaited_devices(facts, slot, workload) & disturbed)
+    return {
+        Allowance.STALE_REPORT: not workload.run and any(map(facts.was_ready, unheard)),
+        Allowance.OFFLINE_DEVICE: facts.fallback(revision) and offline,
+        Allowance.OFFLINE_REPLICA: "@" in slot
+        and facts.allowed_devices(slot, workload) & disturbed,
+        Allowance.OFFLINE_ELSEWHERE: changed_site and offline - {changed_site},
+    }
+
+
+def _awaited_devices(facts: Facts, slot: str, workload: Workload) -> set[str]:
+    """Return a replica's possible devices. It also counts as offline while a dependency is."""
+    allowed = facts.allowed_devices(slot, workload)
+    return set[str]().union(*map(facts.site_of, allowed)) if workload.site_needs else allowed
 
 
 def check_exclusive(facts: Facts, revision: Deployment, process: Process) -> Iterator[str]:
     """The output says so if a ``strict`` replica still has a container without a lease."""
-    if "not yet exclusive" in process.output.lower():
-        return
+    is_reported = "not yet exclusive" in process.output.lower()
     strict = {slot for slot, each in facts.slots(revision) if each.failover == "strict"}
     for run in facts.running():
-        if run.slot in strict and not run.is_strict and run.started_in < revision.version:
+        is_old = run.slot in strict and not run.is_strict and run.started_in < revision.version
+        if is_old and not facts.is_excused({Allowance.NOT_YET_EXCLUSIVE: is_reported}):
             yield f"{run.slot} runs on {run.node} without a lease"
 
 
@@ -104,23 +141,26 @@ def _needs_failing_service(
 
 def check_removed(facts: Facts, name: str, kept: set[str], began_at: float) -> Iterator[str]:
     """No replica of a deployment or workload runs, apart from the ``kept`` ones."""
-    for run in _settled_runs(facts, began_at):
-        if run.slot.startswith(name) and run.slot not in kept:
-            yield f"{run.slot} still runs on {run.node}"
+    runs = (
+        each for each in facts.running() if each.slot.startswith(name) and each.slot not in kept
+    )
+    for run in known_runs(facts, runs, began_at):
+        yield f"{run.slot} still runs on {run.node}"
 
 
 def check_rotated(facts: Facts, name: str, index: int, began_at: float) -> Iterator[str]:
-    for run in _settled_runs(facts, began_at):
+    def is_outdated(run: ContainerRun) -> bool:
         used = facts.secret_names(deployment_of(run.slot), facts.workload(run), run.node)
         is_user = name in used and run.attempt is None
-        if is_user and not run.was_stopped and not facts.has_secret_value(run, name, index):
-            yield f"{run.slot} has an old secret on {run.node}"
+        return is_user and not run.was_stopped and not facts.has_secret_value(run, name, index)
+
+    for run in known_runs(facts, filter(is_outdated, facts.running()), began_at):
+        yield f"{run.slot} has an old secret on {run.node}"
 
 
 def check_drained(facts: Facts, device: str, began_at: float) -> Iterator[str]:
-    for run in _settled_runs(facts, began_at):
-        if run.node == device:
-            yield f"{run.slot} still runs on {device}"
+    for run in known_runs(facts, (e for e in facts.running() if e.node == device), began_at):
+        yield f"{run.slot} still runs on {device}"
 
 
 def check_moved(facts: Facts, slot: str, device: str, began_at: float) -> Iterator[str]:
@@ -128,11 +168,13 @@ def check_moved(facts: Facts, slot: str, device: str, began_at: float) -> Iterat
     has_arrived = any(each.node == device and _ran_since(facts, each, began_at) for each in runs)
     newest = facts.newest.get(deployment_of(slot))
     workload = newest and newest.workloads_by_name.get(workload_of(slot))
-    if workload and _may_be_paused(facts, newest, workload, began_at):
+    if has_arrived or facts.stops.was_stopped(slot, facts.site_of_slot(slot), began_at):
         return
-    if facts.stops.was_stopped(slot, facts.site_of_slot(slot), began_at):
-        return
-    if not has_arrived and device not in facts.disturbed_since(began_at):
+    excuses = {
+        Allowance.NOT_VERIFIED: workload and _may_be_paused(facts, newest, workload, began_at),
+        Allowance.STALE_REPORT: device in facts.disturbed_since(began_at),
+    }
+    if not facts.is_excused(excuses):
         yield f"{slot} does not run on {device}"
 
 
@@ -153,9 +195,7 @@ def check_handed_over(facts: Facts, sources: list[ContainerRun], output: str) ->
         if running := [each for each in later if each.is_running]:
             if not any(_has_rows(facts, each, rows) for each in running):
                 yield f"{source.slot} runs on {running[0].node} without data from {source.node}"
-        elif (
-            not later and replica_of(source.slot) not in warnings and _must_still_run(facts, source)
-        ):
+        elif not later and _must_still_run(facts, source, warnings):
             yield f"{source.slot} has not started on another device than {source.node}"
 
 
@@ -165,14 +205,17 @@ def _has_rows(facts: Facts, run: ContainerRun, rows: set[int]) -> bool:
     return all(facts.simulation.oracle.writes[e].volume.name not in run.volumes for e in missing)
 
 
-def _must_still_run(facts: Facts, run: ContainerRun) -> bool:
+def _must_still_run(facts: Facts, run: ContainerRun, warnings: str) -> bool:
     newest = facts.newest.get(deployment_of(run.slot))
-    if newest is None or "@" in run.slot or facts.has_failed(newest):
+    workload = newest and dict(facts.slots(newest)).get(run.slot)
+    if workload is None:
         return False
-    workload = dict(facts.slots(newest)).get(run.slot)
-    if workload is None or is_bad(workload):  # a drain waits only for replicas that were healthy
-        return False
-    return not _may_be_paused(facts, newest, workload, facts.now)
+    excuses = {
+        Allowance.DRAIN_WARNED: replica_of(run.slot) in warnings,
+        Allowance.NOT_VERIFIED: _may_be_paused(facts, newest, workload, facts.now),
+        Allowance.FAILED_NOT_AWAITED: facts.has_failed(newest) or is_bad(workload),
+    }
+    return not facts.is_excused(excuses)
 
 
 def sole_services(facts: Facts) -> list[ContainerRun]:
@@ -185,9 +228,12 @@ def _ran_since(facts: Facts, run: ContainerRun, at: float) -> bool:
     return (run.ended_at or facts.now) >= at - REPORT_DELAY
 
 
-def _settled_runs(facts: Facts, began_at: float) -> Iterator[ContainerRun]:
-    """Yield the running containers that the hub must know of."""
+def known_runs(
+    facts: Facts, runs: Iterable[ContainerRun], began_at: float
+) -> Iterator[ContainerRun]:
+    """Of the containers that contradict a command, yield those that the hub must know of."""
     disturbed = facts.disturbed_since(began_at)
-    for run in facts.running():
-        if run.node not in disturbed and run.began_at < facts.now - REPORT_DELAY:
+    for run in runs:
+        is_settled = run.began_at < facts.now - REPORT_DELAY
+        if is_settled and not facts.is_excused({Allowance.STALE_REPORT: run.node in disturbed}):
             yield run

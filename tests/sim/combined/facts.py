@@ -6,7 +6,8 @@ a rollback from the events.
 
 import re
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
+from enum import StrEnum
 from fnmatch import fnmatchcase
 from itertools import product
 from math import ceil
@@ -68,7 +69,7 @@ class Facts:
         self.converged: set[tuple[str, int]] = set()
         """The revisions that have once run everywhere."""
         self.exemptions: set[str] = set()
-        """The names of the limits that the oracle has applied."""
+        """The names of the exemptions that the oracle has applied."""
         self._disturbances: dict[str, list[list[float]]] = defaultdict(list)
         """The periods in which each device was down, out of reach or hit by another fault."""
         self.evictions: list[tuple[str, float]] = []
@@ -109,6 +110,15 @@ class Facts:
                 self.secrets[document.name][device] = document
                 if device and not self.secret_values[document.name]:  # `edgectl` generated it
                     self.secret_values[document.name].append(_decrypt(document, device))
+
+    def is_excused(self, exemptions: Mapping[StrEnum, object]) -> bool:
+        """Return whether the condition of an exemption is true, and count the first such one.
+
+        Call it only for something that would otherwise be a failure.
+        """
+        applied = [each.name for each, condition in exemptions.items() if condition]
+        self.exemptions.update(applied[:1])
+        return bool(applied)
 
     def disturbed_since(self, at: float) -> set[str]:
         """Return the devices that have suffered from a fault since a time."""
@@ -275,6 +285,12 @@ class Facts:
         names = [each.source for each in workload.volumes]
         devices = self.simulation.nodes.values()
         return {each.name for each in devices if each.storage.find_volumes(deployment, names)}
+
+    def has_left_data_behind(self, run: ContainerRun) -> bool:
+        """Return whether a starting container is allowed to lack the data that its volume had."""
+        mounted = self.simulation.nodes[run.node].mounted_volumes(run).items()
+        empty = (volume for volume, each in mounted if each.files.is_empty)
+        return any(map(self.simulation.oracle.copied_rows, empty)) and not self._must_keep_data(run)
 
     def _must_keep_data(self, run: ContainerRun) -> bool:
         """Return whether every revision with a replica's volumes has promised to keep its data."""

@@ -1,7 +1,13 @@
-"""The oracle's rules, their classes, and the documented limits that exempt from them."""
+"""The oracle's rules, their classes, and the exemptions from them.
+
+The text of each exemption ends with the part of the manual that allows it.
+"""
 
 from collections.abc import Iterable
 from enum import StrEnum
+
+UNDOCUMENTED = "(not in the manual)"
+"""Ends the text of an exemption that no sentence of the manual allows. Do not add another."""
 
 
 class Rule(StrEnum):
@@ -54,6 +60,70 @@ class Limit(StrEnum):
     NO_COPY = "no standby has a recent copy (guides/replication.md#when-a-device-is-lost)"
     MOVING = "a move needs both devices and the hub (concepts/failover.md#strict-mode)"
     DEPENDENCY = "a dependency is not ready (reference/manifest.md#start-order)"
+
+
+class Allowance(StrEnum):
+    """Why a rule is widened, or is not applied to something that would break it."""
+
+    # Downtime
+    CLOCK_RESTARTED = f"the time allowed for an outage began again after a limit {UNDOCUMENTED}"
+    STOP_FIRST = (
+        "the old container stops before the new one starts (guides/rollouts.md#update-order)"
+    )
+    NEIGHBOUR_AWAITED = "a device has just started (concepts/failover.md#timing-constants)"
+    CANCELLED_MOVE = "a move has left a copy (guides/replication.md#move-a-workload-with-its-data)"
+    # Convergence
+    CORDONED = "a cordoned device gets no new replica (reference/edgectl.md#edgectl-node-cordon)"
+    HALF_EDITED = (
+        "a halt has left a layout half changed (guides/rollouts.md#effect-on-other-devices)"
+    )
+    EARLIER_REVISION = (
+        "a pause keeps an earlier revision (guides/rollouts.md#effect-on-other-devices)"
+    )
+    BLUE_GREEN_PAIR = (
+        "both revisions run until a promotion (guides/rollouts.md#blue-green-deployments)"
+    )
+    SIGNER_REVOKED = "a rollout is blocked after a revocation (guides/rollouts.md#waves)"
+    # Safety
+    STARTS_EMPTY = "a replica without `replicate` has left its data (guides/volumes.md#placement)"
+    BLUE_GREEN_VOLUME = "blue and green share a volume (reference/manifest.md#rollout-rules)"
+    JUST_RESUMED = "a device has resumed (concepts/failover.md#when-a-strict-replica-can-run-twice)"
+    JOB_MOVED = "the next device has repeated an attempt (guides/jobs.md#stop-and-drain)"
+    STOP_MISSED = "a device was offline during a stop (guides/deploy.md#scale-stop-and-start)"
+    # Commands that exit with 0
+    STALE_REPORT = (
+        "the hub has yet to notice a fault (concepts/failover.md#failure-detection-and-heartbeats)"
+    )
+    OFFLINE_DEVICE = (
+        "a rollout waits for no offline device (guides/rollouts.md#effect-on-other-devices)"
+    )
+    OFFLINE_REPLICA = f"a deploy without a rollout has left out an offline device {UNDOCUMENTED}"
+    OFFLINE_ELSEWHERE = f"a hold has not waited for a device at another site {UNDOCUMENTED}"
+    NOT_VERIFIED = "a replica is outside its hours (guides/deploy.md#operating-hours)"
+    ALREADY_FAILING = (
+        "a service fails in both revisions (guides/rollouts.md#effect-on-other-devices)"
+    )
+    NEED_FAILING = (
+        "a dependency fails in both revisions (guides/rollouts.md#effect-on-other-devices)"
+    )
+    STEP_UNFINISHED = f"a deploy has not waited for a run-once job with `needs` {UNDOCUMENTED}"
+    NOT_YET_EXCLUSIVE = (
+        "a container from before `strict` is reported (concepts/failover.md#strict-mode)"
+    )
+    DRAIN_WARNED = (
+        "a warning names a replica that has no device (reference/edgectl.md#edgectl-node-drain)"
+    )
+    DATA_LEFT = "`--leave-data` has already moved the replica (guides/volumes.md#drain-a-device)"
+    FAILED_NOT_AWAITED = f"a move has not waited for a replica whose revision fails {UNDOCUMENTED}"
+    SITE_COMMAND_OVERTAKEN = f"another stop or start came before the command's end {UNDOCUMENTED}"
+    START_AFTER_FAILURE = f"a site was started, and the newest revision has failed {UNDOCUMENTED}"
+    # Starts of containers
+    ROLLOUT_COMMAND = f"the other revision has started after a rollout command {UNDOCUMENTED}"
+    OUTCOME_MISSED = "a device has missed a rollout (guides/rollouts.md#effect-on-other-devices)"
+    NEED_PAUSED = (
+        "a workload starts without a stopped dependency (guides/deploy.md#operating-hours)"
+    )
+    NEED_TIMED_OUT = f"a started site has waited for a dependency as after a boot {UNDOCUMENTED}"
 
 
 def rule_of(problem: str) -> str:

@@ -14,7 +14,7 @@ from tests.sim.combined import effects, manifests, site_exceptions
 from tests.sim.combined.convergence import Cause, Gap
 from tests.sim.combined.edgectl import Process
 from tests.sim.combined.facts import Facts, content
-from tests.sim.combined.failures import Rule
+from tests.sim.combined.failures import Allowance, Rule
 from tests.sim.combined.manifests import Table
 from tests.sim.combined.script import Command
 
@@ -251,8 +251,11 @@ class Operator:
                 yield from effects.check_drained(facts, device, process.began_at)
                 # The hub cannot know of a takeover by a device that has been away ever since.
                 is_warned = f"warning: {device} is offline" in process.output
-                known = [e for e in sources if not (is_warned and facts.is_unreported(e))]
-                yield from effects.check_handed_over(facts, known, process.output)
+                for source in sources:
+                    problems = list(effects.check_handed_over(facts, [source], process.output))
+                    is_unknown = is_warned and facts.is_unreported(source)
+                    if problems and not facts.is_excused({Allowance.STALE_REPORT: is_unknown}):
+                        yield from problems
 
         return check
 
@@ -264,11 +267,15 @@ class Operator:
 
         def check(process: Process) -> Iterator[str]:
             yield from effects.check_moved(facts, slot, target, process.began_at)
-            if leaves_data and "already on" in process.output:
-                return  # `drain --leave-data` has moved it, and has warned of the data
-            # A move that signs nothing repeats the last reports, which a fault may have outdated.
+            problems = list(effects.check_handed_over(facts, sources, process.output))
             devices = {target, *(each.node for each in sources)}
-            if process.documents or not devices <= facts.disturbed_since(process.began_at):
-                yield from effects.check_handed_over(facts, sources, process.output)
+            is_disturbed = devices <= facts.disturbed_since(process.began_at)
+            excuses = {
+                Allowance.DATA_LEFT: leaves_data and "already on" in process.output,
+                # A move that signs nothing repeats the last reports.
+                Allowance.STALE_REPORT: is_disturbed and not process.documents,
+            }
+            if problems and not facts.is_excused(excuses):
+                yield from problems
 
         return check

@@ -6,7 +6,7 @@ from edge.documents import Deployment
 from edge.names import deployment_of
 from edge.sim.device.runtime import FAULT_VARIABLE, ContainerRun
 from tests.sim.combined.facts import Facts, is_bad, signed_at
-from tests.sim.combined.failures import Rule
+from tests.sim.combined.failures import Allowance, Rule
 
 SPREAD_SECONDS = 7.0
 """Time after the bake time in which all devices learn the outcome."""
@@ -95,12 +95,16 @@ class RegressionMonitor:
         outcome = self._outcomes.get(name)
         if outcome is None or outcome.newest is not facts.newest.get(name):
             return
-        if run.node not in outcome.informed or facts.controls[name, outcome.newest.version]:
-            return
         if run.slot not in outcome.slots:
             return
         workload = dict(facts.slots(outcome.in_force)).get(run.slot)
-        if workload and run.attempt is None and not facts.has_content(run, workload):
+        if not workload or run.attempt is not None or facts.has_content(run, workload):
+            return
+        excuses = {
+            Allowance.OUTCOME_MISSED: run.node not in outcome.informed,
+            Allowance.ROLLOUT_COMMAND: facts.controls[name, outcome.newest.version],
+        }
+        if not facts.is_excused(excuses):
             started = f"{run.node} at {run.began_at:.1f} s started revision {run.version}"
             settled = f"which had settled on revision {outcome.in_force.version}"
             self.violations.append(f"{Rule.REGRESSION}: {started} of {run.slot}, {settled}")

@@ -17,7 +17,7 @@ from edge.placement.replica_revisions import is_superseded
 from edge.sim.device.runtime import ContainerRun
 from edge.sim.event_loop import TraceEntry
 from edge.sim.operator import DEPLOY_TIME
-from edge.sim.results import runner
+from edge.sim.results import invariants, runner
 from edge.sim.scenario.faults import SimFault
 from edge.sim.scenario.scenario import Scenario
 from edge.sim.simulation import Simulation
@@ -37,7 +37,7 @@ from tests.sim.combined import (
 from tests.sim.combined.convergence import Cause, Gap
 from tests.sim.combined.downtime import DowntimeMonitor
 from tests.sim.combined.facts import Facts
-from tests.sim.combined.failures import Rule, worst_first
+from tests.sim.combined.failures import Allowance, Rule, worst_first
 from tests.sim.combined.operator import Operator
 from tests.sim.combined.regressions import RegressionMonitor
 from tests.sim.combined.script import Command, Fault, Loss, Script, Step, Wait
@@ -62,7 +62,9 @@ class CombinedResult:
     """False also if a request was infeasible, and the fleet rightly reported that."""
     lines: tuple[TraceEntry, ...]
     counts: dict[str, int]
-    """The operator's rescues, and the exemptions that the oracle has applied."""
+    """The operator's rescues."""
+    exemptions: frozenset[str]
+    """The names of the exemptions that the oracle has applied."""
     script: Script
     """Repeats the run."""
 
@@ -113,7 +115,7 @@ class CombinedRun:
             if not self._unexplained:
                 phase()
         facts = self.facts
-        facts.mark_moved_jobs()
+        self._excuse_moved_jobs()
         problems = (
             *(f"{Rule.SAFETY}: {each}" for each in runner.check_safety(self.simulation)),
             *succession.find_double_runs(facts),
@@ -134,7 +136,8 @@ class CombinedRun:
             features=frozenset(self.features),
             has_converged=not self._gaps,
             lines=tuple(self.simulation.trace.lines),
-            counts=counts | {f"with the exemption {each}": 1 for each in sorted(facts.exemptions)},
+            counts=counts,
+            exemptions=frozenset(facts.exemptions),
             script=self.script,
         )
 
@@ -147,7 +150,16 @@ class CombinedRun:
             if any(is_superseded(each.version, document) for each in running):
                 self.features.add("superseded")
 
+    def _excuse_moved_jobs(self) -> None:
+        runs = self.simulation.container_runs
+        repeated = invariants.find_repeated_jobs(runs, self.facts.revisions)
+        self.facts.mark_moved_jobs()
+        if repeated != invariants.find_repeated_jobs(runs, self.facts.revisions):
+            self.facts.exemptions.add(Allowance.JOB_MOVED.name)
+
     def _check_start(self, run: ContainerRun) -> None:
+        if self.facts.has_left_data_behind(run):
+            self.facts.exemptions.add(Allowance.STARTS_EMPTY.name)
         self.simulation.injector.data_monitor.check_start(run)
         self._violations += succession.find_downgrades(self.facts, run)
 
@@ -205,7 +217,10 @@ class CombinedRun:
     def _retry(self) -> None:
         for gap in self._gaps:
             newest = self.facts.newest.get(gap.subject)
-            if newest and not self.facts.lost and diagnosis.is_blocked_after_passing(newest):
+            is_blocked = newest and diagnosis.is_blocked_after_passing(newest)
+            if is_blocked and not self.facts.is_excused(
+                {Allowance.SIGNER_REVOKED: self.facts.lost}
+            ):
                 self._violations.append(f"{Rule.DEADLOCK}: although its wave has passed, {gap}")
         before = self.operator.rescues.total()
         self.operator.retry(self._gaps)
@@ -279,6 +294,7 @@ class CombinedRun:
     def _record_gaps(self, gaps: list[Gap]) -> None:
         facts = self.facts
         self._gaps = gaps
+        facts.exemptions.update(each.name for each in convergence.find_allowances(facts, gaps))
         for gap in gaps:
             names = sorted(each.name for each in gap.causes)
             facts.exemptions.update(names)

@@ -13,7 +13,7 @@ from tests.sim.combined.continuity import QUIET_SECONDS
 from tests.sim.combined.edgectl import Process
 from tests.sim.combined.effects import REPORT_DELAY
 from tests.sim.combined.facts import Facts, is_bad, signed_at
-from tests.sim.combined.failures import Rule
+from tests.sim.combined.failures import Allowance, Rule
 from tests.sim.combined.script import Step, Wait
 from tests.sim.combined.stop_log import StopPeriod
 
@@ -46,24 +46,23 @@ def prepare_check(facts: Facts, line: str) -> Callable[[Process], Iterable[str]]
             for each in facts.stops.periods
             for at in (each.began_at, each.ended_at)
         )
-        if not is_overtaken:
-            yield from check(facts, process, target, site)
+        problems = list(check(facts, process, target, site))
+        if problems and not facts.is_excused({Allowance.SITE_COMMAND_OVERTAKEN: is_overtaken}):
+            yield from problems
 
     return check_site
 
 
 def _check_stopped(facts: Facts, process: Process, target: str, site: str) -> Iterator[str]:
-    disturbed = facts.disturbed_since(process.began_at)
-    for run in facts.running():
-        is_local = facts.devices[run.node].site == site and parts_of(run.slot)[1] != "."
-        is_known = run.node not in disturbed and run.began_at < facts.now - REPORT_DELAY
-        if is_local and is_known and run.slot.startswith(target):
-            yield f"{run.slot} still runs on {run.node}"
+    local = (each for each in facts.running() if facts.devices[each.node].site == site)
+    runs = (e for e in local if e.slot.startswith(target) and parts_of(e.slot)[1] != ".")
+    for run in effects.known_runs(facts, runs, process.began_at):
+        yield f"{run.slot} still runs on {run.node}"
 
 
 def _check_started(facts: Facts, process: Process, target: str, site: str) -> Iterator[str]:
     newest = facts.newest.get(deployment_of(target))
-    if newest is None or facts.has_failed(newest):
+    if newest is None:
         return
     has_run = {e.slot for e in facts.runs(newest.name) if e.began_at < process.began_at}
     has_run &= _slots_at(facts, newest.name, process.began_at)
@@ -74,15 +73,22 @@ def _check_started(facts: Facts, process: Process, target: str, site: str) -> It
         for each in facts.runs(newest.name)
         if (each.ended_at or facts.now) > (process.began_at if each.was_stopped else since)
     ]
-    if not process.documents:  # nothing was stopped, so the command repeats the last reports
-        disturbed = facts.disturbed_since(process.began_at)
-        recent += [e for e in last_runs.values() if e.node in disturbed and not e.was_stopped]
     ready = {each.slot for each in recent if each.ready_at <= facts.now}
+    disturbed = facts.disturbed_since(process.began_at)
+    unheard = (e for e in last_runs.values() if e.node in disturbed and not e.was_stopped)
+    last_ready = {each.slot for each in unheard if each.ready_at <= facts.now}
     for slot, workload in facts.slots(newest):
         is_due = (
             slot.startswith(target) and slot in has_run and not (workload.run or workload.hours)
         )
-        if is_due and slot.partition("~")[2] == site and slot not in ready:
+        if not is_due or slot.partition("~")[2] != site or slot in ready:
+            continue
+        excuses = {
+            # If nothing was stopped, the command repeats the last reports.
+            Allowance.STALE_REPORT: not process.documents and slot in last_ready,
+            Allowance.START_AFTER_FAILURE: facts.has_failed(newest),
+        }
+        if not facts.is_excused(excuses):
             yield f"{slot} has not started"
 
 
@@ -120,9 +126,8 @@ def _starts_despite_stop(facts: Facts, period: StopPeriod) -> Iterator[str]:
         ):
             continue
         missed = facts.disturbed_between(period.began_at, known_at)
-        if run.node not in missed & facts.disturbed_between(
-            run.began_at - REPORT_DELAY, run.began_at
-        ):
+        missed &= facts.disturbed_between(run.began_at - REPORT_DELAY, run.began_at)
+        if not facts.is_excused({Allowance.STOP_MISSED: run.node in missed}):
             started = f"{run.slot} started on {run.node} at {run.began_at:.1f} s"
             yield f"{Rule.SAFETY}: {started}, although its site was stopped"
 

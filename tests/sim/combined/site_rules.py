@@ -9,7 +9,7 @@ from node.failover.loop import IDLE_POLL_INTERVAL
 from node.failover.readiness import DEPENDENCY_WAIT
 from tests.sim.combined.effects import REPORT_DELAY
 from tests.sim.combined.facts import Facts, may_have_paused, signed_at
-from tests.sim.combined.failures import Rule
+from tests.sim.combined.failures import Allowance, Rule
 
 
 def find_violations(facts: Facts) -> Iterator[str]:
@@ -23,19 +23,23 @@ def _check_start(facts: Facts, run: ContainerRun) -> Iterator[str]:
     workload = revision.workloads_by_name[workload_of(run.slot)]
     if facts.workload(run).env != facts.environment(workload, run.node):
         yield f"has the wrong values: {facts.workload(run).env}"
-    if _has_waited_after_stop(facts, run):
-        return
     later = [
         each
         for each in facts.revisions.values()
         if each.name == revision.name and each.version >= revision.version
     ]
     for name in workload.site_needs:
+        if any(_was_ready(facts, each, name, run) for each in later):
+            continue
         needed = revision.workloads_by_name[name]
         is_stopped = not (needed.every or needed.replicas)
         is_stopped |= may_have_paused(facts, needed, signed_at(revision), run.began_at)
         is_stopped |= any(_is_paused_by(facts, each, name, run) for each in later)
-        if not is_stopped and not any(_was_ready(facts, each, name, run) for each in later):
+        excuses = {
+            Allowance.NEED_PAUSED: is_stopped,
+            Allowance.NEED_TIMED_OUT: _has_waited_after_stop(facts, run),
+        }
+        if not facts.is_excused(excuses):
             yield f"started before {name} was ready at its site"
 
 

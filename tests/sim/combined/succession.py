@@ -15,7 +15,7 @@ from edge.rollout.replacement import container_spec
 from edge.sim.device.runtime import SLOW_STOP_SECONDS, ContainerRun
 from edge.sim.results import invariants
 from tests.sim.combined.facts import Facts
-from tests.sim.combined.failures import Limit, Rule
+from tests.sim.combined.failures import Allowance, Limit, Rule
 
 PROGRAM_VARIABLE = "PROGRAM"
 
@@ -61,7 +61,7 @@ def find_double_runs(facts: Facts) -> Iterator[str]:
             facts.exemptions.add(Limit.BECOMING_STRICT.name)
         elif _has_majority_missed_pinning(facts, overlap):
             facts.exemptions.add(Limit.LEAVING_STRICT.name)
-        elif not _has_just_resumed(overlap):
+        elif not facts.is_excused({Allowance.JUST_RESUMED: _has_just_resumed(overlap)}):
             period = f"for {overlap.seconds:.1f} s from {overlap.at:.1f} s"
             yield f"{Rule.TWO_COPIES}: {_describe(first)} and {_describe(second)}, {period}"
 
@@ -111,15 +111,21 @@ def find_double_writers(facts: Facts) -> Iterator[str]:
             continue
         names = {workload_of(first.slot), workload_of(second.slot)}
         for volume in sorted(first.volumes & second.volumes):
-            if not any(_shares_volume(each, names, volume) for each in facts.history(name)):
+            users = [(each, _volume_users(each, volume)) for each in facts.history(name)]
+            if any(names <= each for _, each in users):
+                continue
+            is_shared = any(_is_blue_green(revision) and names & each for revision, each in users)
+            if not facts.is_excused({Allowance.BLUE_GREEN_VOLUME: is_shared}):
                 period = f"had {volume} for {overlap.seconds:.1f} s from {overlap.at:.1f} s"
                 yield f"{Rule.TWO_WRITERS}: {_describe(first)} and {_describe(second)} {period}"
 
 
-def _shares_volume(revision: Deployment, names: set[str], volume: str) -> bool:
-    users = {e.name for e in revision.workloads if any(v.source == volume for v in e.volumes)}
-    is_blue_green = revision.rollout and revision.rollout.strategy == "blue-green"
-    return names <= users or bool(is_blue_green and names & users)
+def _volume_users(revision: Deployment, volume: str) -> set[str]:
+    return {e.name for e in revision.workloads if any(v.source == volume for v in e.volumes)}
+
+
+def _is_blue_green(revision: Deployment) -> bool:
+    return revision.rollout is not None and revision.rollout.strategy == "blue-green"
 
 
 def _has_just_resumed(overlap: invariants.SplitBrain) -> bool:
@@ -168,9 +174,11 @@ def find_downgrades(facts: Facts, run: ContainerRun) -> Iterator[str]:
         own = facts.revision(run).workloads_by_name[workload_of(run.slot)]
         later = [e for e in facts.history(volume.deployment) if e.version >= last.started_in]
         is_rollback = any(_rolls_back_to(e, run.started_in) and facts.has_failed(e) for e in later)
-        rollout = facts.revision(last).rollout
-        is_shared = rollout and rollout.strategy == "blue-green"  # the manifest has to confirm that
-        if not (is_rollback or is_shared) and not facts.has_content(last, own):
+        if is_rollback or facts.has_content(last, own):
+            continue
+        if not facts.is_excused(
+            {Allowance.BLUE_GREEN_VOLUME: _is_blue_green(facts.revision(last))}
+        ):
             opened = f"{_describe(run)} opened {volume} at {run.began_at:.1f} s"
             yield f"{Rule.OLD_REVISION}: {opened}, after {_describe(last)}"
 
