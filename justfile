@@ -141,6 +141,10 @@ sim-addresses SEEDS="300" *ARGS:
 sim-combined SEEDS="300" *ARGS:
     python -m tests.sim.campaign combined --seeds {{ SEEDS }} {{ ARGS }}
 
+# The same, but every edit renames, regroups or otherwise changes the layout: `./dev sim-layout 500`
+sim-layout SEEDS="300" *ARGS:
+    python -m tests.sim.campaign layout --seeds {{ SEEDS }} {{ ARGS }}
+
 # Simulate each change with each fault at each of its steps: `./dev sim-transitions rename/broker`
 [positional-arguments]
 sim-transitions *ARGS:

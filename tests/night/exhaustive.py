@@ -94,6 +94,12 @@ EXHAUSTIVE_PARTS = {
         ("sim-combined 600",),
         (*FAILOVER, "node/desired", "node/rollout", "hub/placement", "hub/rollouts", "edge/health"),
     ),
+    "sim-layout": Part(
+        25,
+        "simulated renames and changes of groups, volumes and failover modes, with faults",
+        ("sim-layout 400",),
+        (*FAILOVER, *REPLICATION, "node/desired", "node/rollout", "hub/placement", "hub/rollouts"),
+    ),
     "sim-transitions": Part(
         20,
         "each simulated change with each fault at each step, and mutations of the invariants",

@@ -8,7 +8,8 @@ at ``--first``, which is random by default.
 
 With ``--results FILE``, each result is appended to that file, and the seeds that it already has are
 counted without running again. So a campaign can be stopped, or run in shards. Use a new file for
-each commit. Failures of the combined campaign are minimised, and saved as scripts.
+each commit. Failures of the combined and the layout campaign are minimised with at most
+``--replays`` further runs each, and saved as scripts.
 """
 
 import argparse
@@ -31,6 +32,8 @@ from edge.sim.scenario import generators
 from tests.sim import addresses, rollouts, upgrade_scenarios
 from tests.sim.combined import failures, minimiser
 from tests.sim.combined import seeds as combined
+from tests.sim.combined.convergence import Cause
+from tests.sim.combined.failures import Allowance, Limit
 from tests.sim.unattended import scenario as unattended
 
 PROGRESS_INTERVAL = 10.0  # seconds between lines of progress
@@ -40,6 +43,8 @@ ROLLOUTS = "rollouts"
 UPGRADES = "upgrades"
 ADDRESSES = "addresses"
 COMBINED = "combined"
+LAYOUT = "layout"
+EXEMPTIONS = {each.name: each.value for each in (*Limit, *Cause, *Allowance)}
 UNATTENDED_EVENTS = {"unattended": unattended.EVENTS, "unattended-long": 50}
 GARBAGE_AFTER = 100_000  # objects: simulations are short, and garbage collection costs 20 %
 
@@ -56,6 +61,7 @@ class SeedResult:
     counts: dict[str, int] = field(default_factory=dict)
     script: str = ""
     """The path of a script that repeats the failure."""
+    exemptions: frozenset[str] = frozenset()
 
 
 @dataclass
@@ -71,6 +77,8 @@ class Tally:
     converged: int = 0
     pairs: Counter[tuple[str, str]] = field(default_factory=Counter)
     """The number of seeds in which both features ran."""
+    exemptions: list[frozenset[str]] = field(default_factory=list)
+    """The exemptions of each seed that has used one."""
     failed: list[SeedResult] = field(default_factory=list)
     began_at: float = field(default_factory=time.monotonic)
 
@@ -98,6 +106,8 @@ class Tally:
         self.counts.update(result.counts)
         self.converged += result.has_converged
         self.pairs.update(product(result.features, result.features))
+        if result.exemptions:
+            self.exemptions.append(result.exemptions)
         if result.problems:
             self.failed.append(result)
             emit(f"{result.seed} failed; reproduce with: {replay(result, self.kind)}")
@@ -109,6 +119,10 @@ class Tally:
             emit(", ".join(f"{total} {name}" for name, total in sorted(self.counts.items())))
         if self.pairs:
             emit("\n".join(format_coverage(self)))
+        if self.exemptions:
+            emit("\n".join(format_exemptions(self)))
+        if self.failed and self.kind in {COMBINED, LAYOUT}:
+            emit("\n".join(format_failures(self)))
         severe = sum(failures.is_class_a(each.problems) for each in self.failed)
         verdict = (
             f"{len(self.failed)} failed: {severe} of class A, {len(self.failed) - severe} others"
@@ -125,6 +139,8 @@ def replay(result: SeedResult, kind: str) -> str:
         return f"./dev python -m tests.sim.unattended {result.seed} --events {events}"
     if kind == UPGRADES:
         return f"./dev python -m tests.sim.upgrade_scenarios {result.seed}"
+    if kind == LAYOUT:
+        return f"./dev python -m tests.sim.combined --layout {result.seed}"
     if kind in {ROLLOUTS, ADDRESSES, COMBINED}:
         return f"./dev python -m tests.sim.{kind} {result.seed}"
     return f"./dev python -m edge.sim {result.seed} {kind}"
@@ -141,6 +157,30 @@ def format_coverage(tally: Tally) -> Iterator[str]:
     yield " " * 19 + "".join(f"{number + 1:{width}}" for number in range(len(names)))
     share = tally.converged / tally.played
     yield f"{tally.converged} of {tally.played} seeds converged ({share:.0%})"
+
+
+def format_exemptions(tally: Tally) -> Iterator[str]:
+    """Yield the number of seeds that used each exemption, and its place in the manual."""
+    counts = Counter(name for names in tally.exemptions for name in sorted(names))
+    yield "Seeds that used each exemption:"
+    for name, total in sorted(counts.items(), key=lambda each: (-each[1], each[0])):
+        yield f"{total:5} {name:22} {EXEMPTIONS.get(name, '')}"
+    undocumented = {k for k, v in EXEMPTIONS.items() if v.endswith(failures.UNDOCUMENTED)}
+    doubtful = sum(bool(names & undocumented) for names in tally.exemptions)
+    used = f"{len(tally.exemptions)} of {tally.played} seeds used an exemption"
+    yield f"{used}, and {doubtful} one that is not in the manual"
+
+
+def format_failures(tally: Tally) -> Iterator[str]:
+    """Yield the failed seeds by class and rule. Each counts once, with its worst problem."""
+    seeds: dict[tuple[str, str], list[str]] = {}
+    for result in sorted(tally.failed, key=lambda each: each.seed):
+        severity = "class A" if failures.is_class_a(result.problems) else "other"
+        rule = failures.rule_of(result.problems[0])
+        seeds.setdefault((severity, rule), []).append(str(result.seed))
+    yield "Failed seeds by their worst problem:"
+    for (severity, rule), numbers in sorted(seeds.items()):
+        yield f"{len(numbers):5} {severity}, {rule}: {' '.join(numbers)}"
 
 
 def emit(text: str) -> None:
@@ -169,14 +209,24 @@ def _simulate(kind: str, seed: int, max_replays: int) -> SeedResult:
     if kind == ADDRESSES:
         problems, _ = addresses.replay(seed)
         return SeedResult(seed, problems)
-    if kind == COMBINED:
-        outcome = combined.play(seed)
-        path = minimiser.save_failure(str(seed), outcome.script, outcome.problems, max_replays)
-        return SeedResult(
-            seed, outcome.problems, outcome.features, outcome.has_converged, outcome.counts, path
-        )
+    if kind in {COMBINED, LAYOUT}:
+        return _simulate_combined(kind, seed, max_replays)
     result = sim.simulate_seed(seed, kind)
     return SeedResult(seed, result.problems)
+
+
+def _simulate_combined(kind: str, seed: int, max_replays: int) -> SeedResult:
+    outcome = combined.play_layout_edits(seed) if kind == LAYOUT else combined.play(seed)
+    name = f"{LAYOUT}-{seed}" if kind == LAYOUT else str(seed)
+    return SeedResult(
+        seed=seed,
+        problems=outcome.problems,
+        features=outcome.features,
+        has_converged=outcome.has_converged,
+        counts=outcome.counts,
+        script=minimiser.save_failure(name, outcome.script, outcome.problems, max_replays),
+        exemptions=outcome.exemptions,
+    )
 
 
 def run(tally: Tally, first: int, seeds: int, seconds: float, jobs: int) -> None:
@@ -214,7 +264,10 @@ def _work(tally: Tally, first: int, seeds: int, seconds: float) -> Iterator[tupl
     stored = tally.load_results()
     for number in count():
         is_enough = number >= seeds and tally.lasted >= seconds
-        if is_enough or len(tally.failed) >= tally.max_failures:
+        if is_enough:
+            return
+        if len(tally.failed) >= tally.max_failures:
+            emit(f"stopping early at seed {first + number}; raise --max-failures to go on")
             return
         if result := stored.get(first + number):
             tally.add(result)
@@ -225,7 +278,10 @@ def _work(tally: Tally, first: int, seeds: int, seconds: float) -> Iterator[tupl
 def add_shared_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--results", type=Path, help="append to this file, and resume from it")
     parser.add_argument(
-        "--replays", type=int, default=minimiser.MAX_REPLAYS, help="to minimise each failure"
+        "--replays",
+        type=int,
+        default=minimiser.MAX_REPLAYS,
+        help="to minimise each failure; 0 saves its script as it is",
     )
     parser.add_argument("-j", "--jobs", type=int, default=2)
 
@@ -242,6 +298,7 @@ def main() -> int:
             UPGRADES,
             ADDRESSES,
             COMBINED,
+            LAYOUT,
             *UNATTENDED_EVENTS,
         ],
     )

@@ -43,7 +43,9 @@ def _play_case(run: CombinedRun, name: str, steps: list[Step], results: Connecti
         for step in steps:
             run.perform(step)
         outcome = run.finish()
-        result = SeedResult(name, outcome.problems, counts=outcome.counts)
+        result = SeedResult(
+            name, outcome.problems, counts=outcome.counts, exemptions=outcome.exemptions
+        )
     except Exception as error:  # noqa: BLE001 - one case must not stop the others
         result = SeedResult(name, (f"the simulator failed: {error!r}",))
     results.send((result, run.script))
