@@ -65,6 +65,16 @@ class ProxyChange(Struct, frozen=True):
         await self.hub.set_proxy(self.new)
 
     async def revert(self) -> None:
+        """Return to the old proxy.
+
+        If that no longer works, the open connection stays, so that the operator can try again.
+        """
+        if self.old and self.hub.is_connected:
+            try:
+                await self.hub.check_route(self.old)
+            except EdgeError:
+                self.hub.defer_proxy(self.old)
+                return
         await self.hub.set_proxy(self.old)
 
     def store(self) -> None:

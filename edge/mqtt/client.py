@@ -187,6 +187,10 @@ class MqttClient:
         if self._connection is not None:
             await self._connection.disconnect()
 
+    def defer_reload(self, settings: MqttSettings) -> None:
+        """Use new settings from the next connection on."""
+        self._settings = settings
+
     async def _run(self) -> None:
         loop = asyncio.get_running_loop()
         pause = self._settings.retry_first

@@ -28,7 +28,9 @@ MAX_EVENT_TEXT_LENGTH = 1_000
 MAX_JOURNAL_BYTES = 8 * MIB
 DEDUP_WINDOW = 60.0
 """Seconds in which duplicate events are dropped, so a faulty hub cannot wear out the flash."""
-STATE_EVENT_KINDS = frozenset({"address", "alive", "brake", "dead", "leaving", "unknown"})
+STATE_EVENT_KINDS = frozenset(
+    {"address", "alive", "brake", "dead", "leaving", "network-trial", "unknown"}
+)
 """Events that give their subject's new state. A return to an earlier state is no duplicate."""
 SENT_CURSOR_SAVE_BATCH = 50
 """The position of the last sent event is saved after each batch, and after this many events.

@@ -228,6 +228,12 @@ class HubConnection(Struct, kw_only=True):
         self._since = asyncio.get_running_loop().time()
         await self.reconnect()
 
+    def defer_proxy(self, proxy: ProxySetting) -> None:
+        """Like `set_proxy`, but keep the open connection to the broker."""
+        self.agent.device.proxy = proxy
+        if self._broker and (settings := self._try_settings()):
+            self._broker.defer_reload(settings)
+
     def _proxy_monitor(self) -> "ProxyMonitor":
         from node.uplink.proxy_monitor import ProxyMonitor  # noqa: PLC0415 - saves memory
 

@@ -169,6 +169,32 @@ def test_a_wrong_password_spares_a_connection_that_could_not_be_opened_again(lab
         lab.edgectl("logs", "n3", "--tail", "1")
 
 
+def test_an_unconfirmed_trial_keeps_its_connection_if_the_old_proxy_has_failed(lab):
+    url = proxyfile.render_url(squid.device_setting(lab.layout))
+    earlier = len(sites.events_on_disk(lab, "n3"))
+
+    def trial_events() -> list[dict]:
+        return [
+            e for e in sites.events_on_disk(lab, "n3")[earlier:] if e["kind"] == "network-trial"
+        ]
+
+    def tunnel_count() -> int:
+        """Squid logs a tunnel when it ends."""
+        return (lab.layout.logs / "proxy.access.log").read_text().count(":8883")
+
+    tunnels = tunnel_count()
+    with without_api(lab), ThreadPoolExecutor() as pool:
+        command = pool.submit(change_proxy, lab, "n3", url, "45s", code=6)
+        wait(lambda: tunnel_count() >= tunnels + 2, "the test's and the old connection end")
+        wait_for_trial(lab, "n3")
+        with rejected_at_proxy(lab, "input", "tcp flags == syn"):
+            command.result()
+            lab.edgectl("logs", "n3", "--tail", "1")
+    assert len(trial_events()) == 2
+    change_proxy(lab, "n3", url, "45s", code=0)
+    assert len(trial_events()) == 4  # although the first repeats an earlier one
+
+
 def test_a_proxy_that_reaches_only_the_broker_is_reverted(lab):
     lab.edgectl("node", "approve", "n2")
     url = proxyfile.render_url(squid.device_setting(lab.layout))

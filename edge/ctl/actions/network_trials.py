@@ -91,7 +91,7 @@ def _confirm_trial(fleet: Fleet, name: str, request: NetworkRequest) -> NetworkP
 
 
 def _events_advice(name: str) -> str:
-    return f"`edgectl events -l name={name}` will show which settings it uses"
+    return f"the `network-trial` events of {name} in `edgectl events` will show the result"
 
 
 def _is_temporary(error: EdgeError) -> bool:
