@@ -179,6 +179,8 @@ def test_cli_extra_is_enough_for_all_commands_and_simulation(root: Root) -> None
 
 
 def test_lab_up_suggests_a_working_install_command(root: Root) -> None:
+    # A lab would use the daemons that an earlier test has installed.
+    root.run("rm", "-f", "/usr/local/bin/edge-hub", "/usr/local/bin/edge-node")
     output = root.run(EDGECTL, "lab", "up", code=1)
     advice = find_one(r"/opt/cli/bin/python3? -m pip install '.*'", output)
     assert root.run(EDGECTL, "lab", "status", code=3)
