@@ -38,6 +38,8 @@ FAILURE_TIMEOUT_MAX = 60.0
 """Seconds; the default of ``failover_after``, and the wait for a missing dependency."""
 APPROVAL_PENDING = "pending"
 """The `Node.approval_mark` of a device that may run nothing until it is approved."""
+EMERGENCY_SECRETS_MAX = 1024
+"""Maximum secret values in an `Emergency`; a secret may have one for each site or device."""
 ALL_WORKLOADS = "*"
 """In `SiteStop.workloads`, it also covers the workloads that later revisions add."""
 
@@ -126,6 +128,20 @@ class Tombstone(Document, frozen=True, tag="tombstone"):
         return f"deployment/{self.name}"
 
 
+class Emergency(model.Value, frozen=True):
+    """What an operator has freed from update windows and `busy` probes, with ``--now``."""
+
+    revision: Digest | Literal[""] = ""
+    """The digest of the freed revision, or "" for none.
+
+    Its number is not enough: a hub could withhold the revision, and accept a release in its place.
+    """
+    is_undo: bool = False
+    """Whether the revision is an undo, in which no replica waits for another's bake time."""
+    secrets: Annotated[dict[SecretName, Counter], Meta(max_length=EMERGENCY_SECRETS_MAX)] = {}
+    """The freed version of each secret value, by its full name."""
+
+
 class Control(Document, frozen=True, tag="control"):
     """An operator's command for a running rollout; only the newest one applies.
 
@@ -146,6 +162,8 @@ class Control(Document, frozen=True, tag="control"):
     ``promote`` sets the value and later commands repeat it, so that offline devices catch up.
     """
     scope: Short = ""
+    emergency: Annotated[Emergency | None, Since(14, called="--now")] = None
+    """Later commands for the same revision repeat it, like `wave`."""
 
     @property
     def stream(self) -> str:

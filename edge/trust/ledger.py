@@ -45,6 +45,7 @@ from edge.documents.deploy_keys import RESTRICTED_KEYS_STREAM
 from edge.documents.operator_signed import APPROVAL_PENDING
 from edge.documents.voices import PlanSlot, SiteMember
 from edge.model import ReplicaPlace, Value
+from edge.names import deployment_of
 from edge.trust import grants
 from edge.trust.grants import ReleaseHead
 from edge.trust.verdict import Accepted, Known
@@ -184,6 +185,20 @@ class Ledger:
     def controls(self) -> Mapping[str, Control]:
         """Return the newest rollout command for each deployment."""
         return self.newest(Control)
+
+    def is_emergency(self, name: str, version: int) -> bool:
+        """Return whether a revision is the newest, and an operator has signed ``--now`` for it."""
+        control = self.controls.get(name)
+        head = self.heads.get(f"deployment/{name}")
+        if control is None or control.emergency is None or head is None or not head.digest:
+            return False
+        return (head.counter[0], head.digest) == (version, control.emergency.revision)
+
+    def is_emergency_secret(self, name: str, version: int) -> bool:
+        """Return whether an operator has signed ``--now`` for this version of a secret value."""
+        control = self.controls.get(deployment_of(name))
+        emergency = control.emergency if control else None
+        return emergency is not None and emergency.secrets.get(name) == version
 
     @property
     def stops(self) -> dict[str, dict[str, SiteStop]]:

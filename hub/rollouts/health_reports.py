@@ -393,7 +393,7 @@ def _current_proofs(
 def _control_document(sources: HealthReportSources, name: str) -> Iterator[CachedDocument]:
     control = sources.rollouts[name].scope.control
     cached = sources.cache.get(f"control/{name}")
-    is_for_devices = control is not None and (control.action == "abort" or control.wave)
+    is_for_devices = control and (control.action == "abort" or control.wave or control.emergency)
     if cached is not None and is_for_devices:
         yield cached
 

@@ -31,6 +31,8 @@ class RolloutSpec(Struct, frozen=True, kw_only=True):
     """The other old revisions, which replicas may still run."""
     control: Control | None = None
     """The operator's latest rollout command (such as pause), for any revision."""
+    is_emergency: bool = False
+    """Whether an operator has signed ``--now`` for the newest revision."""
     aborted: int = 0
     """The newest revision whose rollout an operator aborted, or 0 for none."""
     abandoned: frozenset[int] = frozenset()

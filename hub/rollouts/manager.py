@@ -116,6 +116,7 @@ def rollout_specs(
             previous=history.deployment(name, newest.fallback),
             superseded=_superseded_revisions(newest, history, controls.get(name)),
             control=controls.get(name),
+            is_emergency=ledger.is_emergency(name, newest.version),
             aborted=aborted.get(name, 0),
             abandoned=_abandoned_revisions(newest, history, controls.get(name)),
             stops=stops.get(name, {}),

@@ -136,6 +136,8 @@ class RolloutScope(Struct, frozen=True, kw_only=True):
     """The wave and ID of each per-site or per-device replica that cannot be scheduled."""
     control: Control | None = None
     """The operator's latest command (such as pause or promote) for this revision."""
+    is_emergency: bool = False
+    """Whether an operator has signed ``--now``, so that no window or `busy` probe delays it."""
     is_aborted: bool = False
     """Whether an operator aborted the rollout, which cannot be undone."""
     has_pinned: bool = False

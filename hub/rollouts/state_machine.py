@@ -245,7 +245,7 @@ def _window_times(inputs: RolloutInput) -> WindowStartTimes:
     wave = inputs.memory.wave
     window = maintenance_window_state(inputs.rollout, inputs.now)
     times = {
-        unit.slot: window.earliest_update_time(unit)
+        unit.slot: inputs.now if scope.is_emergency else window.earliest_update_time(unit)
         for unit in scope.units
         if unit.online and unit.wave <= wave
         if not (scope.has_new_revision(unit) or unit.bad)

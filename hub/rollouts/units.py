@@ -112,6 +112,7 @@ def collect_rollout_replicas(
         revoked=frozenset(each.name for each in named if each and each.is_revoked),
         presence_known_at=snapshot.presence_known_at,
         control=control if control and control.target == newest.version else None,
+        is_emergency=spec.is_emergency,
         is_aborted=spec.aborted == newest.version,
     )
     scope = with_moved_canaries(scope, newest, snapshot.statuses)

@@ -136,6 +136,9 @@ class RolloutManager(Struct, kw_only=True):
             site=self._site,
             proofs=self.proofs,
             controls=self._ledger.controls,
+            emergencies=frozenset(
+                e for e in self._heads().items() if self._ledger.is_emergency(*e)
+            ),
             failed_revisions=self.bake.failed_revisions,
             admitted=self.bake.baking_or_passed_revisions,
             failed_slots=self.bake.failed_replica_revisions,

@@ -54,6 +54,8 @@ class RolloutGates(Struct, frozen=True, kw_only=True):
     proofs: PeerHealthReports = field(default_factory=PeerHealthReports)
     controls: Mapping[str, Control] = field(default_factory=dict)
     """The operator's latest rollout command (promote or abort), by deployment name."""
+    emergencies: frozenset[tuple[str, int]] = frozenset()
+    """(Deployment, revision) of each revision for which an operator has signed ``--now``."""
     failed_revisions: frozenset[tuple[str, int]] = frozenset()
     """(Deployment, revision) of each revision that failed on this device."""
     admitted: frozenset[tuple[str, int]] = frozenset()
@@ -73,6 +75,10 @@ class RolloutGates(Struct, frozen=True, kw_only=True):
         """Return whether the operator's latest signed rollout command aborts this revision."""
         order = self.controls.get(newest.name)
         return order is not None and (order.target, order.action) == (newest.version, "abort")
+
+    def is_emergency(self, newest: Deployment) -> bool:
+        """Return whether a revision ignores update windows and `busy` probes."""
+        return (newest.name, newest.version) in self.emergencies
 
     def has_revision_failed(self, newest: Deployment) -> bool:
         """Return whether a revision must be rolled back, because it failed or was aborted."""
@@ -152,13 +158,15 @@ def check_update(
 ) -> Obstacle | None:
     """Return why a replica must not start the newest revision, or None.
 
-    Only a running replica has to wait for the maintenance window.
+    Only a running replica has to wait for the maintenance window, and not in an emergency.
     """
     rollout = newest.rollout
     if rollout is None or not newest.fallback:
         return None
     if problem := _halt_reason(newest, gates) or _closed_wave(newest, rollout, gates, node):
         return Obstacle("closed", problem)
+    if gates.is_emergency(newest):
+        return None
     key = spread_key(rollout, node, gates.site)
     if not is_running or is_maintenance_window_open(rollout.window, gates.at, key):
         return None
