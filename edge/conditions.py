@@ -30,6 +30,10 @@ HOURS_HOLD = "hours"
 STOP_HOLD = "site-stop"
 PAUSE_HOLDS = frozenset({HOURS_HOLD, STOP_HOLD})
 """The codes of the holds that stop a replica without counting as an outage."""
+WINDOW_HOLD = "window"
+BUSY_HOLD = "busy"
+DELAY_HOLDS = frozenset({WINDOW_HOLD, BUSY_HOLD})
+"""The codes of the holds with which a site delays an update for as long as it needs."""
 HELD_PROGRAM = "held-program"
 """The replica's site keeps the program of an earlier ``revision``.
 
@@ -135,6 +139,12 @@ def find_value(replica: HasConditions, kind: str, name: str) -> str:
     """Return a value of a replica's first condition of a kind, or ""."""
     condition = find(replica, kind)
     return condition.values.get(name, "") if condition else ""
+
+
+def delay_code(replica: HasConditions) -> str:
+    """Return the one of `DELAY_HOLDS` for which a replica's update waits, or ""."""
+    holds = (each.code for each in replica.conditions if each.kind == HOLD)
+    return next(filter(DELAY_HOLDS.__contains__, holds), "")
 
 
 def find_promotion(replica: HasConditions) -> Promotion | None:

@@ -4,8 +4,8 @@ For ``@{key}`` in env and files, the first of these applies: the device's value,
 its label, the default. Operators sign all of them, so a hub cannot change the result. ``@{site}``
 and ``@{node}`` are always defined. ``@@{`` is the escape for a literal ``@{``.
 
-Alert limits, hours and the zones of ``collect`` use only the site's value and the default, so that
-a failover keeps them.
+Alert limits, hours, schedules, update windows and the zones of ``collect`` use only the site's
+value and the default, so that a failover keeps them.
 """
 
 import re
@@ -14,19 +14,21 @@ from typing import Protocol, TypeVar
 
 from msgspec.structs import replace
 
-from edge.model import AlertRule, Hours, ValueTable, Workload
+from edge.model import AlertRule, Hours, Run, ValueTable, Workload
 from edge.model.metrics import Collect
+from edge.rollout.shapes import Window
 from edge.util import units
 
 SITE_LABEL = "site"
 NODE_LABEL = "node"
 HOST_NAME_MAX = 64  # gethostname(2)
 LABEL_PLACEHOLDER_PATTERN = re.compile(r"@(@?)\{([^{}\n]*)\}")
-SettingsT = TypeVar("SettingsT", AlertRule, Collect, Hours)
+SettingsT = TypeVar("SettingsT", AlertRule, Collect, Hours, Run, Window)
 SETTING_PARSERS: Mapping[str, Callable[[str], object]] = {
     "above": float,
     "below": float,
     "lasts": units.parse_seconds,
+    "spread": units.parse_seconds,
 }
 
 
@@ -91,8 +93,8 @@ def describe_missing_value(key: str, site: str) -> str:
 
 
 def _select_text(key: str, table: ValueTable, device: LabelledDevice) -> str | None:
-    fallback = device.labels.get(key, table.default)
-    return table.node.get(device.name, table.site.get(device.site, fallback))
+    text = table.node.get(device.name, table.for_site(device.site))
+    return device.labels.get(key, table.default) if text is None else text
 
 
 def device_values(workload: Workload, device: LabelledDevice) -> dict[str, str]:
@@ -111,25 +113,33 @@ def with_site_program(workload: Workload, site: str) -> Workload:
 
 def setting_values(workload: Workload, site: str) -> dict[str, str]:
     """Return the text of each placeholder in a workload's alert limits and hours at a site."""
-    return {key: e.site.get(site, e.default or "") for key, e in workload.site_values.items()}
+    return site_texts(workload.site_values, site)
+
+
+def site_texts(tables: Mapping[str, ValueTable], site: str) -> dict[str, str]:
+    """Return a site's text of each key, or else its default."""
+    texts = ((key, table.for_site(site)) for key, table in tables.items())
+    return {key: (tables[key].default or "") if text is None else text for key, text in texts}
 
 
 def workload_at_site(workload: Workload, site: str) -> Workload:
-    """Return a workload with a site's program, alert limits, hours and time zones."""
+    """Return a workload with a site's program, alert limits, hours, schedule and time zones."""
     workload = with_site_program(workload, site)
     if not workload.site_values:
         return workload
     texts = setting_values(workload, site)
     return replace(
         workload,
-        alerts={name: _fill_in_settings(rule, texts) for name, rule in workload.alerts.items()},
-        collect=tuple(_fill_in_settings(entry, texts) for entry in workload.collect),
-        hours=workload.hours and _fill_in_settings(workload.hours, texts),
+        alerts={name: fill_in_settings(rule, texts) for name, rule in workload.alerts.items()},
+        collect=tuple(fill_in_settings(entry, texts) for entry in workload.collect),
+        hours=workload.hours and fill_in_settings(workload.hours, texts),
+        run=workload.run and fill_in_settings(workload.run, texts),
         site_values={},
     )
 
 
-def _fill_in_settings(settings: SettingsT, texts: Mapping[str, str]) -> SettingsT:
+def fill_in_settings(settings: SettingsT, texts: Mapping[str, str]) -> SettingsT:
+    """Return the settings with each field that has a template filled in from ``texts``."""
     try:
         fields = {
             name: SETTING_PARSERS.get(name, str)(substitute_labels(template, texts))

@@ -124,6 +124,10 @@ class UnitRow(Struct, frozen=True, kw_only=True, gc=False):
     missing_need: Annotated[
         str, doc("a workload that it waits for, which is offline or unschedulable at its site")
     ] = ""
+    waits_for: Annotated[str, doc("`window` or `busy`, if its update waits for that")] = ""
+    opens_at: Annotated[
+        float | None, doc("Unix time when the window that it waits for opens, if that is known")
+    ] = None
     reason: str = ""
     log: Annotated[SealedTextRow | None, doc("a failed replica's last log lines, encrypted")] = None
     reconnecting: Annotated[
@@ -149,7 +153,8 @@ class RolloutRow(Struct, frozen=True, kw_only=True):
     phase: Annotated[
         str,
         Meta(
-            description="`waiting` for the maintenance window until `deadline`; `promotable` when "
+            description="`waiting` for busy applications, or for maintenance windows, of which the "
+            "first opens at `deadline`; `promotable` when "
             "a blue-green rollout runs both revisions and awaits the operator; `idle` "
             "without rollout limits",
             extra_json_schema={"enum": ROLLOUT_PHASES},
@@ -163,6 +168,9 @@ class RolloutRow(Struct, frozen=True, kw_only=True):
     unavailable: Annotated[Counter, doc("replicas that are down")] = 0
     allowed: Annotated[Counter, doc("how many replicas may be down at once during the rollout")] = 0
     control: ControlRow | None = None
+    awaits_only_sites: Annotated[
+        bool, doc("the last wave waits only for sites' own windows and for busy applications")
+    ] = False
     began_healthy: Annotated[bool, doc("all online replicas worked when it began")] = False
     stranded: Annotated[
         tuple[str, ...],

@@ -107,6 +107,12 @@ class Deployment(Document, frozen=True, tag="deployment"):
         return {each.name: each for each in self.workloads}
 
     @property
+    def lets_sites_wait(self) -> bool:
+        """Return whether each site chooses when it updates, so that sites may be weeks apart."""
+        window = self.rollout.window if self.rollout else None
+        return bool(window and window.templates)
+
+    @property
     def held_sites(self) -> dict[str, int]:
         """Return each held site, in order, with the revision whose program it keeps."""
         programs = (program for each in self.workloads for program in each.held)

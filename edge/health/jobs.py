@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from functools import lru_cache
 
+from edge import substitution
 from edge.api.nodes import JobRow, ReplicaRow
 from edge.conditions import is_stopped
 from edge.documents import Deployment
@@ -39,7 +40,8 @@ def check_runs(rows: FleetRows) -> Iterator[Problem]:
                     Kind.FUNCTION_RUN_FAILED, replica_subject(row), "notice", summary, advice
                 )
             if spec and spec.run and spec.run.at and not (spec.hours or is_stopped(row)):
-                yield from _missed_run(rows, row, spec.run, workload.deployment)
+                run = substitution.workload_at_site(spec, row.site).run or spec.run
+                yield from _missed_run(rows, row, run, workload.deployment)
 
 
 def is_tolerated_failure(row: ReplicaRow, rows: FleetRows) -> bool:

@@ -148,7 +148,7 @@ def _has_password(address: str) -> bool:
 def _password_in_values_problem(backup: Backup) -> str:
     """Return the error if a default or an override puts a password into the address, or ""."""
     for key, table in backup.value_tables.items():
-        for text in {table.default or "", *table.site.values(), *table.node.values()}:
+        for text in {table.default or "", *table.site_overrides.values(), *table.node.values()}:
             if _has_password(substitution.substitute_labels(backup.repository, {key: text})):
                 return f"with a value of @{{{key}}}, {PASSWORD_IN_ADDRESS}"
     return ""

@@ -68,7 +68,8 @@ def placeholder_labels(texts: Mapping[str, str], place: Place) -> tuple[str, ...
 def with_files(manifest: Manifest, read: FileReader) -> Manifest:
     """Return the manifest with the content of all its files loaded."""
     drafts = tuple(_with_files(each, read, manifest.values) for each in manifest.workloads)
-    notices = (*manifest.notices, *values.unused_value_warnings(manifest.values, drafts))
+    window = manifest.rollout.template.window if manifest.rollout else None
+    notices = (*manifest.notices, *values.unused_value_warnings(manifest.values, drafts, window))
     return replace(manifest, workloads=drafts, notices=notices)
 
 

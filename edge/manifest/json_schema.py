@@ -20,6 +20,7 @@ from edge.manifest.declarations import (
     table_of,
 )
 from edge.manifest.workload_fields import WORKLOAD_FIELDS
+from edge.names import SITE_PATTERN_SPELLING
 
 KEY_ORDER = """
 image build deploy_keys deploy_key_uploads via_hub disk qemu command entrypoint env user groups
@@ -67,14 +68,17 @@ def _workload() -> Schema:
 def _values() -> Schema:
     overrides = {**map_of(map_of(SCALAR)), "propertyNames": NAME}
     keys = {
-        "site": Field(overrides, "The values of single sites, in [values.site.NAME]."),
+        "site": Field(
+            overrides | {"propertyNames": {"pattern": f"^{SITE_PATTERN_SPELLING}$"}},
+            'The values of sites, in [values.site.NAME] or [values.site."acme-*"].',
+        ),
         "node": Field(overrides, "The values of single devices, in [values.node.NAME]."),
     }
     return table_of(keys) | map_of(SCALAR)
 
 
 def _rollout() -> Schema:
-    spread = Field(DURATION, "The maximum delay that each device adds to `opens`.")
+    spread = Field(subtables.SITE_DURATION, "The maximum delay that each device adds to `opens`.")
     window = table_of({**subtables.HOURS, "spread": spread}, required=("opens", "lasts"))
     keys = {
         "strategy": Field(choice(rollout.STRATEGIES), 'The rollout strategy. Default: "rolling".'),

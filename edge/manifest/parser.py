@@ -17,7 +17,6 @@ from edge.manifest import (
     fields,
     metrics,
     replication,
-    rollout,
     scalars,
     secret_table,
     sections,
@@ -126,7 +125,7 @@ def _read_manifest(root: TomlTable) -> Manifest:
     return Manifest(
         name=DeploymentName(name),
         workloads=tuple(drafts),
-        rollout=rollout.read_rollout(root, templates),
+        rollout=site_settings.read_rollout(root, templates, texts),
         together=is_together,
         file=place.source.file,
         values=texts,

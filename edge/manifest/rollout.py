@@ -44,7 +44,9 @@ MAINTENANCE_WINDOW_KEYS = {
     "duration": "write lasts",
     "schedule": "write opens",
     "start": "write opens",
+    "templates": "write placeholders in the other keys",
     "timezone": "write zone",
+    "values": "write [values] at the top level",
 }
 STRATEGIES: tuple[StrategyName, ...] = get_args(StrategyName)
 ON_FAILURE_CHOICES: tuple[OnFailure, ...] = ("rollback", "pause")
@@ -85,7 +87,7 @@ def read_rollout(root: TomlTable, workloads: Sequence[Workload]) -> RolloutDraft
         ),
         on_failure=table.read("on_failure", scalars.choice_parser(ON_FAILURE_CHOICES), "rollback"),
         order=table.read("order", scalars.choice_parser(ORDER_CHOICES), "auto"),
-        window=_window(table),
+        window=read_window(table),
         keep_for=_keep_for(table, strategy),
     )
     _check_consistency(table, template)
@@ -226,7 +228,8 @@ def _check_waves_grow(table: TomlTable, waves: tuple[WaveDraft, ...]) -> None:
         share = step.share or share
 
 
-def _window(table: TomlTable) -> Window | None:
+def read_window(table: TomlTable) -> Window | None:
+    """Return the update window of a ``[rollout]`` table, None for always."""
     if "window" not in table:
         return None
     inner = table.subtable("window", MAINTENANCE_WINDOW_KEYS)

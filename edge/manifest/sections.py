@@ -74,6 +74,7 @@ JOB_KEY_HINTS = {
     "password": "write `password_secret`, the name of a secret that holds the password",
     "schedule": "write `at`",
     "startingDeadlineSeconds": "write `late`",
+    "templates": "write placeholders in `at` and `zone`",
     "timezone": "write `zone`",
 }
 """Hints for invalid keys in a job's ``run`` table, such as those of Kubernetes and Nomad."""

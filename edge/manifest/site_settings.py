@@ -1,35 +1,50 @@
-"""Parses ``@{key}`` in alert limits, ``hours`` and ``collect``, and validates it for every site.
+"""Parses ``@{key}`` in the settings that differ by site, and validates it for every site.
 
+They are alert limits, ``hours``, ``collect``, a job's schedule and the rollout's window.
 Each key needs a default, so that a site which joins later has valid settings too. The signed fields
 hold the defaults, and `edge.substitution.workload_at_site` fills in the templates beside them.
 """
 
 import dataclasses
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from copy import deepcopy
-from typing import Any
+from functools import partial, reduce
+from operator import getitem
+from typing import Any, cast
 
 from msgspec.structs import replace
 
 from edge import substitution
 from edge.errors import ManifestError
-from edge.manifest import cron, metrics, scalars, sections
-from edge.manifest.drafts import Draft
+from edge.manifest import cron, metrics, rollout, scalars, sections
+from edge.manifest.drafts import Draft, RolloutDraft
 from edge.manifest.fields import TomlTable, convert_or_raise_at, format_path
 from edge.manifest.line_numbers import KeyPath
 from edge.manifest.values import PLACEHOLDERS_MAX
 from edge.model import ValueTable, Workload
 
 LIMIT_KEYS = ("above", "below")
-HOURS_KEYS = ("opens", "lasts", "zone")
+SCHEDULE_PATHS: tuple[KeyPath, ...] = (
+    *(("hours", key) for key in ("opens", "lasts", "zone")),
+    *(("run", key) for key in ("at", "zone")),
+)
+WINDOW_PATHS: tuple[KeyPath, ...] = tuple(
+    ("rollout", "window", key) for key in ("opens", "lasts", "zone", "spread")
+)
+CRON_KEYS = frozenset({"opens", "at"})
 Templates = Mapping[KeyPath, str]
 """A setting's path in its workload, such as ``("hours", "zone")`` → its text with placeholders."""
 
 
 def with_defaults(table: TomlTable, values: Mapping[str, ValueTable]) -> TomlTable:
     """Return a workload's table with the default values in its limits and hours."""
-    templates = dict(_find_templates(table))
+    return _fill_in_defaults(table, dict(_find_templates(table, _workload_paths(table))), values)
+
+
+def _fill_in_defaults(
+    table: TomlTable, templates: Templates, values: Mapping[str, ValueTable]
+) -> TomlTable:
     if not templates:
         return table
     for path, text in templates.items():
@@ -37,34 +52,76 @@ def with_defaults(table: TomlTable, values: Mapping[str, ValueTable]) -> TomlTab
         for key in substitution.referenced_labels([text]):
             if problem := _key_problem(key, values.get(key, ValueTable())):
                 raise table.place.at(*path).error(f"cannot use @{{{key}}} here: {problem}")
-    return _fill_in(table, templates, _site_texts(values, ""))
+    return _fill_in(table, templates, substitution.site_texts(values, ""))
 
 
 def with_templates(draft: Draft, table: TomlTable, values: Mapping[str, ValueTable]) -> Draft:
     """Add the templates and their values to a workload that was read from `with_defaults`."""
-    templates = dict(_find_templates(table))
+    templates = dict(_find_templates(table, _workload_paths(table)))
     if not templates:
         return draft
-    used = {key: values[key] for key in substitution.referenced_labels(templates.values())}
-    if len(used) > PLACEHOLDERS_MAX:
-        problem = (
-            f"cannot use {len(used)} different placeholders in `alerts`, `collect` and `hours`"
-        )
-        raise table.place.error(f"{problem}: the limit is {PLACEHOLDERS_MAX}; combine some")
-    _check_numeric_cron(_fill_in(table, templates, _site_texts(used, "")), templates)
-    for site in sorted({site for each in used.values() for site in each.site}):
-        _check_site(table, templates, used, site)
+    used = _check_sites(table, templates, values, _read_workload_settings)
     return dataclasses.replace(draft, template=_attach(draft.template, templates, used))
 
 
-def _find_templates(table: TomlTable) -> Iterator[tuple[KeyPath, str]]:
-    """Yield the settings with a placeholder. Malformed tables are left to their own readers."""
+def _read_workload_settings(table: TomlTable) -> None:
+    metrics.read_alerts(table)  # it reads `collect` too
+    sections.read_operating_hours(table)
+    sections.read_job_settings(table)
+
+
+def read_rollout(
+    root: TomlTable, workloads: Sequence[Workload], values: Mapping[str, ValueTable]
+) -> RolloutDraft | None:
+    """Return the ``[rollout]`` table, with the templates and the values of its window."""
+    templates = dict(_find_templates(root, WINDOW_PATHS))
+    draft = rollout.read_rollout(_fill_in_defaults(root, templates, values), workloads)
+    if not (templates and draft and draft.template.window):
+        return draft
+    window = replace(
+        draft.template.window,
+        templates=_templates_under(templates, "rollout", "window"),
+        values=_check_sites(root, templates, values, _read_window),
+    )
+    return dataclasses.replace(draft, template=replace(draft.template, window=window))
+
+
+def _read_window(root: TomlTable) -> None:
+    rollout.read_window(root.subtable("rollout", rollout.ROLLOUT_KEYS))
+
+
+def _check_sites(
+    table: TomlTable,
+    templates: Templates,
+    values: Mapping[str, ValueTable],
+    read: Callable[[TomlTable], None],
+) -> dict[str, ValueTable]:
+    """Return the values that the templates use; raise if ``read`` rejects those of a site."""
+    used = {key: values[key] for key in substitution.referenced_labels(templates.values())}
+    if len(used) > PLACEHOLDERS_MAX:
+        keys = ", ".join(sorted({f"`{path[0]}`" for path in templates}))
+        problem = f"cannot use {len(used)} different placeholders in {keys}"
+        raise table.place.error(f"{problem}: the limit is {PLACEHOLDERS_MAX}; combine some")
+    _check_numeric_cron(_fill_in(table, templates, substitution.site_texts(used, "")), templates)
+    # A pattern stands for the sites that it matches.
+    for site in sorted({site for each in used.values() for site in each.site_overrides}):
+        _check_site(table, templates, used, site, read)
+    return used
+
+
+def _workload_paths(table: TomlTable) -> list[KeyPath]:
+    """Return the settings of a workload that may have placeholders."""
     rules = table.content.get("alerts")
     parents = [("alerts", name) for name in rules] if isinstance(rules, dict) else []
     paths: list[KeyPath] = [(*parent, key) for parent in parents for key in LIMIT_KEYS]
     if isinstance(entries := table.content.get("collect"), list):
         paths += [("collect", index, "zone") for index in range(len(entries))]
-    for path in (*paths, *(("hours", key) for key in HOURS_KEYS)):
+    return [*paths, *SCHEDULE_PATHS]
+
+
+def _find_templates(table: TomlTable, paths: Sequence[KeyPath]) -> Iterator[tuple[KeyPath, str]]:
+    """Yield the settings with a placeholder. Malformed tables are left to their own readers."""
+    for path in paths:
         value: object = table.content
         for step in path:
             if isinstance(value, list) and isinstance(step, int):
@@ -90,10 +147,6 @@ def _key_problem(key: str, table: ValueTable) -> str:
     return ""
 
 
-def _site_texts(values: Mapping[str, ValueTable], site: str) -> dict[str, str]:
-    return {key: each.site.get(site, each.default or "") for key, each in values.items()}
-
-
 def _fill_in(table: TomlTable, templates: Templates, texts: Mapping[str, str]) -> TomlTable:
     changed: dict[Any, Any] = {path[0]: table.content[str(path[0])] for path in templates}
     changed = deepcopy(changed)
@@ -109,38 +162,44 @@ def _fill_in(table: TomlTable, templates: Templates, texts: Mapping[str, str]) -
 
 
 def _check_site(
-    table: TomlTable, templates: Templates, values: Mapping[str, ValueTable], site: str
+    table: TomlTable,
+    templates: Templates,
+    values: Mapping[str, ValueTable],
+    site: str,
+    read: Callable[[TomlTable], None],
 ) -> None:
     """Raise, at the site's values, if they make a setting invalid."""
-    filled = _fill_in(table, templates, _site_texts(values, site))
+    filled = _fill_in(table, templates, substitution.site_texts(values, site))
     try:
-        metrics.read_alerts(filled)  # it reads `collect` too
-        sections.read_operating_hours(filled)
+        read(filled)
         _check_numeric_cron(filled, templates)
     except ManifestError as error:
         failed = (
             e for p, e in templates.items() if format_path(table.place.at(*p).path) == error.path
         )
-        keys = [key for key in substitution.referenced_labels(failed) if site in values[key].site]
+        keys = [
+            e for e in substitution.referenced_labels(failed) if site in values[e].site_overrides
+        ]
         place = replace(table.place, path=("values", "site", site, *keys[:1]))
         raise place.error(f"cannot use this for {error.path}: {error.problem}") from error
 
 
 def _check_numeric_cron(filled: TomlTable, templates: Templates) -> None:
     """Raise for names such as ``mon-fri`` in a template's result, which devices cannot read."""
-    if ("hours", "opens") not in templates:
-        return
-    hours = filled.subtable("hours", sections.HOURS_KEYS)
-    text = hours.read("opens", scalars.parse_text, "")
-    if text != (numeric := hours.read("opens", cron.to_numeric, "")):
-        advice = f"with placeholders, write only numbers and single spaces: {numeric!r}"
-        raise hours.error("opens", f"cannot use {text!r}: {advice}")
+    for path in (each for each in templates if each[-1] in CRON_KEYS):
+        text = reduce(getitem, path, cast("Any", filled.content))
+        place = filled.place.at(*path)
+        if text != (numeric := convert_or_raise_at(text, cron.to_numeric, place)):
+            advice = f"with placeholders, write only numbers and single spaces: {numeric!r}"
+            raise place.error(f"cannot use {text!r}: {advice}")
+
+
+def _templates_under(templates: Templates, *parent: str | int) -> dict[Any, str]:
+    return {path[-1]: text for path, text in templates.items() if path[:-1] == parent}
 
 
 def _attach(workload: Workload, templates: Templates, values: dict[str, ValueTable]) -> Workload:
-    def under(*parent: str | int) -> dict[Any, str]:
-        return {path[-1]: text for path, text in templates.items() if path[:-1] == parent}
-
+    under = partial(_templates_under, templates)
     rules = workload.alerts.items()
     entries = enumerate(workload.collect)
     return replace(
@@ -148,5 +207,6 @@ def _attach(workload: Workload, templates: Templates, values: dict[str, ValueTab
         alerts={name: replace(rule, templates=under("alerts", name)) for name, rule in rules},
         collect=tuple(replace(e, templates=under("collect", index)) for index, e in entries),
         hours=workload.hours and replace(workload.hours, templates=under("hours")),
+        run=workload.run and replace(workload.run, templates=under("run")),
         site_values=values,
     )

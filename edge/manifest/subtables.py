@@ -224,14 +224,11 @@ RUN = {
     ),
     "http_private": Field(bundle="value"),
 }
+SITE_DURATION = DURATION | {"pattern": f"{DURATION['pattern']}|{PLACEHOLDER_PATTERN}"}
 HOURS = {
     "opens": Field(
         TEXT, 'When the period starts, as a cron expression: "0 8 * * mon-fri".', bundle="value"
     ),
-    "lasts": Field(
-        DURATION | {"pattern": f"{DURATION['pattern']}|{PLACEHOLDER_PATTERN}"},
-        'The length of the period, such as "2h".',
-        bundle="value",
-    ),
+    "lasts": Field(SITE_DURATION, 'The length of the period, such as "2h".', bundle="value"),
     "zone": Field(TEXT, 'The time zone, such as "Europe/Berlin". Default: "UTC".', bundle="value"),
 }

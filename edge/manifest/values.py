@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from itertools import combinations
 from typing import TypeVar
 
 import msgspec
@@ -19,6 +20,8 @@ from edge.manifest.fields import (
     expect_table,
 )
 from edge.model import FILE_MAX, FILES_MAX, VALUE_OVERRIDES_MAX, Backup, ValueTable, Workload
+from edge.model.workloads import VALUE_PATTERNS_MAX
+from edge.rollout.shapes import Window
 from edge.substitution import NODE_LABEL, SITE_LABEL
 from edge.util.notices import warning_line
 from edge.util.text_utils import closest_match, join_truncated
@@ -28,7 +31,16 @@ SIZE_ADVICE = "move common text into defaults or `env`, or split the sites betwe
 COMMAND_ADVICE = "placeholders work only in `env` and `files`, so pass the value in a variable"
 SITE_SETTING_KEYS = frozenset({("alerts", "above"), ("alerts", "below"), ("collect", "zone")})
 """The keys that take placeholders in each entry of a table or list."""
-TEMPLATE_PATHS = {("env",), ("hostname",), ("hours",), ("backup", "env"), ("backup", "repository")}
+TEMPLATE_PATHS = {
+    ("env",),
+    ("hostname",),
+    ("hours",),
+    ("run", "at"),
+    ("run", "zone"),
+    ("backup", "env"),
+    ("backup", "repository"),
+}
+WINDOW_PATH = ("rollout", "window")
 TemplateT = TypeVar("TemplateT", Workload, Backup)
 Overrides = dict[str, dict[str, str]]
 """Key → name of a site or device → text."""
@@ -43,9 +55,28 @@ def read_values(root: TomlTable) -> dict[str, ValueTable]:
     sites = _read_overrides(table, SITE_LABEL)
     nodes = _read_overrides(table, NODE_LABEL)
     return {
-        key: ValueTable(default=defaults.get(key), site=sites.get(key, {}), node=nodes.get(key, {}))
+        key: ValueTable(
+            default=defaults.get(key),
+            site={name: text for name, text in sites.get(key, {}).items() if "*" not in name},
+            node=nodes.get(key, {}),
+            site_patterns=_site_patterns(key, sites.get(key, {}), place.at(SITE_LABEL)),
+        )
         for key in sorted({*defaults, *sites, *nodes})
     }
+
+
+def _site_patterns(key: str, overrides: Mapping[str, str], place: Place) -> dict[str, str]:
+    """Return a key's texts by pattern; raise if two could give one site different texts."""
+    patterns = {name: text for name, text in overrides.items() if "*" in name}
+    if len(patterns) > VALUE_PATTERNS_MAX:
+        problem = f"cannot set {key} for {len(patterns)} patterns"
+        raise place.error(f"{problem}: the limit is {VALUE_PATTERNS_MAX}; combine some")
+    for first, second in combinations(patterns, 2):
+        if patterns[first] != patterns[second] and names.site_patterns_overlap(first, second):
+            problem = f'cannot set {key} differently for "{first}" and "{second}"'
+            advice = "narrow one of the patterns, or name its sites"
+            raise place.at(second, key).error(f"{problem}: a site could match both; {advice}")
+    return patterns
 
 
 def _read_overrides(table: TomlTable, kind: str) -> Overrides:
@@ -57,9 +88,10 @@ def _read_overrides(table: TomlTable, kind: str) -> Overrides:
     for name, texts, place in sorted(entries, key=lambda entry: entry[0]):
         if not isinstance(texts, dict):
             raise place.error(f"cannot set a value without the name of a {kind}: {advice}")
-        if "*" in name:
+        if "*" in name and kind != SITE_LABEL:
             raise place.error(f"cannot use a pattern here: {advice}, and defaults under [values]")
-        convert_or_raise_at(name, converters.parse_name, place)
+        parse = converters.parse_site_pattern if "*" in name else converters.parse_name
+        convert_or_raise_at(name, parse, place)
         for key, text in _read_texts(texts, place):
             overrides.setdefault(key, {})[name] = text
     return overrides
@@ -110,8 +142,8 @@ def with_value_tables(
 def _check_substituted_sizes(workload: Workload | Backup, place: Place) -> None:
     """Raise if the longest values would take a variable or a file beyond its limit."""
     longest = {
-        key: max(map(len, (table.default or "", *table.site.values(), *table.node.values())))
-        for key, table in workload.value_tables.items()
+        key: max(map(len, (e.default or "", *e.site_overrides.values(), *e.node.values())))
+        for key, e in workload.value_tables.items()
     }
 
     def length(text: str) -> int:
@@ -128,11 +160,14 @@ def _check_substituted_sizes(workload: Workload | Backup, place: Place) -> None:
             raise place.error(f"{problem}, and the limit is {limit}; shorten the longest values")
 
 
-def unused_value_warnings(keys: Iterable[str], drafts: Iterable[Draft]) -> Iterator[str]:
+def unused_value_warnings(
+    keys: Iterable[str], drafts: Iterable[Draft], window: Window | None
+) -> Iterator[str]:
     """Warn of unused keys, because a mistyped override silently leaves the default in effect."""
     templates = backups.with_helpers(draft.template for draft in drafts)
     used = sorted(
         {key for template in templates for key in (*template.values, *template.site_values)}
+        | set(window.values if window else ())
     )
     if unused := [key for key in keys if key not in used]:
         near = closest_match(unused[0], used)
@@ -146,7 +181,7 @@ def find_literal_placeholders(value: object, place: Place) -> Iterator[tuple[str
     """Yield the key of each placeholder that no device replaces, with a warning at its place."""
     if place.path[:1] == ("workload",) and place.path[2:] in TEMPLATE_PATHS:
         return
-    if (*place.path[2:3], *place.path[4:]) in SITE_SETTING_KEYS:
+    if place.path == WINDOW_PATH or (*place.path[2:3], *place.path[4:]) in SITE_SETTING_KEYS:
         return
     if isinstance(value, dict):
         for name, item in value.items():

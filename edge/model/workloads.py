@@ -1,6 +1,6 @@
 """A workload and its settings, as an operator signs them."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from functools import cached_property
 from types import MappingProxyType
 from typing import Annotated, Literal
@@ -22,6 +22,7 @@ from edge.names import (
     SitePattern,
     SlotName,
     Text,
+    matches_site,
     site_and_number,
 )
 
@@ -317,6 +318,10 @@ class Run(Value, frozen=True):
     """The name of the workload's secret that holds the password for the MQTT broker."""
     ca_file: Annotated[Text, Since(11)] = ""
     """The entry of `Workload.files` with the broker's CA; "" for the device's trust store."""
+    templates: Annotated[
+        dict[Literal["at", "zone"], Short], Since(14, called="values in a job's schedule")
+    ] = {}
+    """As in `Hours`."""
 
     @property
     def has_timeout(self) -> bool:
@@ -335,6 +340,7 @@ class Run(Value, frozen=True):
 
 
 VALUE_OVERRIDES_MAX = 10_000
+VALUE_PATTERNS_MAX = 256
 
 
 class ValueTable(Value, frozen=True, gc=True, dict=True):
@@ -343,6 +349,29 @@ class ValueTable(Value, frozen=True, gc=True, dict=True):
     default: Text | None = None
     site: Annotated[dict[Name, Text], Meta(max_length=VALUE_OVERRIDES_MAX)] = {}
     node: Annotated[dict[Name, Text], Meta(max_length=VALUE_OVERRIDES_MAX)] = {}
+    site_patterns: Annotated[
+        dict[SitePattern, Text],
+        Meta(max_length=VALUE_PATTERNS_MAX),
+        Since(14, called="a pattern in [values.site]"),
+    ] = {}
+    """The texts of the sites that `site` lacks. All patterns that match one site agree."""
+
+    def for_site(self, site: str) -> str | None:
+        """Return a site's override, or None if it has none."""
+        if site in self.site or not (site and self.site_patterns):
+            return self.site.get(site)
+        patterns = self.site_patterns
+        return next((patterns[e] for e in sorted(patterns) if matches_site((e,), site)), None)
+
+    def only_for_sites(self, sites: Iterable[str]) -> "ValueTable":
+        """Return the table without patterns, and without the overrides of other sites."""
+        texts = {site: text for site in sites if (text := self.for_site(site)) is not None}
+        return structs.replace(self, site=texts, site_patterns={})
+
+    @property
+    def site_overrides(self) -> dict[str, str]:
+        """Return the entries of ``[values.site]``, by name or pattern."""
+        return self.site | self.site_patterns
 
     @cached_property
     def _encoded(self) -> bytes:
@@ -593,7 +622,7 @@ class Workload(Value, frozen=True):
         Since(13, called="values in alerts or hours"),
         KEEPS_CONTAINER,
     ] = {}
-    """The entries of ``[values]`` that `alerts` and `hours` use. Each has a default."""
+    """The entries of ``[values]`` in `alerts`, `collect`, `hours` and `run`, with defaults."""
     held: Annotated[
         tuple[HeldProgram, ...],
         Meta(max_length=HELD_PROGRAMS_MAX),

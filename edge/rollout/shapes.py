@@ -9,7 +9,7 @@ from typing import Annotated, Literal
 
 from msgspec import Meta
 
-from edge.model import Since, Value
+from edge.model import Since, Value, ValueTable
 from edge.names import Counter, Name, Seconds, Short
 from edge.rollout.strategies import StrategyName
 
@@ -47,6 +47,15 @@ class Window(Value, frozen=True):
     """The window's IANA time zone, such as ``Europe/Berlin``."""
     spread: Seconds = 0.0
     """Seconds over which the start times of the devices are staggered."""
+    templates: Annotated[
+        dict[Literal["opens", "lasts", "zone", "spread"], Short],
+        Since(14, called="values in a window"),
+    ] = {}
+    """Field → its text with placeholders. The field itself is filled in with the defaults."""
+    values: Annotated[
+        dict[Short, ValueTable], Meta(max_length=64), Since(14, called="values in a window")
+    ] = {}
+    """The entries of ``[values]`` that `templates` use; `edge.rollout.windows.at_site` reads it."""
 
 
 class Rollout(Value, frozen=True):

@@ -16,6 +16,9 @@ from contextlib import suppress
 from datetime import UTC, date, datetime, timedelta, tzinfo
 from functools import lru_cache
 
+from msgspec.structs import replace
+
+from edge import substitution
 from edge.rollout import crontab
 from edge.rollout.shapes import WHOLE, Window
 from edge.rollout.waves import lot
@@ -28,6 +31,14 @@ YEARS_MAX = 41
 
 The rarest date, 29 February on a given weekday, recurs within 40 years.
 """
+
+
+def at_site(window: Window, site: str) -> Window:
+    """Return the update window of one site."""
+    if not window.templates:
+        return window
+    texts = substitution.site_texts(window.values, site)
+    return replace(substitution.fill_in_settings(window, texts), values={})
 
 
 def is_open(window: Window, at: float, node: str) -> bool:

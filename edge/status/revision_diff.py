@@ -267,7 +267,7 @@ def _flatten_values(key: str, table: ValueTable) -> dict[str, object]:
     key = f'"{key}"' if "." in key else key
     return {
         f"values.{key}": table.default,
-        **{f"values.site.{name}.{key}": text for name, text in table.site.items()},
+        **{f"values.site.{name}.{key}": text for name, text in table.site_overrides.items()},
         **{f"values.node.{name}.{key}": text for name, text in table.node.items()},
     }
 

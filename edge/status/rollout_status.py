@@ -4,6 +4,7 @@ from collections.abc import Iterable
 
 from edge.api.deployments import RolloutRow
 from edge.api.nodes import ReplicaRow
+from edge.conditions import BUSY_HOLD, WINDOW_HOLD
 from edge.documents import Deployment
 from edge.names import workload_of
 from edge.runs import dependencies
@@ -86,3 +87,11 @@ def failed_run_once_jobs(newest: Deployment, rows: Iterable[ReplicaRow]) -> list
     jobs = {name for name in known if dependencies.is_run_once_job(name, known)}
     failed = (newest.name, newest.version, "failed")
     return [e for e in rows if (e.deployment, e.revision, e.state) == failed and e.workload in jobs]
+
+
+def describe_delays(causes: Iterable[str]) -> str:
+    """Return what a rollout waits for, given the ``waits_for`` of its replicas."""
+    codes = set(causes)
+    if BUSY_HOLD not in codes:
+        return "its update window"
+    return "update windows and busy applications" if WINDOW_HOLD in codes else "a busy application"

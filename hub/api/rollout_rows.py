@@ -115,6 +115,7 @@ def _rollout_row(
         unavailable=step.unavailable,
         allowed=step.allowed,
         control=control,
+        awaits_only_sites=step.memory.awaits_only_sites,
         began_healthy=step.memory.began_healthy,
         stranded=snapshot.stranded.get(name, ()) if progress else (),
         units=tuple(_replica_row(each, step, snapshot.fleet) for each in replicas),
@@ -186,6 +187,7 @@ def _all_at_once_step(newest: Deployment, replicas: Iterable[RolloutReplica]) ->
 
 def _replica_row(unit: RolloutReplica, step: RolloutStep, fleet: FleetView) -> UnitRow:
     device = fleet.statuses.get(NodeName(unit.node))
+    delay = step.delays.get(unit.slot) if unit.online else None
     return UnitRow(
         slot=unit.slot,
         node=unit.node,
@@ -200,6 +202,8 @@ def _replica_row(unit: RolloutReplica, step: RolloutStep, fleet: FleetView) -> U
         online=unit.online,
         unverified=unit.unverified,
         missing_need=unit.missing_need,
+        waits_for=delay.cause if delay else "",
+        opens_at=delay.opens_at if delay else None,
         reason=unit.reason,
         log=sealed_log_row(unit.log),
         reconnecting=device is not None and device.is_reconnecting,

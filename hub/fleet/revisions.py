@@ -3,7 +3,7 @@
 It keeps the same revisions as the database (`obsolete_revisions`).
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import pairwise
@@ -45,6 +45,11 @@ class RevisionHistory:
     A device or operator that missed the second rejects all that the scope signs, so it is never
     pruned. The first is kept so that a restarted hub finds the handover again.
     """
+    in_use: dict[str, Collection[int]] = field(default_factory=dict)
+    """Deployment name → the revisions that devices ran when its newest revision arrived.
+
+    They are not pruned, so that a site which waits can still fail over, roll back and be held.
+    """
     rolled_back: RevisionSet = frozenset()
     """The revisions whose rollout failed or was aborted (`hub.rollouts.outcomes`)."""
 
@@ -54,9 +59,14 @@ class RevisionHistory:
         revision = SignedRevision(document=document, digest=digest, envelope=data)
         by_number[document.version] = revision
         known = {number: is_temporary(each.document) for number, each in by_number.items()}
-        handover = self.handovers[document.name] = _last_handover(self.revisions(document.name))
-        for version in obsolete_revisions(known, revision_kept_for_rollback(document), *handover):
+        self.handovers[document.name] = _last_handover(self.revisions(document.name))
+        pinned = self.pinned_revisions(document.name)
+        for version in obsolete_revisions(known, revision_kept_for_rollback(document), *pinned):
             del by_number[version]
+
+    def pinned_revisions(self, name: str) -> tuple[int, ...]:
+        """Return the revisions that are kept beyond the limit, besides the rollback target."""
+        return (*self.handovers.get(name, ()), *self.in_use.get(name, ()))
 
     def deployment(self, name: str, version: int) -> Deployment | None:
         """Return a deployment at a revision; None if that was pruned or is a deletion."""

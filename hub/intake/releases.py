@@ -52,7 +52,8 @@ def _rollout_problem(state: HubState, newest: Deployment, release: Deployment) -
     if state.aborted.get(newest.name) == newest.version and not grants.is_release(newest):
         return f"an operator aborted {subject}, and must deploy or undo it first"
     # Devices outside the open waves run the rollback target, so that must have passed its waves.
-    if release.fallback != (target := grants.release_fallback(newest, is_done=phase == "done")):
+    is_done = phase == "done" or bool(phase and record and record.memory.awaits_only_sites)
+    if release.fallback != (target := grants.release_fallback(newest, is_done=is_done)):
         return f"the rollback target must now be revision {target}; release it again"
     return ""
 

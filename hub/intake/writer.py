@@ -244,7 +244,9 @@ class StateWriter:
             owners = recovery.recovered_owners(bundle.replica_assignments, self.state.slot_owners)
             self.state.slot_owners.update(owners)
             batch = replace(_batch(None, (), now, bundle.accepted_documents), slot_owners=owners)
-            await self.database.commit(records.keep_handovers(batch, self.state.cache.history))
+            await self.database.commit(
+                records.keep_pinned_revisions(batch, self.state.cache.history)
+            )
             if bundle.accepted_documents:
                 self.state.recovery.extend_deadline(sender.device, now)
         self._after_commit((), bundle)
@@ -418,7 +420,7 @@ class StateWriter:
         if bundle.has_dashboard_client_grant:
             requesters = self.state.viewers.encode_requesters(self.state.issued)
             batch = replace(batch, meta={**batch.meta, **requesters})
-        await self.database.commit(records.keep_handovers(batch, self.state.cache.history))
+        await self.database.commit(records.keep_pinned_revisions(batch, self.state.cache.history))
         self._meta.update(batch.meta)
         if bundle.first_refusal:
             self.backlog.record_rejected_message(bundle.first_refusal, now)

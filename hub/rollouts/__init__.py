@@ -10,6 +10,8 @@ a device, belong in `edge.rollout`. Start reading at `manager.advance_all_rollou
 - `state_machine`: the revision of each replica, and whether to pause or roll back.
 - `progress`: when the next wave starts, and when the progress deadline has passed.
 - `budget`: which replicas may be updated now, within the disruption budget.
+- `delays`: which replicas wait for their site's window, or for a busy application.
+- `lagging_sites`: how a site that has missed revisions catches up, and rolls back.
 - `failures`: whether a failure counts against the new revision.
 - `workload_canaries`, `moved_canaries`: which further replicas act as canaries.
 - `empty_waves`: which replica moves into a wave that has lost its own.

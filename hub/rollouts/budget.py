@@ -16,6 +16,7 @@
 - An offline replica is not updated. If it goes offline during its update, it counts until the
   progress deadline. Its update is then cancelled, unless it has started the new revision or
   replaced another replica. A standby could then take over neither of the two.
+- A replica whose device delays the update (`hub.rollouts.delays`) does not count.
 - Once the rollout is done or rolling back, no replica counts beyond the deadline, so it cannot
   block the others for ever.
 - A workload that no earlier wave has tested is updated on one device, until it has passed there.
@@ -30,7 +31,7 @@ from msgspec.structs import replace
 from edge.conditions import UNVERIFIED_STOPPED
 from edge.names import workload_of
 from edge.placement import colocation
-from edge.rollout import strategies, waves, windows
+from edge.rollout import strategies, waves
 from edge.rollout.admission import Admission
 from edge.rollout.shapes import Rollout
 from edge.rollout.waves import lot
@@ -50,25 +51,6 @@ class UpdateSelection(Struct, frozen=True, kw_only=True):
     allowed: int = 0
     wake_at: float | None = None
     """When the next replica that is being updated times out."""
-
-
-class MaintenanceWindowState(Struct, frozen=True, kw_only=True):
-    """The state of a rollout's maintenance window, if any: when it opened or next opens."""
-
-    rollout: Rollout
-    now: float
-    began_at: float | None = None
-    opens_at: float | None = None
-
-    def earliest_update_time(self, unit: RolloutReplica) -> float | None:
-        """Return the earliest time, from now on, to update a replica; None for never."""
-        if self.rollout.window is None or unit.is_first_start_on_device:
-            return self.now
-        key = waves.spread_key(self.rollout, unit.node, unit.site)
-        delay = windows.own_delay(self.rollout.window, key)
-        if self.began_at is not None:
-            return max(self.now, self.began_at + delay)
-        return None if self.opens_at is None else self.opens_at + delay
 
 
 class _BudgetUsage(Struct, frozen=True, kw_only=True):
@@ -94,7 +76,7 @@ def select_replicas_to_update(
     scope = inputs.scope
     memory = inputs.memory
     is_over = memory.verdict == "done"
-    blocked = scope.blocked_replica_ids
+    blocked = scope.blocked_replica_ids | scope.delayed_replica_ids
     changing = {
         unit.slot: memory.changing.get(unit.slot, inputs.now)
         for unit in scope.units
@@ -135,12 +117,12 @@ def select_replicas_to_roll_back(
     changing = {
         unit.slot: memory.changing.get(unit.slot, inputs.now)
         for unit in scope.units
-        if unit.assigned == scope.fallback
-        and not _is_healthy_at(unit, scope.fallback)
+        if unit.assigned == scope.rollback_revision(unit)
+        and not (_is_rolled_back(scope, unit) or unit.slot in scope.delayed_replica_ids)
         and (unit.slot in memory.changing or unit.online)
     }
     unhealthy = {unit.slot: inputs.now for unit in candidates if not unit.healthy}
-    rolled_back = {each.slot for each in candidates if _is_healthy_at(each, scope.fallback)}
+    rolled_back = {each.slot for each in candidates if _is_rolled_back(scope, each)}
     failing = scope.with_dependants(memory.failing)
     counted = [
         unit
@@ -210,18 +192,8 @@ def _needed_by_new_revision(inputs: RolloutInput, changing: Mapping[str, float])
     }
 
 
-def _is_healthy_at(unit: RolloutReplica, version: int) -> bool:
-    return unit.running == version and unit.healthy
-
-
-def maintenance_window_state(rollout: Rollout, now: float) -> MaintenanceWindowState:
-    """Return the current state of the maintenance window in which a rollout may run."""
-    window = rollout.window
-    if window is None or windows.malformed(window):
-        return MaintenanceWindowState(rollout=rollout, now=now)
-    began_at = windows.began_at(window, now)
-    opens_at = windows.opens_next(window, now)
-    return MaintenanceWindowState(rollout=rollout, now=now, began_at=began_at, opens_at=opens_at)
+def _is_rolled_back(scope: RolloutScope, unit: RolloutReplica) -> bool:
+    return unit.running == scope.rollback_revision(unit) and unit.healthy
 
 
 def _counts_as_unavailable(

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Mapping
 
+from edge.status.rollout_status import describe_delays
 from edge.util.text_utils import join_truncated
 from hub.rollouts.health_reports import RolloutHealthReports
 from hub.rollouts.manager import RolloutRecords, RolloutState, RolloutStates
@@ -64,9 +65,10 @@ def _phase_text(rollout: RolloutState, before: RolloutProgress) -> str:
     memory = rollout.step.memory
     scope = rollout.scope
     why = f": {memory.reason}" if memory.reason else ""
+    cause = describe_delays(each.cause for each in rollout.step.delays.values())
     texts = {
-        "rolling": "resumed" if before.phase != "waiting" else "started in its update window",
-        "waiting": "is waiting for its update window",
+        "rolling": "resumed" if before.phase != "waiting" else "has finished waiting",
+        "waiting": f"is waiting for {cause}",
         "paused": f"is paused{why}",
         "promotable": f"is ready to be promoted{why}",
         "done": f"is done{why}",

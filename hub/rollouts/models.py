@@ -6,6 +6,7 @@ same outcome.
 """
 
 from collections.abc import Iterable, Mapping
+from functools import cached_property
 from typing import Literal
 
 import msgspec
@@ -21,7 +22,7 @@ Phase = Literal[
 ]
 """The phase of a rollout.
 
-* ``waiting``: its maintenance window is closed.
+* ``waiting``: every pending update waits for a maintenance window or a busy application.
 * ``paused``: paused by the operator, or for lack of progress.
 * ``promotable``: the old and new replicas of a blue-green rollout both run, until the operator
   promotes or aborts it.
@@ -69,6 +70,13 @@ class RolloutReplica(Struct, frozen=True, kw_only=True, gc=False):
     is_switching: bool = False
     """Whether the replica's previous container still serves while the new one starts."""
     is_restoring: bool = False
+    delay: str = ""
+    """The hold that delays the assigned revision on the device (`edge.conditions.DELAY_HOLDS`)."""
+    has_passed_target: bool = False
+    """Whether the replica runs the rollback target, and has passed its health checks there."""
+    has_failed_target: bool = False
+    stays_at: int = 0
+    """The revision that a rollback gives the replica instead of the rollback target, or 0."""
     is_outside_hours: bool = False
     """Whether the replica is stopped outside its operating hours, and so cannot be tested."""
     is_canary_exempt: bool = False
@@ -93,6 +101,10 @@ class RolloutReplica(Struct, frozen=True, kw_only=True, gc=False):
     reason: str = ""
     log: SealedText | None = None
 
+    def is_behind(self, version: int) -> bool:
+        """Return whether the replica runs a revision before ``version``."""
+        return 0 < self.running < version
+
     @property
     def is_untestable(self) -> bool:
         """Return whether the replica is stopped, or has operating hours but no reliable clock."""
@@ -104,6 +116,15 @@ class RolloutReplica(Struct, frozen=True, kw_only=True, gc=False):
         return not (self.running or self.assigned or self.replaces)
 
 
+class Delay(Struct, frozen=True, kw_only=True, gc=False):
+    """Why a replica's update waits."""
+
+    cause: str
+    """One of `edge.conditions.DELAY_HOLDS`."""
+    opens_at: float | None = None
+    """When its window opens; None if it never does, or is open by the hub's clock."""
+
+
 class UnexpectedUpdatedReplica(Struct, frozen=True, kw_only=True):
     """A replica that runs the new revision on a device where the rollout does not expect it."""
 
@@ -111,7 +132,7 @@ class UnexpectedUpdatedReplica(Struct, frozen=True, kw_only=True):
     online: bool
 
 
-class RolloutScope(Struct, frozen=True, kw_only=True):
+class RolloutScope(Struct, frozen=True, kw_only=True, dict=True):
     """What one rollout covers: its revisions, its replicas and the operator's latest command."""
 
     deployment: str
@@ -123,6 +144,8 @@ class RolloutScope(Struct, frozen=True, kw_only=True):
     together: bool = False
     """Whether all replicas on a device are updated together."""
     has_site_needs: bool = False
+    lets_sites_wait: bool = False
+    """See `Deployment.lets_sites_wait`."""
     has_older_devices: bool = False
     """Whether the first wave's devices are lost, and some device does not support `reports_for`."""
     has_spare_canary: bool = False
@@ -154,6 +177,19 @@ class RolloutScope(Struct, frozen=True, kw_only=True):
     def has_new_revision(self, unit: RolloutReplica) -> bool:
         """Return whether a replica runs, or is assigned, the new revision."""
         return self.version in {unit.assigned, unit.running}
+
+    def rollback_revision(self, unit: RolloutReplica) -> int:
+        """Return the revision at which a rollback ends for a replica."""
+        return unit.stays_at or self.fallback
+
+    @cached_property
+    def delayed_replica_ids(self) -> frozenset[str]:
+        """Return the replicas whose devices delay an update, and those that wait for them."""
+        delayed = {e.slot for e in self.units if e.delay and e.is_behind(e.assigned)}
+        if not delayed:
+            return frozenset()
+        started = (e.slot for e in self.units if e.running == self.version and e.state != "waiting")
+        return self.with_dependants(delayed).difference(started)
 
     def with_dependants(self, slots: Iterable[str]) -> frozenset[str]:
         """Return these replicas and those that depend on one of them."""
@@ -226,6 +262,12 @@ class RolloutProgress(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=T
     """New replicas that are not up yet; they do not count as unavailable."""
     changing: dict[str, float] = {}
     """Replicas that are changing revision, and when they started."""
+    catching_up: dict[str, float] = {}
+    """Like `changing`, for the replicas that are moving forward to the rollback target."""
+    previous: dict[str, int] = {}
+    """What each updated replica ran before, if that was older than the rollback target."""
+    awaits_only_sites: bool = False
+    """Whether the last wave would be done, but for sites' own windows and busy applications."""
     doubted: dict[str, float] = {}
     """Failed replicas that might fail on the old revision too, and when that check began."""
 
@@ -264,6 +306,8 @@ class RolloutStep(Struct, frozen=True, kw_only=True):
     memory: RolloutProgress
     versions: Mapping[str, int]
     """The revision that each replica should run; 0 if it must not start yet."""
+    delays: Mapping[str, Delay] = {}
+    """The replicas whose update waits for a window or a busy application."""
     unavailable: int = 0
     """Replicas that are unavailable because of the rollout, as far as the hub knows."""
     allowed: int = 0

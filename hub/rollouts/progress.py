@@ -6,10 +6,10 @@ earlier waves, and there are enough signed health reports for the next wave's de
 the operator promotes it.
 
 The progress deadline limits every wait, except those for offline devices, for the disruption budget
-that they use, for a closed maintenance window and for operating hours.
+that they use, for a maintenance window, for a busy application and for operating hours.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 
 from msgspec.structs import replace
 
@@ -20,10 +20,8 @@ from edge.trust import evidence
 from edge.trust.evidence import Seen
 from edge.util.text_utils import join_truncated
 from hub.fleet.devices import RECONNECT_TIMEOUT
+from hub.rollouts.delays import Delays
 from hub.rollouts.models import RolloutInput, RolloutProgress, RolloutReplica
-
-WindowStartTimes = Mapping[str, float | None]
-"""For each replica that is ready to update: when its maintenance window opens; None for never."""
 
 
 def advance_waves(inputs: RolloutInput, *, is_halted: bool) -> RolloutProgress:
@@ -48,6 +46,17 @@ def advance_waves(inputs: RolloutInput, *, is_halted: bool) -> RolloutProgress:
         progress_at=inputs.now if has_moved else memory.progress_at,
         verdict="done" if is_done else memory.verdict,
     )
+
+
+def awaits_only_sites(inputs: RolloutInput, delays: Delays) -> bool:
+    """Return whether a rollout would be done, but for sites' own windows and busy applications."""
+    memory = inputs.memory
+    last = len(inputs.rollout.waves) - 1
+    if not (inputs.scope.lets_sites_wait and delays) or memory.wave < last or memory.verdict:
+        return False
+    if memory.doubted or awaits_manual_promotion(inputs):
+        return False
+    return _is_tested(inputs) and all(unit.slot in delays for unit in _awaited(inputs, last))
 
 
 def reconnect_deadline(inputs: RolloutInput) -> float:
@@ -84,7 +93,7 @@ def _conclusive_units(inputs: RolloutInput) -> list[RolloutReplica]:
 
 
 def update_progress_deadline(
-    inputs: RolloutInput, windows: WindowStartTimes, *, is_halted: bool
+    inputs: RolloutInput, delays: Delays, *, is_halted: bool
 ) -> tuple[RolloutProgress, float | None]:
     """Return a rollout's updated progress, and the time at which it counts as stalled, if any.
 
@@ -93,11 +102,11 @@ def update_progress_deadline(
     so does one that lacks only unschedulable replicas.
     """
     memory = inputs.memory
-    if is_halted or not _is_timed(inputs, windows):
+    if is_halted or not _is_timed(inputs, delays):
         return replace(memory, is_timed=False), None
     if not memory.is_timed:
         memory = replace(memory, is_timed=True, progress_at=inputs.now)
-    active = active_units(inputs, windows)
+    active = active_units(inputs, delays)
     if not active and (_revoked_wave_devices(inputs) or _unschedulable_canaries(inputs)):
         return memory, inputs.now
     started = _start_times(inputs, active)
@@ -132,11 +141,11 @@ def _start_times(inputs: RolloutInput, active: Iterable[RolloutReplica]) -> Iter
     return {**changing, **free_at}.values()
 
 
-def stall_reason(inputs: RolloutInput, windows: WindowStartTimes) -> str:
+def stall_reason(inputs: RolloutInput, delays: Delays) -> str:
     """Describe the replicas that missed the rollout's progress deadline."""
     rollout = inputs.rollout
     scope = inputs.scope
-    active = active_units(inputs, windows)
+    active = active_units(inputs, delays)
     if not active and (canaries := join_truncated(_unschedulable_canaries(inputs))):
         problem = f"cannot schedule {canaries}, so later sites would get an untested workload"
         return f"{problem}; see `edgectl why`, deploy with another first site, or promote"
@@ -269,24 +278,24 @@ def _awaited(inputs: RolloutInput, wave: int) -> Iterable[RolloutReplica]:
             yield unit
 
 
-def _is_timed(inputs: RolloutInput, windows: WindowStartTimes) -> bool:
+def _is_timed(inputs: RolloutInput, delays: Delays) -> bool:
     """Return whether the progress deadline runs, which it does while progress is possible."""
     is_over = inputs.memory.verdict or is_promotable(inputs)
     if is_over or not (inputs.scope.units or inputs.scope.has_pinned):
         return False
     if replicas_awaiting_hours(inputs):
         return False
-    active = active_units(inputs, windows)
+    active = active_units(inputs, delays)
     if any(unit.is_restoring for unit in active):
         return False
-    is_closed = any(at != inputs.now for at in windows.values())
-    return bool(active) or not (is_closed or offline_pending_replicas(inputs))
+    return bool(active) or not (delays or offline_pending_replicas(inputs))
 
 
 def replicas_awaiting_hours(inputs: RolloutInput) -> list[RolloutReplica]:
     """Return the updated replicas outside their operating hours, if no other is being tested."""
     scope = inputs.scope
-    updated = [e for e in _awaited(inputs, inputs.memory.wave) if scope.has_new_revision(e)]
+    assigned = filter(scope.has_new_revision, _awaited(inputs, inputs.memory.wave))
+    updated = [e for e in assigned if e.slot not in scope.delayed_replica_ids]
     closed = [e for e in updated if e.is_outside_hours and e.running == scope.version]
     if not closed:
         return []
@@ -294,11 +303,11 @@ def replicas_awaiting_hours(inputs: RolloutInput) -> list[RolloutReplica]:
     return closed if all(each.slot in waiting for each in updated) else []
 
 
-def active_units(inputs: RolloutInput, windows: WindowStartTimes) -> list[RolloutReplica]:
+def active_units(inputs: RolloutInput, delays: Delays) -> list[RolloutReplica]:
     """Return the replicas that are being updated, or may start their update now."""
     scope = inputs.scope
-    awaited = _awaited(inputs, inputs.memory.wave)
-    return [u for u in awaited if scope.has_new_revision(u) or windows.get(u.slot) == inputs.now]
+    awaited = (unit for unit in _awaited(inputs, inputs.memory.wave) if unit.slot not in delays)
+    return [unit for unit in awaited if scope.has_new_revision(unit) or not unit.bad]
 
 
 def health_results_by_device(units: Iterable[RolloutReplica]) -> tuple[Seen, ...]:

@@ -25,13 +25,13 @@ from msgspec.structs import replace
 
 from edge.rollout.shapes import Rollout
 from edge.util.text_utils import join_truncated
-from hub.rollouts import failures, progress
+from hub.rollouts import failures, lagging_sites, progress
 from hub.rollouts.budget import (
     UpdateSelection,
-    maintenance_window_state,
     select_replicas_to_roll_back,
     select_replicas_to_update,
 )
+from hub.rollouts.delays import Delays, find_delays, is_next_to_update
 from hub.rollouts.failures import PREEXISTING_FAILURE_MIN_SECONDS
 from hub.rollouts.models import (
     Phase,
@@ -41,7 +41,6 @@ from hub.rollouts.models import (
     RolloutScope,
     RolloutStep,
 )
-from hub.rollouts.progress import WindowStartTimes
 
 
 def step(
@@ -123,13 +122,14 @@ def _failure_reason(scope: RolloutScope, blamed: Sequence[RolloutReplica]) -> st
 
 def _step_rollback(inputs: RolloutInput) -> RolloutStep:
     """Advance the rollback of a rollout that failed or was aborted."""
-    scope = inputs.scope
-    memory = inputs.memory
+    scope = lagging_sites.with_previous_revisions(inputs)
+    memory = replace(inputs.memory, awaits_only_sites=False)
+    inputs = replace(inputs, scope=scope, memory=memory)
     candidates = [
         unit
         for unit in scope.units
-        if unit.online and unit.can_roll_back and unit.assigned != scope.fallback
-        if inputs.knows_online_devices
+        if unit.online and unit.can_roll_back and unit.assigned != scope.rollback_revision(unit)
+        if inputs.knows_online_devices and not _must_catch_up(scope, unit)
     ]
     budget = select_replicas_to_roll_back(inputs, candidates)
     versions = {unit.slot: _rollback_revision(scope, unit, budget) for unit in scope.units}
@@ -138,6 +138,7 @@ def _step_rollback(inputs: RolloutInput) -> RolloutStep:
     if is_over:
         phase = "aborted" if memory.verdict == "aborted" else "failed"
     result = _result(inputs, phase, versions, budget)
+    result = _with_catch_up(replace(result, delays=find_delays(inputs)), inputs)
     if is_over:
         return _with_wake_time(result, inputs)
     deadlines = _rollback_deadlines(inputs, budget).values()
@@ -153,10 +154,30 @@ def _rollback_revision(scope: RolloutScope, unit: RolloutReplica, budget: Update
     """
     if not unit.can_roll_back:
         return 0
+    if _must_catch_up(scope, unit):
+        return unit.running
     is_updated = unit.running == scope.version
     if unit.slot in budget.starting or not is_updated:
-        return scope.fallback
-    return unit.assigned or scope.fallback
+        return scope.rollback_revision(unit)
+    return unit.assigned or scope.rollback_revision(unit)
+
+
+def _must_catch_up(scope: RolloutScope, unit: RolloutReplica) -> bool:
+    """Return whether the rollback target is an update for a replica, which has its own turn."""
+    is_behind = unit.is_behind(scope.fallback) and unit.assigned < scope.fallback
+    return scope.lets_sites_wait and is_behind
+
+
+def _with_catch_up(result: RolloutStep, inputs: RolloutInput) -> RolloutStep:
+    """Add the replicas that move forward to the rollback target to a rollout step's result."""
+    is_updating = bool(result.memory.changing)
+    selection = lagging_sites.select_replicas_to_catch_up(inputs, is_updating=is_updating)
+    result = replace(
+        result,
+        memory=replace(result.memory, catching_up=selection.changing),
+        versions={**result.versions, **dict.fromkeys(selection.starting, inputs.scope.fallback)},
+    )
+    return _with_wake_time(result, inputs, selection.wake_at)
 
 
 def _is_rollback_complete(inputs: RolloutInput, budget: UpdateSelection) -> bool:
@@ -209,26 +230,34 @@ def _step_forward(inputs: RolloutInput) -> RolloutStep:
     halted = _pause_reason(inputs)
     updated = progress.advance_waves(inputs, is_halted=bool(halted))
     inputs = replace(inputs, memory=updated)
-    windows = _window_times(inputs)
+    delays = find_delays(inputs)
     is_timed = inputs.knows_online_devices and not halted
-    updated, deadline = progress.update_progress_deadline(inputs, windows, is_halted=not is_timed)
+    updated, deadline = progress.update_progress_deadline(inputs, delays, is_halted=not is_timed)
     if deadline is not None and deadline <= inputs.now:
-        halted = progress.stall_reason(inputs, windows)
+        halted = progress.stall_reason(inputs, delays)
         deadline = None
-        is_empty = not progress.active_units(inputs, windows) or progress.awaits_start(inputs)
+        is_empty = not progress.active_units(inputs, delays) or progress.awaits_start(inputs)
         updated = replace(updated, paused=halted, is_wave_empty=is_empty)
     inputs = replace(inputs, memory=updated)
     is_held = bool(halted or inputs.memory.doubted) and updated.verdict != "done"
     candidates = inputs.scope.units if inputs.knows_online_devices and not is_held else ()
-    ready = [unit for unit in candidates if windows.get(unit.slot) == inputs.now]
+    ready = [e for e in candidates if is_next_to_update(inputs, e) and e.slot not in delays]
     budget = select_replicas_to_update(inputs, ready)
-    phase = _phase(inputs, halted, is_moving=bool(ready or budget.changing), windows=windows)
+    phase = _phase(inputs, halted, is_moving=bool(ready or budget.changing), delays=delays)
     reason = halted if phase == "paused" else _wait_reason(inputs)
     versions = {u.slot: _forward_revision(inputs, u, budget) for u in inputs.scope.units}
-    updated = replace(inputs.memory, reason=reason, new=_new_slots(inputs, versions))
+    updated = replace(
+        inputs.memory,
+        reason=reason,
+        new=_new_slots(inputs, versions),
+        previous=lagging_sites.record_previous_revisions(inputs, versions),
+        awaits_only_sites=not halted and progress.awaits_only_sites(inputs, delays),
+    )
     inputs = replace(inputs, memory=updated)
-    result = _result(inputs, phase, versions, budget)
-    return _with_deadlines(result, inputs, windows, deadline)
+    result = replace(_result(inputs, phase, versions, budget), delays=delays)
+    if not is_held:
+        result = _with_catch_up(result, inputs)
+    return _with_deadlines(result, inputs, delays, deadline)
 
 
 def _pause_reason(inputs: RolloutInput) -> str:
@@ -239,35 +268,14 @@ def _pause_reason(inputs: RolloutInput) -> str:
     return inputs.memory.paused
 
 
-def _window_times(inputs: RolloutInput) -> WindowStartTimes:
-    """Return the replicas that are ready to update, and when their update windows open."""
-    scope = inputs.scope
-    wave = inputs.memory.wave
-    window = maintenance_window_state(inputs.rollout, inputs.now)
-    times = {
-        unit.slot: inputs.now if scope.is_emergency else window.earliest_update_time(unit)
-        for unit in scope.units
-        if unit.online and unit.wave <= wave
-        if not (scope.has_new_revision(unit) or unit.bad)
-    }
-    for unit in scope.units:  # a new replica has no window, but waits for its dependencies
-        for needed in unit.needs:
-            if times.get(unit.slot) == inputs.now and needed in times:
-                times[unit.slot] = times[needed]
-    return times
-
-
-def _phase(
-    inputs: RolloutInput, halted: str, *, is_moving: bool, windows: WindowStartTimes
-) -> Phase:
+def _phase(inputs: RolloutInput, halted: str, *, is_moving: bool, delays: Delays) -> Phase:
     if inputs.memory.verdict == "done":
         return "done"
     if halted:
         return "paused"
     if progress.is_promotable(inputs):
         return "promotable"
-    is_closed = any(at != inputs.now for at in windows.values())
-    return "waiting" if is_closed and not is_moving else "rolling"
+    return "waiting" if delays and not is_moving else "rolling"
 
 
 def _wait_reason(inputs: RolloutInput) -> str:
@@ -359,10 +367,10 @@ def _result(
 
 
 def _with_deadlines(
-    result: RolloutStep, inputs: RolloutInput, windows: WindowStartTimes, deadline: float | None
+    result: RolloutStep, inputs: RolloutInput, delays: Delays, deadline: float | None
 ) -> RolloutStep:
     """Add the progress deadline and the next wake-up time to a rollout step's result."""
-    opens_at = min((at for at in windows.values() if at and at > inputs.now), default=None)
+    opens_at = min((each.opens_at for each in delays.values() if each.opens_at), default=None)
     reported = opens_at if result.memory.phase == "waiting" else deadline
     undecided = [at + PREEXISTING_FAILURE_MIN_SECONDS for at in inputs.memory.doubted.values()]
     undecided += [inputs.progress_deadline_from(at) for at in inputs.memory.doubted.values()]

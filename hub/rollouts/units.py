@@ -14,6 +14,7 @@ from edge import substitution
 from edge.conditions import (
     FAILING_STATES,
     UNVERIFIED_STOPPED,
+    delay_code,
     has_passed,
     has_restarted_recently,
     is_broken_service,
@@ -103,6 +104,7 @@ def collect_rollout_replicas(
         abandoned=spec.abandoned,
         together=newest.together,
         has_site_needs=any(each.site_needs for each in newest.workloads),
+        lets_sites_wait=newest.lets_sites_wait,
         has_spare_canary=bool(newest.grant) and is_pair(spec.rollout.waves[0]),
         awaits_reconnects=schemas.required_schema(newest)[0] >= schemas.SITE_SCHEMA,
         unschedulable=tuple(_unschedulable(spec, snapshot)),
@@ -152,6 +154,7 @@ def status_fields_used_by_rollouts(statuses: Iterable[ReplicaStatus]) -> set[tup
             _is_switching(s),
             is_restoring(s),
             unverified_code(s),
+            delay_code(s),
         )
         for s in statuses
     }
@@ -201,6 +204,9 @@ def _unit(
         is_broken=status is not None and is_broken_service(status),
         is_switching=status is not None and _is_switching(status),
         is_restoring=status is not None and is_restoring(status),
+        delay=delay_code(status) if status else "",
+        has_passed_target=status is not None and running == newest.fallback and has_passed(status),
+        has_failed_target=(slot, newest.fallback) in reported.failures,
         is_outside_hours=has_hours and status is not None and _is_paused(status),
         unverified=unverified_code(status) if status and running == newest.version else "",
         proved=is_proved and failure is None,

@@ -19,6 +19,7 @@ class WorkloadCanaries:
         self._canaries: dict[tuple[str, bool], str] = {}
         self._passed = {_variant(e) for e in scope.units if e.proved and not e.is_canary_exempt}
         self._ignored = inputs.memory.ignored_replica_ids | scope.blocked_replica_ids
+        self._ignored |= scope.delayed_replica_ids
         self._is_over = bool(inputs.memory.verdict)
         promoted = scope.control.wave if scope.control else 0
         self._first_wave = 0 if scope.has_spare_canary and not promoted else promoted + 1

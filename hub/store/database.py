@@ -320,7 +320,7 @@ def _delete_old_revisions(connection: Connection, newest: DocumentRow) -> None:
     of_stream = (columns.stream == newest.stream, columns.version <= newest.counter[0])
     stored = connection.execute(sa.select(columns.version, columns.kind).where(*of_stream))
     known = {version: kind == TEMPORARY_KIND for version, kind in stored}
-    if obsolete := revisions.obsolete_revisions(known, newest.pinned_version, *newest.handover):
+    if obsolete := revisions.obsolete_revisions(known, newest.pinned_version, *newest.pinned):
         is_obsolete = columns.version.in_(obsolete)
         connection.execute(sa.delete(SIGNED_DOCUMENTS).where(*of_stream, is_obsolete))
 

@@ -32,8 +32,8 @@ class DocumentRow:
     """When the hub accepted the document, in Unix time."""
     pinned_version: int = 0
     """An older revision of the deployment that must be kept for rollback, or 0 for none."""
-    handover: tuple[int, ...] = ()
-    """The revisions that must be kept because they show a handover to a scope."""
+    pinned: tuple[int, ...] = ()
+    """The revisions that must be kept because they still run, or show a handover to a scope."""
     verdict: Accepted | None = field(default=None, compare=False, repr=False)
     """Not stored. It saves the audit log from parsing and verifying a new document again."""
 
@@ -87,12 +87,12 @@ class HubDbSession:
     has_lock: bool
 
 
-def keep_handovers(batch: WriteBatch, history: RevisionHistory) -> WriteBatch:
-    """Return a batch whose new revisions do not prune their deployment's handover to a scope."""
+def keep_pinned_revisions(batch: WriteBatch, history: RevisionHistory) -> WriteBatch:
+    """Return a batch whose new revisions do not prune those that the history keeps."""
     rows = []
     for row in batch.documents:
-        handover = history.handovers.get(row.stream.removeprefix("deployment/"))
-        rows.append(replace(row, handover=handover) if handover else row)
+        pinned = history.pinned_revisions(row.stream.removeprefix("deployment/"))
+        rows.append(replace(row, pinned=pinned) if pinned else row)
     return replace(batch, documents=tuple(rows))
 
 

@@ -7,14 +7,24 @@ its sequence numbers are not reused.
 """
 
 import dataclasses
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 import msgspec
 from msgspec import Struct, field
 
 from edge import model
 from edge.api.nodes import LostVolume
-from edge.documents import Assignment, Beacon, Control, Deployment, Document, Plan, Report, kinds
+from edge.documents import (
+    Assignment,
+    Beacon,
+    Control,
+    Deployment,
+    Document,
+    Plan,
+    Report,
+    Tombstone,
+    kinds,
+)
 from edge.names import NodeName, Slot
 from edge.placement import Placement
 from edge.placement.left_behind import LeftBehindVolume
@@ -317,11 +327,24 @@ class HubState(Struct, kw_only=True):
         of_devices = enrolment.revoked_serials(self.issued, self.ledger, now)
         return of_devices | {each.serial for each in self.revoked_read_only_certs(now)}
 
-    def add_document(self, accepted: Accepted) -> None:
-        """Add a signed document that passed verification to the hub's state."""
+    def add_document(self, accepted: Accepted, stored: Collection[int] = ()) -> None:
+        """Add a signed document that passed verification to the hub's state.
+
+        ``stored`` are the revisions of its deployment that are being loaded from the database.
+        """
+        if isinstance(document := accepted.document, Deployment | Tombstone):
+            self.cache.history.in_use[document.name] = {*self._running(document.name), *stored}
         self.ledger.record(accepted)
         self.viewers.record_requester(accepted)
         self._index(accepted.document, accepted.digest, accepted.envelope)
+
+    def _running(self, name: str) -> Iterator[int]:
+        """Yield the revisions of a deployment that devices run, or would roll back to."""
+        for device, latest in self.reports.items():
+            if not self.ledger.is_revoked(device):
+                yield from (e.version for e in latest.report.replicas if e.deployment == name)
+        if record := self.rollout_records.get(name):
+            yield from record.memory.previous.values()
 
     def accept_countersignature(self, known: Known, now: float | None) -> Accepted | Known:
         """Treat a known document as new if its signatures replace those of a lapsed operator."""
@@ -432,8 +455,10 @@ def update_state_from_snapshot(state: HubState, snapshot: DatabaseSnapshot) -> H
     """Update the hub's state with the documents and device reports stored since it was built."""
     state.term = max(state.term, int(snapshot.meta.get(LEADER_TERM_META_KEY, 1)))
     state.viewers.load(snapshot.meta)
+    versions: dict[str, list[int]] = {}
     for stored in sorted(snapshot.documents, key=_replay_order):
-        _replay(state, stored)
+        versions.setdefault(stored.stream, []).append(stored.counter[0])
+        _replay(state, stored, versions[stored.stream])
     for row in snapshot.reports:
         _replay_report(state, row)
         if row.backups:
@@ -473,13 +498,13 @@ def _reset_timers(record: RolloutRecord) -> RolloutRecord:
     return RolloutRecord(version=record.version, memory=memory)
 
 
-def _replay(state: HubState, stored: DocumentRow) -> None:
+def _replay(state: HubState, stored: DocumentRow, versions: Collection[int]) -> None:
     verdict = judge(stored.envelope, state.ledger, None)
     if isinstance(verdict, Known):
         verdict = state.accept_countersignature(verdict, None)
     match verdict:
         case Accepted() as accepted:
-            state.add_document(accepted)
+            state.add_document(accepted, versions)
         case Refused():
             state.damaged.append(stored.stream)
             kind, _, device = stored.stream.partition("/")

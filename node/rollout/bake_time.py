@@ -66,7 +66,10 @@ class BakeState(
     lines: dict[Short, str] = {}
     """The failures' last log lines in plain text; shown only on the device."""
     before: dict[SlotName, Counter] = {}
-    """Replica ID → the revision that ran before the update that is now being watched."""
+    """Replica ID → the revision that ran before the update that is now being watched.
+
+    It stays after the bake time if it is before `BakeCriteria.keeps_previous_before`.
+    """
     elders: dict[SlotName, BlueReplica] = {}
     """The old (blue) replicas of blue-green rollouts."""
 
@@ -83,6 +86,8 @@ class BakeCriteria(Struct, frozen=True, kw_only=True):
     healthy_for: float
     deadline: float
     can_roll_back: bool
+    keeps_previous_before: int = 0
+    """The rollback target, if a site that has skipped it returns to its own revision; else 0."""
 
 
 class HealthSample(Struct, frozen=True, kw_only=True):
@@ -204,7 +209,7 @@ class BakeTracker(Struct):
             proved={slot: each for slot, each in state.proved.items() if slot in criteria},
             bad=bad,
             lines=failures.newest_failure_logs(bad, state.lines),
-            before=self._previous_revisions(watched, previous),
+            before=self._kept_revisions() | self._previous_revisions(watched, previous),
             elders=dict(blues),
         )
         timers = ((slot, each) for slot, each in self._timers.items() if slot in watched)
@@ -298,6 +303,14 @@ class BakeTracker(Struct):
         }
         return {slot: version for slot, version in revisions.items() if version}
 
+    def _kept_revisions(self) -> dict[str, int]:
+        """Return the previous revisions that a rollback of the whole rollout would need."""
+        return {
+            slot: version
+            for slot, version in self.state.before.items()
+            if version < self.criteria.get(slot, NO_BAKE_TIME).keeps_previous_before
+        }
+
     def _is_undecided(self, slot: str, criteria: BakeCriteria) -> bool:
         """Return whether a revision has yet to stay healthy for the required period."""
         if self.has_passed(slot, criteria.version):
@@ -321,7 +334,8 @@ class BakeTracker(Struct):
         watched = {**self.state.watched}
         before = {**self.state.before}
         version = watched.pop(slot).version
-        before.pop(slot, None)
+        if slot not in self._kept_revisions():
+            before.pop(slot, None)
         bad = {key: e for key, e in self.state.bad.items() if e.slot != slot or e.version > version}
         self.state = replace(
             self.state,
@@ -348,6 +362,7 @@ def bake_criteria(deployment: Deployment, *, can_roll_back: bool) -> BakeCriteri
         healthy_for=rollout.healthy_for,
         deadline=rollout.progress_deadline,
         can_roll_back=can_roll_back,
+        keeps_previous_before=deployment.fallback if deployment.lets_sites_wait else 0,
     )
 
 

@@ -17,7 +17,6 @@ from edge.errors import EdgeError, StoreError
 from edge.model import Failure, ReplicaPlace, SealedText
 from edge.names import deployment_of
 from edge.rollout.shapes import Window
-from edge.rollout.waves import spread_key
 from edge.secrets import sealed_text
 from edge.trust import Ledger
 from node.device.device import Device
@@ -141,6 +140,7 @@ class RolloutManager(Struct, kw_only=True):
             ),
             failed_revisions=self.bake.failed_revisions,
             admitted=self.bake.baking_or_passed_revisions,
+            previous=self.bake.state.before,
             failed_slots=self.bake.failed_replica_revisions,
             is_ahead=self.is_ahead,
             is_catching_up=self.is_catching_up,
@@ -258,16 +258,13 @@ class RolloutManager(Struct, kw_only=True):
         deployments = (self._ledger.deployments.get(each.deployment) for each in deferred.values())
         rollouts = (each.rollout for each in deployments if each)
         return any(
-            each is None
-            or self.is_window_open(each.window, spread_key(each, self.device.name, self._site))
+            revision_rules.is_site_window_open(each, self._time(), self.device.name, self._site)
             for each in rollouts
         )
 
-    def is_window_open(self, window: Window | None, key: str = "") -> bool:
+    def is_window_open(self, window: Window | None) -> bool:
         """Return whether there is no maintenance window, or it is open by a clock that is set."""
-        return revision_rules.is_maintenance_window_open(
-            window, self._time(), key or self.device.name
-        )
+        return revision_rules.is_maintenance_window_open(window, self._time(), self.device.name)
 
     def encrypt_log_for_operators(self, slot: str, log: str) -> SealedText | None:
         """Encrypt a log for the operators who may read the deployment's secrets."""

@@ -17,6 +17,7 @@ from edge.model import ReplicaPlace
 from edge.names import deployment_of, workload_of
 from edge.placement import colocation
 from edge.placement.replica_revisions import is_superseded, replica_spec
+from edge.rollout.replacement import can_keep_container
 from edge.trust import Refused
 from node.rollout import group_revisions, limits, revision_rules
 from node.rollout.bake_time import BakeState, BakeTracker
@@ -75,6 +76,8 @@ def find_obstacle(
         if newest is None:
             return Obstacle("invalid", f"this device has no signed deployment {place.deployment!r}")
         gate = revision_rules.check_revision_change(place, current, newest, gates, device.name)
+        if gate is None and _has_missed_update(place, current, rules):
+            gate = revision_rules.check_missed_update(newest, gates, device.name)
     if gate and gate.code != "window":
         return gate
     # Compare the names too, or the hub could relabel a replica as one whose document is not here.
@@ -86,6 +89,17 @@ def find_obstacle(
     if not is_kept and (problem := limits.placement_problem(place, rules)):
         return Obstacle("invalid", problem)
     return Obstacle("failed") if (place.slot, place.version) in gates.failed_slots else gate
+
+
+def _has_missed_update(
+    place: ReplicaPlace, current: ReplicaPlace | None, rules: PlacementRules
+) -> bool:
+    """Return whether a replica skips a revision, and needs a new container."""
+    if current is None or current.version >= place.version - 1:
+        return False
+    old = rules.workload(current)
+    new = rules.workload(place)
+    return not (old and new and can_keep_container(old, new, rules.device))
 
 
 def current_candidate(place: ReplicaPlace) -> Candidate:
@@ -120,8 +134,12 @@ def assigned_candidates(
         return (candidate,)
     if current is not None:
         is_outdated = place.term < current.term and place.version < current.version
-        if is_outdated and not rules.device.rollout_gates.has_revision_failed(newest):
+        gates = rules.device.rollout_gates
+        if is_outdated and not gates.has_revision_failed(newest):
             return (current_candidate(current),)  # the hub has yet to learn of the takeover
+        is_unknown = gates.previous.get(place.slot) != place.version  # as after a failover
+        if is_unknown and revision_rules.is_rollback_past_target(place, current, newest):
+            return (Candidate(replace(place, version=newest.fallback), "assignment"),)
         return (candidate,)
     recorded = (recorded_revision(place.slot, rules), _admitted_revision(place.slot, rules))
     if place.version in recorded and _may_continue(place, rules):
@@ -325,7 +343,8 @@ def rollback_target(
     """Return the replica at the revision to roll back to, or None if there is none.
 
     The candidates are the old side of a blue-green rollout, the deployment's signed rollback
-    target, and the replica's previous revision. A candidate that has failed here is the last
+    target, and the replica's previous revision. That one comes before the target if the site has
+    waited, and so has never run the target. A candidate that has failed here is the last
     resort. It qualifies only if it has no rollback target itself, because the device was then
     retrying it until the update.
 
@@ -338,7 +357,8 @@ def rollback_target(
     if signed is None or not (signed.fallback or 0 < previous < place.version - 1):
         return None
     last_resort = None
-    for version in (bake.blue_revision(place), signed.fallback, previous):
+    waited_at = previous if signed.lets_sites_wait and previous < signed.fallback else 0
+    for version in (bake.blue_revision(place), waited_at, signed.fallback, previous):
         if not 0 < version < place.version:
             continue
         candidate = Candidate(replace(place, version=version), "rollback", is_admitted=True)

@@ -11,6 +11,8 @@ Rules (docs/adr/0011-rollouts.md):
   bundle, a failure on any device is enough.
 - The rollback target is allowed. If the replica runs the newest revision, that one must first have
   failed here, been aborted, or failed elsewhere in a rollout that is set to roll back.
+  A replica that is behind the target waits for the window, as for any update.
+- A replica that skipped the rollback target may roll back to the revision that it ran instead.
 - Everything else is refused.
 """
 
@@ -62,6 +64,8 @@ class RolloutGates(Struct, frozen=True, kw_only=True):
     """(Replica ID, revision) of each update that this device has already accepted."""
     failed_slots: frozenset[tuple[str, int]] = frozenset()
     """(Replica ID, revision) of each update that failed on this device."""
+    previous: Mapping[str, int] = field(default_factory=dict)
+    """Replica ID → the revision that it ran before its last update, while that is recorded."""
     moved_here: Mapping[str, int] = field(default_factory=dict)
     """Deployment → the newest revision that has passed for a replica that moved here, or 0."""
     is_ahead: bool = False
@@ -131,9 +135,33 @@ def check_revision_change(
     if place.version == newest.version:
         return check_update(newest, gates, node, is_running=current is not None)
     if newest.fallback and place.version == newest.fallback:
+        if current is not None and current.version < place.version:
+            return _window_obstacle(newest, gates, node)
+        return _check_rollback(current, newest, gates)
+    has_run_it = gates.previous.get(place.slot) == place.version
+    if has_run_it and is_rollback_past_target(place, current, newest):
         return _check_rollback(current, newest, gates)
     problem = f"the hub assigned revision {place.version}, but the newest is {newest.version}"
     return Obstacle("invalid", problem)
+
+
+def is_rollback_past_target(
+    place: ReplicaPlace, current: ReplicaPlace | None, newest: Deployment
+) -> bool:
+    """Return whether a replica would go from the newest revision to one before its target."""
+    is_updated = current is not None and current.version == newest.version
+    return is_updated and place.version < newest.fallback and newest.lets_sites_wait
+
+
+def check_missed_update(newest: Deployment, gates: RolloutGates, node: str) -> Obstacle | None:
+    """Return why a replica must wait with a revision that brings it an earlier one's changes.
+
+    Commands such as `scale` sign a revision that applies at once, because its program is not new.
+    At a site that still waited for that program, it is an update.
+    """
+    if newest.fallback or not newest.lets_sites_wait or gates.is_emergency(newest):
+        return None
+    return _window_obstacle(newest, gates, node)
 
 
 def missing_rollback_targets(
@@ -165,12 +193,22 @@ def check_update(
         return None
     if problem := _halt_reason(newest, gates) or _closed_wave(newest, rollout, gates, node):
         return Obstacle("closed", problem)
-    if gates.is_emergency(newest):
+    if gates.is_emergency(newest) or not is_running:
         return None
-    key = spread_key(rollout, node, gates.site)
-    if not is_running or is_maintenance_window_open(rollout.window, gates.at, key):
-        return None
-    return Obstacle("window")
+    return _window_obstacle(newest, gates, node)
+
+
+def _window_obstacle(newest: Deployment, gates: RolloutGates, node: str) -> Obstacle | None:
+    is_open = is_site_window_open(newest.rollout, gates.at, node, gates.site)
+    return None if is_open else Obstacle("window")
+
+
+def is_site_window_open(rollout: Rollout | None, at: float | None, node: str, site: str) -> bool:
+    """Return whether a device may start an update, by the window of its site."""
+    if rollout is None or rollout.window is None:
+        return True
+    window = windows.at_site(rollout.window, site)
+    return is_maintenance_window_open(window, at, spread_key(rollout, node, site))
 
 
 def _halt_reason(newest: Deployment, gates: RolloutGates) -> str:

@@ -349,7 +349,8 @@ def needs_update_permit(change: RevisionChange) -> bool:
     newest = change.newest
     if current is None or current.version == place.version or newest is None:
         return False
-    if newest.rollout is None or not newest.fallback or change.has_failed:
+    has_waited = newest.lets_sites_wait and current.version < place.version - 1
+    if newest.rollout is None or not (newest.fallback or has_waited) or change.has_failed:
         return False
     if any(each.name == place.workload and each.run for each in newest.workloads):
         return False

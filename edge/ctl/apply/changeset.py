@@ -161,7 +161,11 @@ def is_unfinished(fleet: Fleet, draft: PreparedDeploy, rows: FleetStatus) -> boo
     # A device that receives its assignment too late waits for the next window, without a reason.
     return any(
         each.reason
-        or windows.is_open(window, fleet.now(), spread_key(settings, each.node, each.site))
+        or windows.is_open(
+            windows.at_site(window, each.site),
+            fleet.now(),
+            spread_key(settings, each.node, each.site),
+        )
         for each in updating
     )
 

@@ -51,7 +51,7 @@ def export_manifest(deployment: Deployment) -> ExportedManifest:
     if deployment.together:
         lines.append("together = true")
     containers = [*backups.with_helpers(deployment.workloads)]
-    lines += toml.values_lines(_values(containers))
+    lines += toml.values_lines(_values(containers, deployment.rollout))
     per = {k: {"per": v} for each in containers for k, v in each.secrets_per.items()}
     if per:
         lines += ["", "[secret]", *toml.table_lines(per)]
@@ -75,15 +75,17 @@ def export_manifest(deployment: Deployment) -> ExportedManifest:
     return ExportedManifest(text="\n".join([*lines, ""]), files=files, folders=folders)
 
 
-def _values(workloads: Iterable[Workload]) -> dict[str, Any]:
-    """Return the ``[values]`` table from which the workloads got their entries."""
+def _values(workloads: Iterable[Workload], rollout: Rollout | None) -> dict[str, Any]:
+    """Return the ``[values]`` table from which the workloads and the window got their entries."""
     used = (each.value_tables | each.site_values for each in workloads)
     tables = {key: table for each in used for key, table in each.items()}
+    if rollout and rollout.window:
+        tables |= rollout.window.values
     values: dict[str, Any] = {}
     for key, table in sorted(tables.items()):
         if table.default is not None:
             values[key] = table.default
-        for kind, texts in (("site", table.site), ("node", table.node)):
+        for kind, texts in (("site", table.site_overrides), ("node", table.node)):
             for name, text in texts.items():
                 values.setdefault(kind, {}).setdefault(name, {})[key] = text
     return values
@@ -156,7 +158,8 @@ def _with_templates(table: dict[str, Any]) -> dict[str, Any]:
 
 def _run(job: Run) -> dict[str, Any]:
     omitted = {"http_private"} if job.at else {"http_private", "zone", "spread", "late"}
-    table = {key: value for key, value in msgspec.to_builtins(job).items() if key not in omitted}
+    written = _with_templates(msgspec.to_builtins(job))
+    table = {key: value for key, value in written.items() if key not in omitted}
     return table if job.has_timeout else table | {"timeout": sections.NO_TIMEOUT_TEXT}
 
 
@@ -211,6 +214,9 @@ def _size(count: int) -> str:
 def _rollout(rollout: Rollout) -> dict[str, Any]:
     table: dict[str, Any] = msgspec.to_builtins(rollout)
     table.pop("written_waves", None)
+    if rollout.window:
+        table["window"] = _with_templates(table["window"])
+        table["window"].pop("values", None)
     limit = rollout.max_unavailable
     if not strategies.get_strategy(rollout.strategy).is_limited:
         for name in ("max_unavailable", "group_by", "waves"):

@@ -247,7 +247,7 @@ def _revision_to_change(fleet: Fleet, newest: Deployment, request: ScaleRequest)
     name = newest.name
     rollout, _ = fleet.hub.get_rollout_status(name)
     phase = rollout.phase if rollout and rollout.version == newest.version else ""
-    if phase == "done":
+    if phase == "done" or (phase and rollout and rollout.awaits_only_sites):
         return newest
     stops_all = request.verb == "stop" and request.target == name
     if phase not in rollout_status.ROLLED_BACK_PHASES and not stops_all:

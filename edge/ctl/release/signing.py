@@ -28,7 +28,7 @@ def build_release(
         version=fleet.store.next_document_version(newest.stream),
         issued_at=fleet.now(),
         parent=fleet.ledger.heads[newest.stream].digest,
-        fallback=grants.release_fallback(newest, is_done=current.is_done),
+        fallback=grants.release_fallback(newest, is_done=current.has_passed),
     )
     changes = with_failed_images_reverted(current, images, key.name)
     return grants.with_released_images(following, changes, fleet.operator_key.signer)
@@ -61,7 +61,7 @@ def with_failed_images_reverted(
 def _check_rollout_can_be_replaced(fleet: Fleet, current: CurrentRevision) -> None:
     """Raise if most replicas run an unfinished revision, which a release would roll back."""
     newest = current.newest
-    if current.is_done or current.is_rolled_back:
+    if current.has_passed or current.is_rolled_back:
         return
     replicas = fleet.snapshot.replicas(newest.name)
     control = fleet.snapshot.documents(f"control/{newest.name}").controls.get(newest.name)

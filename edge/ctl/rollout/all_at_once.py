@@ -43,7 +43,9 @@ def rollout_from_status(status: Status, workloads: Sequence[Workload]) -> Rollou
     replicas = _with_missing_needs(replicas, status, workloads)
     warning = f"warning: the last run of {join_truncated(sorted(failed_runs))} failed"
     # The hub explains unscheduled replicas; they are not waited for.
-    is_up = all(each.proved for each in replicas if each.node and not each.missing_need)
+    is_up = all(
+        each.proved for each in replicas if each.node and not (each.missing_need or each.waits_for)
+    )
     phase = "done" if is_up and is_decided(status, workloads) else "rolling"
     return RolloutView(
         name=status.name,
@@ -115,6 +117,7 @@ def _unit(
         reason = without_advice(reason)  # the site may only have lost its uplink
     unverified = conditions.unverified_code(row) if row.revision == version else ""
     is_stopped = conditions.is_stopped(row)
+    awaits_window = conditions.delay_code(row) == conditions.WINDOW_HOLD
     return RolloutReplicaView(
         slot=row.slot,
         node=row.node,
@@ -126,6 +129,7 @@ def _unit(
         healthy=is_up,
         proved=is_up or is_stopped,
         unverified=conditions.UNVERIFIED_STOPPED if is_stopped else unverified,
+        waits_for=conditions.WINDOW_HOLD if awaits_window else "",
         bad=is_failing or (is_rolled_back and not is_stopped),
         reason=units.format_reason_with_restarts(reason, row.restarts) if not is_up else "",
         log=failure.log if failure else None,

@@ -16,6 +16,7 @@ from edge.ctl.rollout.outcome import failed_on_all_devices, failed_replicas
 from edge.documents import Control, Deployment
 from edge.rollout import strategies
 from edge.status.rollout_status import (
+    describe_delays,
     is_paused_by_operator,
 )
 from edge.trust import evidence
@@ -194,7 +195,8 @@ def _wrong_phase(rollout: RolloutView, action: RolloutAction) -> tuple[str, str]
 def _too_early_to_promote(rollout: RolloutView) -> tuple[str, str]:
     """Return (problem, advice) if `rollout promote` has nothing to do yet, else ("", "")."""
     if rollout.phase == "waiting":
-        return ("its update window is closed", f"wait until it opens; {ROLLOUT_WATCH_HINT}")
+        cause = describe_delays(each.waits_for for each in rollout.units)
+        return f"it is waiting for {cause}", "`edgectl deploy --now` ends the wait"
     if strategies.get_strategy(rollout.strategy).has_two_sets:
         if rollout.phase == "paused":
             return "it is paused", "`edgectl rollout resume {name}` continues it"

@@ -33,6 +33,11 @@ class CurrentRevision(Struct, frozen=True, kw_only=True):
         """Return whether the newest revision has passed all its waves, or has none."""
         return self.rollout is None or self.rollout.phase == "done"
 
+    @property
+    def has_passed(self) -> bool:
+        """Return whether the rollout is done, or waits only for sites to choose their time."""
+        return self.rollout is None or self.is_done or self.rollout.awaits_only_sites
+
 
 def fetch_current(
     fleet: Fleet, newest: Deployment, rollout: RolloutRow | None = None

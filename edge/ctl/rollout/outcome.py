@@ -139,6 +139,7 @@ def updating_replicas(rollout: RolloutView) -> tuple[RolloutReplicaView, ...]:
     failed = {each.node for each in failed_replicas(rollout)}
     online = [each for each in rollout.units if each.online and each.node not in failed]
     online = [e for e in online if not (e.missing_need or e.unverified == UNVERIFIED_STOPPED)]
+    online = [each for each in online if not each.waits_for]
     unproved = [each for each in online if each.wanted == rollout.version and not each.proved]
     starting = [
         each

@@ -13,12 +13,18 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from msgspec.structs import replace
 
 from edge.api.deployments import Revision
+from edge.conditions import BUSY_HOLD
 from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
 from edge.ctl.output import tables
 from edge.ctl.rollout.outcome import failed_replicas, updating_replicas
 from edge.names import replica_of, site_and_number, workload_of
 from edge.rollout import strategies
-from edge.status.rollout_status import MAX_SITES_IN_DETAIL, ROLLBACK_PHASES, is_paused_by_operator
+from edge.status.rollout_status import (
+    MAX_SITES_IN_DETAIL,
+    ROLLBACK_PHASES,
+    describe_delays,
+    is_paused_by_operator,
+)
 from edge.util import units
 from edge.util.text_utils import join_truncated, names_by_reason, pluralise
 
@@ -33,13 +39,13 @@ WORST_STATE_FIRST = (
     "back",
     "offline",
     "unscheduled",
+    "delayed",
     "waits",
     "not verified",
     "proved",
 )
 PHASE_LABELS: Mapping[str, str] = {
     "idle": "has no rollout in progress",
-    "waiting": "waiting for its update window",
     "rolling": "rolling out",
     "promotable": "ready for `edgectl rollout promote`",
     "going-back": "rolling back",
@@ -120,7 +126,7 @@ def format_countdown(rollout: RolloutView, now: float) -> str:
     """Format how many replicas are unavailable and the time left; "" once the rollout ends."""
     left = (rollout.deadline or 0.0) - now
     if rollout.phase == "waiting":
-        return f"the window opens in {units.format_duration(left)}" if left > 0 else ""
+        return f"the next window opens in {units.format_duration(left)}" if left > 0 else ""
     if rollout.phase not in {"rolling", "paused", "going-back"}:
         return ""
     parts = [f"{rollout.unavailable} unavailable, {rollout.allowed} allowed"]
@@ -154,6 +160,29 @@ def offline_devices_hint(rollout: RolloutView) -> tuple[str, ...]:
     return (f"all devices that could health-check the revision are offline: {step}",)
 
 
+def format_delays(rollout: RolloutView) -> tuple[str, ...]:
+    """Return what each waiting site waits for. Sites with the same wait share a line."""
+    waiting = [each for each in rollout.units if each.waits_for]
+    if not waiting:
+        return ()
+    waiting.sort(key=lambda each: (each.opens_at or 0.0, each.waits_for, each.site))
+    first: dict[str, RolloutReplicaView] = {}
+    for unit in waiting:
+        first.setdefault(unit.site or unit.node, unit)
+    waits = names_by_reason((site, _describe_delay(unit)) for site, unit in first.items())
+    lines = (f"{', '.join(sites)}: {wait}" for wait, sites in waits.items())
+    command = "rollout undo --now" if rollout.phase in ROLLBACK_PHASES else "deploy --now"
+    return (*lines, f"`edgectl {command}` updates without waiting")
+
+
+def _describe_delay(unit: RolloutReplicaView) -> str:
+    if unit.waits_for == BUSY_HOLD:
+        return "waits until its application is not busy"
+    if unit.opens_at:
+        return f"waits for its update window, at {tables.format_time(unit.opens_at)} UTC"
+    return f"waits for its update window; if it is open, check the clock of {unit.node}"
+
+
 def format_waves(rollout: RolloutView) -> tuple[str, ...]:
     """Return a progress line for each rollout wave."""
     by_site = _has_many_sites(rollout.units)
@@ -162,7 +191,7 @@ def format_waves(rollout: RolloutView) -> tuple[str, ...]:
 
 def format_replicas(rollout: RolloutView, *, is_log: bool = False) -> tuple[str, ...]:
     """Return a line for each replica whose rollout progress is worth showing, failures first."""
-    ranks = {"failed": 0, "updating": 1, "back": 2, "offline": 3, "not verified": 3}
+    ranks = {"failed": 0, "updating": 1, "back": 2, "offline": 3, "not verified": 3, "delayed": 3}
     if not (rollout.strategy or _has_many_sites(rollout.units)):
         ranks["proved"] = 4
     ranked = [(ranks.get(_replica_state(rollout, each), 9), each) for each in rollout.units]
@@ -239,7 +268,8 @@ def live_view_lines(rollout: RolloutView, now: float) -> tuple[str, ...]:
 
 def _details(rollout: RolloutView, *, is_log: bool = False) -> tuple[str, ...]:
     hints = (*blocked_devices_hint(rollout), *offline_devices_hint(rollout))
-    return (*hints, *format_waves(rollout), *format_replicas(rollout, is_log=is_log))
+    replicas = format_replicas(rollout, is_log=is_log)
+    return (*hints, *format_waves(rollout), *replicas, *format_delays(rollout))
 
 
 def format_status(rollout: RolloutView, earlier: Collection[str] = ()) -> str:
@@ -317,6 +347,8 @@ def _revision(
 def _phase(rollout: RolloutView) -> str:  # noqa: PLR0911 - one for each special case
     if rollout.phase == "paused":
         return "paused by an operator" if is_paused_by_operator(rollout) else "paused"
+    if rollout.phase == "waiting":
+        return f"waiting for {describe_delays(each.waits_for for each in rollout.units)}"
     if rollout.phase == "going-back":
         return f"rolling back to revision {rollout.fallback}"
     if rollout.phase == "failed" and not rollout.fallback:
@@ -355,6 +387,8 @@ def _replica_state(rollout: RolloutView, unit: RolloutReplicaView) -> str:
     is_proved = is_new and (unit.proved if rollout.strategy else unit.healthy)
     if not unit.online and not is_proved:
         return "offline"
+    if unit.waits_for and not is_proved:
+        return "delayed" if unit.wanted > unit.version > 0 else "waits"
     if rollout.phase in ROLLBACK_PHASES and rollout.fallback and unit.version != unit.wanted:
         return "back"
     if is_proved:
@@ -362,7 +396,7 @@ def _replica_state(rollout: RolloutView, unit: RolloutReplicaView) -> str:
     return "updating" if is_new or unit.wanted == rollout.version else "waits"
 
 
-def _describe_state(rollout: RolloutView, unit: RolloutReplicaView) -> str:
+def _describe_state(rollout: RolloutView, unit: RolloutReplicaView) -> str:  # noqa: PLR0911 - a table
     why = f" ({unit.reason})" if unit.reason else ""
     at = f"revision {unit.version}" if unit.version else "no revision"
     match _replica_state(rollout, unit):
@@ -373,6 +407,8 @@ def _describe_state(rollout: RolloutView, unit: RolloutReplicaView) -> str:
             gets = f"; updates to revision {unit.wanted} on reconnecting"
             is_behind = unit.wanted not in {0, unit.version}
             return f"offline at {at}{gets if is_behind else ''}"
+        case "delayed":
+            return f"stays at {at}{why}"
         case "back":
             return f"rolling back to revision {unit.wanted}{why}"
         case _ if unit.version != rollout.version:

@@ -95,13 +95,25 @@ class Update(RevisionStep, kw_only=True):
                 notices += _exclusivity_warnings(rows.status)
                 if names := join_truncated(result.waiting):
                     notices.append(f"  offline devices will update on reconnecting: {names}")
+                notices += (f"  {line}" for line in rollout_text.format_delays(view))
                 if isinstance(result, outcome.RolloutDone) and result.remark:
                     notices.append(f"  {result.remark}")
                 end = self._check_finished(view, rows.status, elapsed)
                 return end if end.state == "running" else replace(end, notices=notices)
         return self._check_unfinished(view, rows.status, elapsed)
 
+    def _leave_to_sites(self, view: RolloutView) -> Progress:
+        """End the wait, because the remaining sites may take weeks."""
+        if problem := outcome.stuck_replicas_problem(view):
+            return Progress("failed", problem)
+        passed = f"{sum(each.proved for each in view.units)}/{len(view.units)} replicas"
+        summary = f"{view.name}: revision {view.version} deployed to {passed}; the others follow"
+        notices = [f"  {line}" for line in rollout_text.format_delays(view)]
+        return Progress("done", summary, notices=[*outcome.unverified_warnings(view), *notices])
+
     def _check_unfinished(self, view: RolloutView, status: Status, elapsed: float) -> Progress:
+        if view.awaits_only_sites and view.version == self.deployment.version:
+            return self._leave_to_sites(view)
         if problem := self._sick_wait.find_problem(self.deployment, view, status, elapsed):
             if any(each.proved for each in view.units if each.slot == self.moved_slot):
                 return Progress("done", notices=[f"warning: {problem}; see `edgectl doctor`"])

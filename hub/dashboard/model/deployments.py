@@ -16,7 +16,7 @@ from hub.rollouts.models import Phase
 
 PHASE_LABELS: dict[Phase, tuple[Badge, str]] = {
     "rolling": ("busy", "wave {wave} of {waves}"),
-    "waiting": ("inactive", "waiting for its update window"),
+    "waiting": ("inactive", "waiting for a window or a busy application"),
     "paused": ("inactive", "paused"),
     "promotable": ("new", "awaiting promotion"),
     "going-back": ("busy", "revision {version} rolling back"),

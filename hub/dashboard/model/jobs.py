@@ -132,6 +132,8 @@ def _trigger(run: Run, before: Sequence[Dependency]) -> str:
     if before:
         names = (f"{name} failed" if outcome == "failed" else name for name, outcome in before)
         return "after " + " and ".join(names)
+    if run.templates:
+        return "on each site's schedule"
     if run.at:
         return f"at {run.at}, {run.zone}"
     if run.topic:

@@ -10,7 +10,7 @@ from edge.api.deployments import Revision, RolloutRow, UnitRow
 from edge.documents import Deployment
 from edge.names import replica_of, site_and_number
 from edge.placement.volumes import all_named_volumes
-from edge.status.rollout_status import MAX_SITES_IN_DETAIL, ROLLBACK_PHASES
+from edge.status.rollout_status import MAX_SITES_IN_DETAIL, ROLLBACK_PHASES, describe_delays
 from edge.util.text_utils import join_truncated, pluralise
 from hub.api import rollout_rows
 from hub.dashboard.model import jobs
@@ -32,7 +32,7 @@ REPLICAS_SHOWN_MAX = 20
 ROLLOUT_HEADLINES = {
     "idle": "{new} is rolling out to all devices at once.",
     "rolling": "{new} is in wave {wave} of {waves}.",
-    "waiting": "{new} is waiting for its update window.{opens}",
+    "waiting": "{new} is waiting for {cause}.{opens}",
     "paused": "{new} is paused. {has} updated, {left} still on revision {old}.",
     "promotable": "{new} is running next to revision {old}. Promote or abort it.",
     "going-back": "{new} failed. Rolling back to revision {old}.",
@@ -157,7 +157,7 @@ def _title(
     elif remaining := join_truncated(row.nodes_not_rolled_back):
         return f"Revision {row.version} of {row.name} is not rolled back on {remaining}."
     updated, left = waves.count_updated_replicas(row)
-    opens = f" It opens at {clock.minute_time(row.deadline)}." if row.deadline else ""
+    opens = f" The next window opens at {clock.minute_time(row.deadline)}." if row.deadline else ""
     return ROLLOUT_HEADLINES[phase].format(
         new=f"Revision {row.version} of {row.name}",
         old=row.fallback,
@@ -165,6 +165,7 @@ def _title(
         waves=row.waves,
         has=pluralise(updated, "replica"),
         left=left,
+        cause=describe_delays(each.waits_for for each in row.units),
         opens=opens,
     )
 

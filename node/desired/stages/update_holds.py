@@ -9,6 +9,7 @@ from collections.abc import Mapping
 
 from msgspec import Struct, structs
 
+from edge import conditions
 from edge.model import ReplicaPlace
 from node.containers.replica import Hold
 from node.desired import desired_replicas, update_order
@@ -20,7 +21,11 @@ from node.rollout.limits import AssignedReplicas
 from node.rollout.rollback import old_blue_green_replicas
 from node.rollout.update_permits import RevisionChange, needs_update_permit
 
-WINDOW_HOLD = Hold("window", "blocks update", "waiting for the update window")
+WINDOW_HOLD = Hold(
+    conditions.WINDOW_HOLD,
+    "blocks update",
+    "waiting for the update window; `edgectl deploy --now` ends the wait",
+)
 PERMIT_HOLD = Hold("permit", "blocks update", "waiting for the site's disruption budget")
 FAILED_NEED_HOLD = Hold("needs", "blocks update", "a dependency has failed in the new revision")
 HANDOVER_HOLD = Hold("handover", "blocks update", "waiting until its data has moved")

@@ -150,10 +150,7 @@ def describe_revision(deployment: Deployment, site: str) -> RevisionInfo:
 
 def _values_for_site(workload: Workload, site: str) -> dict[str, ValueTable]:
     """Drop the other sites' values. Per-device values stay, as a device's name shows no site."""
-    return {
-        key: replace(table, site={site: table.site[site]} if site in table.site else {})
-        for key, table in workload.value_tables.items()
-    }
+    return {key: table.only_for_sites([site]) for key, table in workload.value_tables.items()}
 
 
 def overlaps_any(unit: Unit, others: Iterable[UnitSpec]) -> bool:

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from edge.rollout.shapes import Limit, Rollout, Wave, Window
 from hub.rollouts import budget
 from hub.rollouts.budget import UpdateSelection
+from hub.rollouts.delays import WindowTimes
 from hub.rollouts.models import (
     RolloutInput,
     RolloutProgress,
@@ -197,27 +198,24 @@ def test_unit_rolling_back_uses_budget_until_healthy_or_late() -> None:
 def test_window_opens_per_device_within_the_spread() -> None:
     window = Window(opens="0 3 * * *", lasts=7_200.0, spread=3_600.0)
     limits = msgspec.structs.replace(LIMITS, window=window)
-    opens_at = budget.maintenance_window_state(limits, 0.0).earliest_update_time(unit("n1"))
+    opens_at = WindowTimes(rollout=limits, now=0.0).earliest_update_time(unit("n1"))
     assert opens_at is not None
     assert 3 * 3_600.0 < opens_at < 4 * 3_600.0
+    assert WindowTimes(rollout=limits, now=3 * 3_600.0).earliest_update_time(unit("n1")) == opens_at
     assert (
-        budget.maintenance_window_state(limits, 3 * 3_600.0).earliest_update_time(unit("n1"))
-        == opens_at
-    )
-    assert (
-        budget.maintenance_window_state(limits, opens_at + 1).earliest_update_time(unit("n1"))
+        WindowTimes(rollout=limits, now=opens_at + 1).earliest_update_time(unit("n1"))
         == opens_at + 1
     )
     new = unit("n1", running=0, assigned=0)
-    assert budget.maintenance_window_state(limits, 0.0).earliest_update_time(new) == 0.0
+    assert WindowTimes(rollout=limits, now=0.0).earliest_update_time(new) == 0.0
 
 
 def test_malformed_window_never_opens() -> None:
     window = Window(opens="0 3 * * *", lasts=7_200.0, zone="Moon/Base")
     limits = msgspec.structs.replace(LIMITS, window=window)
-    assert budget.maintenance_window_state(limits, 0.0).earliest_update_time(unit("n1")) is None
+    assert WindowTimes(rollout=limits, now=0.0).earliest_update_time(unit("n1")) is None
     odd = msgspec.structs.replace(LIMITS, window=Window(opens="at night", lasts=60.0))
-    assert budget.maintenance_window_state(odd, 0.0).earliest_update_time(unit("n1")) is None
+    assert WindowTimes(rollout=odd, now=0.0).earliest_update_time(unit("n1")) is None
 
 
 def test_colocated_units_update_together_even_beyond_the_budget() -> None:

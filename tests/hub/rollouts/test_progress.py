@@ -6,6 +6,7 @@ from msgspec.structs import replace
 from edge.rollout.shapes import Rollout, Wave
 from hub.rollouts import progress
 from hub.rollouts.models import (
+    Delay,
     RolloutInput,
     RolloutProgress,
     RolloutReplica,
@@ -91,8 +92,7 @@ def test_rollout_is_done_when_the_last_wave_passed() -> None:
 def timed(*units: RolloutReplica, **changes: Any) -> tuple[RolloutProgress, float | None]:
     """Return the memory and the progress deadline, with all windows open."""
     inputs = rollout_input(*units, **changes)
-    opens = {u.slot: 100.0 for u in units if not inputs.scope.has_new_revision(u) and u.wave == 0}
-    return progress.update_progress_deadline(inputs, opens, is_halted=False)
+    return progress.update_progress_deadline(inputs, {}, is_halted=False)
 
 
 def test_deadline_restarts_with_each_progress() -> None:
@@ -115,8 +115,9 @@ def test_no_deadline_for_offline_units_or_closed_windows() -> None:
         None,
     )
     inputs = rollout_input(unit(1), is_timed=True)
-    assert progress.update_progress_deadline(inputs, {"n1": 900.0}, is_halted=False)[1] is None
-    assert progress.update_progress_deadline(inputs, {"n1": 100.0}, is_halted=True)[1] is None
+    closed = {"n1": Delay(cause="window", opens_at=900.0)}
+    assert progress.update_progress_deadline(inputs, closed, is_halted=False)[1] is None
+    assert progress.update_progress_deadline(inputs, {}, is_halted=True)[1] is None
     assert timed(unit(1), verdict="done")[1] is None
     assert timed()[1] is None
 
@@ -135,7 +136,7 @@ def test_no_deadline_for_offline_units_or_closed_windows() -> None:
     ],
 )
 def test_stall_reason_describes_the_stuck_units(changes: dict[str, Any], expected: str) -> None:
-    text = progress.stall_reason(rollout_input(unit(1, **changes)), {"n1": 100.0})
+    text = progress.stall_reason(rollout_input(unit(1, **changes)), {})
     assert text == f"no replica passed its health checks within 600 s: {expected}"
 
 

@@ -59,6 +59,8 @@ class App:
     has_rollout: bool = False
     has_backup: bool = False
     has_secret: bool = False
+    opens_at_a: str = ""
+    """When site a's update window opens. That of the other site is always open."""
 
     @property
     def image(self) -> str:
@@ -115,6 +117,10 @@ FORMATS = {"manifest": write_manifest, "compose": write_compose_file}
 
 def _top_level_keys(shape: Shape, app: App) -> Table:
     keys: Table = {"together": True} if shape.together else {}
+    if app.opens_at_a:
+        values = {"opens": "0 * * * *", "site": {"a*": {"opens": app.opens_at_a}}}
+        window = {"opens": "@{opens}", "lasts": "1h"}
+        return keys | {"values": values, "rollout": ROLLOUT | {"window": window}}
     return keys | ({"rollout": ROLLOUT} if app.has_rollout else {})
 
 

@@ -1,14 +1,14 @@
 """The rows of the table: what Tutti promises for every shape of deployment."""
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from edge.ctl.output.exits import ExitCode
 from edge.sim.device import restic
 from node.backup.restore_choice import StartEmpty
 from tests.sim.shapes.cell import Cell
-from tests.sim.shapes.columns import BACKUP_SECRET, SECRET, SECRET_FILE, SHAPES, App
+from tests.sim.shapes.columns import BACKUP_SECRET, FORMATS, SECRET, SECRET_FILE, SHAPES, App
 
 
 @dataclass(frozen=True)
@@ -144,6 +144,27 @@ def bad_revision_rolls_back(cell: Cell) -> None:
     cell.run("status")
 
 
+def site_waits_for_its_window(cell: Cell) -> None:
+    """The simulation starts at 08:00. The wait is longer than the progress deadline."""
+    app = App(opens_at_a="4 8 * * *")
+    cell.deploy(app)
+    cell.wait_for_all_containers()
+    rows = cell.rows()
+    before = cell.containers()
+    waiting = [each for each in before if cell.site_of(each) == "a"]
+    assert waiting
+    path = FORMATS[cell.file_format](cell.shape, replace(app, build=2))
+    cell.run(f"deploy {path} --yes --no-wait")
+    cell.wait(230 - cell.world.kernel.now)
+    assert all(each.is_running for each in waiting)
+    assert cell.builds() == {(e, 1 if e == "a" else 2) for e in map(cell.site_of, before)}
+    cell.run("status")
+    cell.run("rollout watch shop --timeout 2m")
+    assert {build for _, build in cell.builds()} == {2}
+    assert not cell.replicas_without(rows)
+    cell.run("status")
+
+
 def secret_rotates(cell: Cell) -> None:
     app = App(has_secret=True, has_rollout=True)
     set_secret = f"secret set shop/{SECRET} --from-file {SECRET_FILE} --yes"
@@ -197,6 +218,10 @@ ROWS = {
     "rollback": Row(
         bad_revision_rolls_back,
         mutation=("hub.rollouts.state_machine._apply_verdict", lambda inputs, _: inputs.memory),
+    ),
+    "window": Row(
+        site_waits_for_its_window,
+        mutation=("edge.rollout.windows.at_site", lambda window, _: window),
     ),
     "secret": Row(
         secret_rotates,

@@ -326,6 +326,8 @@ def _describe_limits(rollout: Rollout) -> str:
     proof = f"replicas must stay healthy for {units.format_exact_duration(rollout.healthy_for)}"
     if not (window := rollout.window):
         return f"{count}; {proof}"
+    if window.templates:
+        return f"{count}; {proof}; starts only in each site's update window"
     when = f"{window.opens}, {window.zone}, for {units.format_exact_duration(window.lasts)}"
     return f"{count}; {proof}; starts only in its update window ({when})"
 

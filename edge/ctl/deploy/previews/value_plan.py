@@ -5,6 +5,7 @@ from collections.abc import Collection, Iterable, Iterator
 from edge import substitution
 from edge.ctl.output import toml
 from edge.documents import Deployment
+from edge.names import matches_site
 from edge.placement import NodeView
 from edge.util.text_utils import join_truncated, names_by_reason
 
@@ -33,7 +34,12 @@ def describe_values(
 def unknown_name_warnings(deployment: Deployment, nodes: Collection[NodeView]) -> Iterator[str]:
     """Warn of overrides for sites and devices that the fleet does not have yet."""
     tables = [table for each in deployment.workloads for table in each.value_tables.values()]
-    sites = {name for table in tables for name in table.site} - {each.site for each in nodes}
+    tables += (table for each in deployment.workloads for table in each.site_values.values())
+    if deployment.rollout and deployment.rollout.window:
+        tables += deployment.rollout.window.values.values()
+    known = {each.site for each in nodes}
+    sites = {name for table in tables for name in table.site_overrides} - known
+    sites = {name for name in sites if not any(matches_site((name,), e) for e in known)}
     devices = {name for table in tables for name in table.node} - {each.name for each in nodes}
     for kind, unknown in (("site", sites), ("node", devices)):
         if unknown:

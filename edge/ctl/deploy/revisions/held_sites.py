@@ -87,10 +87,7 @@ def _site_program(workload: Workload, site: str, revision: int) -> HeldProgram:
 
 def _for_sites(program: HeldProgram, sites: dict[str, int]) -> HeldProgram:
     """Return a program for these sites, without the values of the others."""
-    tables = {
-        key: replace(table, site={name: e for name, e in table.site.items() if name in sites})
-        for key, table in program.value_tables.items()
-    }
+    tables = {key: table.only_for_sites(sites) for key, table in program.value_tables.items()}
     return replace(program, sites=sites, value_tables=tables)
 
 
@@ -174,7 +171,7 @@ def _shared_changes(before: Deployment, after: Deployment, site: str) -> str:
 
 def _own_values(revision: Deployment, site: str) -> dict[str, str]:
     tables = (item for each in revision.workloads for item in each.value_tables.items())
-    return {key: table.site[site] for key, table in tables if site in table.site}
+    return {key: text for key, table in tables if (text := table.for_site(site)) is not None}
 
 
 def describe_programs(source: Deployment, workloads: Sequence[Workload]) -> Iterator[str]:

@@ -1,0 +1,73 @@
+"""Sites that are behind a rollout's rollback target, because they have waited for earlier ones.
+
+- While its wave is closed, such a site catches up to the rollback target in its own window.
+- If it has begun the new revision, a rollback returns it to the revision that it ran.
+
+Both apply only to a deployment that `lets_sites_wait`.
+"""
+
+from collections.abc import Mapping
+
+from msgspec.structs import replace
+
+from hub.rollouts import budget, delays
+from hub.rollouts.budget import UpdateSelection
+from hub.rollouts.models import RolloutInput, RolloutReplica, RolloutScope
+
+
+def select_replicas_to_catch_up(inputs: RolloutInput, *, is_updating: bool) -> UpdateSelection:
+    """Select the replicas that move to the rollback target now, as if that were rolling out.
+
+    ``is_updating`` is whether the rollout itself uses a part of the disruption budget.
+    """
+    scope = inputs.scope
+    memory = inputs.memory
+    due = {unit.slot for unit in scope.units if delays.may_catch_up(inputs, unit)}
+    if not (due or memory.catching_up):
+        return UpdateSelection()
+    # Only a rollout of the new revision orders the replacement of one workload by another.
+    excluded = {unit.site for unit in scope.units if unit.replaces or unit.is_withheld}
+    is_limited = budget.max_unavailable(inputs.rollout, scope) < len(scope.units)
+    if (is_updating and is_limited) or not inputs.knows_online_devices:
+        due.clear()
+    times = delays.WindowTimes(rollout=inputs.rollout, now=inputs.now)
+    units = tuple(
+        replace(e, proved=e.has_passed_target, bad=e.has_failed_target) for e in scope.units
+    )
+    starts = [(e, times.earliest_update_time(e)) for e in units if e.slot in due]
+    ready = [unit for unit, at in starts if at == inputs.now and unit.site not in excluded]
+    target_rollout = replace(
+        inputs,
+        scope=replace(scope, version=scope.fallback, units=units),
+        memory=replace(memory, verdict="done", changing=memory.catching_up),
+    )
+    selection = budget.select_replicas_to_update(target_rollout, ready)
+    openings = (at for _, at in starts if at and at > inputs.now)
+    wake_at = min(filter(None, (selection.wake_at, *openings)), default=None)
+    return replace(selection, wake_at=wake_at)
+
+
+def record_previous_revisions(inputs: RolloutInput, versions: Mapping[str, int]) -> dict[str, int]:
+    """Return what each updated replica ran before, if that was older than the rollback target."""
+    scope = inputs.scope
+    if not scope.lets_sites_wait:
+        return {}
+    updated = [unit for unit in scope.units if versions[unit.slot] == scope.version]
+    behind = {unit.slot: unit.running for unit in updated if unit.is_behind(scope.fallback)}
+    return inputs.memory.previous | behind
+
+
+def with_previous_revisions(inputs: RolloutInput) -> RolloutScope:
+    """Mark the replicas that a rollback leaves behind its target, so that each site stays whole."""
+    scope = inputs.scope
+    previous = inputs.memory.previous
+    if not previous:
+        return scope
+    sites = {unit.site for unit in scope.units if unit.slot in previous}
+
+    def revision(unit: RolloutReplica) -> int:
+        if unit.site not in sites or unit.running == scope.fallback:
+            return 0
+        return unit.running if unit.is_behind(scope.fallback) else previous.get(unit.slot, 0)
+
+    return replace(scope, units=tuple(replace(e, stays_at=revision(e)) for e in scope.units))

@@ -1,0 +1,203 @@
+"""Each site has its own update window, so sites can be several revisions apart."""
+
+import json
+
+import pytest
+
+from edge.ctl.output.exits import ExitCode
+from edge.sim import fleet
+from edge.sim.simulation import Simulation
+from hub.rollouts import state_machine
+from tests.sim.combined.manifests import Table
+from tests.sim.sites import QUICK, app, builds, newest, output_of, starts_at, three_sites
+from tests.sim.test_commands import deploy, run, world
+
+__all__ = ["world"]
+long = pytest.mark.long
+OPENING = 240.0
+"""When site c's window opens, for a minute. A simulation starts at 08:00 UTC."""
+VALUES = {
+    "opens": "0 * * * *",
+    "lasts": "1h",
+    "zone": "UTC",
+    "site": {"c*": {"opens": "4 17 * * *", "lasts": "1m", "zone": "Asia/Tokyo"}},
+}
+WINDOW = {"opens": "@{opens}", "lasts": "@{lasts}", "zone": "@{zone}"}
+ROLLOUT = QUICK | {"waves_by": "site", "waves": ["site=a", "100%"], "window": WINDOW}
+
+
+def release(world: Simulation, build: int, fault: str = "", **rollout: object) -> int:
+    values: Table = VALUES | {"fault": "none"}
+    values["site"] = VALUES["site"] | {"c": {"fault": fault or "none"}}
+    web = app(build, "@{fault}")
+    return deploy(world, {"web": web}, rollout=ROLLOUT | rollout, values=values)
+
+
+def leave_c_behind(world: Simulation, last: int = 2) -> None:
+    for build in range(1, last + 1):
+        assert release(world, build) == ExitCode.OK
+    assert builds(world) == {"a": str(last), "b": str(last), "c": "1"}
+
+
+def builds_started_at(world: Simulation, site: str) -> list[int]:
+    runs = (e for e in world.container_runs if world.nodes[e.node].spec.site == site)
+    return list(dict.fromkeys(int(each.workload.env["BUILD"]) for each in runs))
+
+
+def status(world: Simulation) -> Table:
+    return json.loads(output_of(world, "rollout status shop -o json"))
+
+
+@three_sites
+def test_site_skips_the_revisions_that_arrive_while_its_window_is_closed(world) -> None:
+    leave_c_behind(world, 4)
+    world.run(OPENING - 5)
+    assert starts_at(world, "c") == 1
+    assert run(world, "status") == ExitCode.OK
+    rollout = status(world)
+    waits = [(e["site"], e["waits_for"], e["opens_at"]) for e in rollout["units"] if e["waits_for"]]
+    assert (rollout["phase"], waits) == (
+        "waiting",
+        [("c", "window", fleet.SIM_START_TIME + OPENING)],
+    )
+    text = output_of(world, "rollout status shop")
+    assert "08:04:00" in text
+    assert "--now" in text
+    world.run_for(30)
+    assert builds_started_at(world, "c") == [1, 4]
+    assert status(world)["phase"] == "done"
+
+
+@long
+@three_sites
+def test_wave_waits_for_its_online_site(world) -> None:
+    waves = ["site=c", "100%"]
+    assert release(world, 1, waves=waves) == ExitCode.OK
+    assert release(world, 2, waves=waves) == ExitCode.TIMED_OUT
+    assert set(builds(world.run(OPENING - 5)).values()) == {"1"}
+    assert set(builds(world.run_for(40)).values()) == {"2"}
+
+
+@long
+@three_sites
+@pytest.mark.parametrize("revision", [2, 3], ids=["rollback-target", "newest"])
+def test_device_keeps_its_window_if_the_hub_ignores_it(world, monkeypatch, revision) -> None:
+    leave_c_behind(world, 3)
+    honest = state_machine._forward_revision
+    monkeypatch.setattr(
+        state_machine,
+        "_forward_revision",
+        lambda inputs, unit, budget: revision if unit.site == "c" else honest(inputs, unit, budget),
+    )
+    world.hub.restart()
+    world.run(OPENING - 5)
+    assigned = world.hub.state.assignments[world.nodes["n3"].spec.id]
+    assert [each.version for each in assigned.replicas] == [revision]
+    assert starts_at(world, "c") == 1
+    assert builds(world.run_for(30))["c"] == str(revision)
+
+
+@long
+@three_sites
+def test_device_with_a_wrong_clock_holds_no_turn_and_uses_no_deadline(world) -> None:
+    """Its window is open by the hub's clock, so it is assigned the revision."""
+    values = {"opens": "0 8 * * *"}
+    rollout = QUICK | {"window": {"opens": "@{opens}", "lasts": "1h"}}
+    for name in ("n1", "n2"):
+        world.nodes[name].clock_offset = 7200.0
+    assert deploy(world, {"web": app(1)}, rollout=rollout, values=values) == ExitCode.OK
+    assert deploy(world, {"web": app(2)}, rollout=rollout, values=values) == ExitCode.OK
+    assert builds(world.run_for(60)) == {"a": "1", "b": "1", "c": "2"}
+    assert status(world)["phase"] == "waiting"
+    assert "clock of n1" in output_of(world, "rollout status shop")
+    for name in ("n1", "n2"):
+        world.nodes[name].clock_offset = 0.0
+    assert set(builds(world.run_for(60)).values()) == {"2"}
+
+
+@long
+@three_sites
+def test_site_catches_up_while_its_wave_is_closed(world) -> None:
+    leave_c_behind(world)
+    slow = {"healthy_for": "10m", "progress_deadline": "20m"}
+    assert release(world, 3, **slow) == ExitCode.TIMED_OUT
+    assert builds(world.run(OPENING - 5)) == {"a": "3", "b": "2", "c": "1"}
+    assert builds(world.run_for(30)) == {"a": "3", "b": "2", "c": "2"}
+
+
+@long
+@three_sites
+def test_rollback_does_not_update_a_site_outside_its_window(world) -> None:
+    leave_c_behind(world)
+    web = app(3, "crash")
+    assert deploy(world, {"web": web}, rollout=ROLLOUT, values=VALUES) == ExitCode.ROLLOUT_FAILED
+    assert builds(world.run(OPENING - 5)) == {"a": "2", "b": "2", "c": "1"}
+    assert starts_at(world, "c") == 1
+    assert set(builds(world.run_for(30)).values()) == {"2"}
+
+
+@long
+@three_sites
+def test_site_rolls_back_to_the_revision_that_it_ran(world) -> None:
+    leave_c_behind(world)
+    assert release(world, 3, fault="crash") == ExitCode.OK
+    world.run(OPENING + 90)
+    assert builds(world) == {"a": "2", "b": "2", "c": "1"}
+    assert builds_started_at(world, "c") == [1, 3]
+    assert status(world)["phase"] == "failed"
+
+
+@long
+@three_sites
+def test_abort_returns_a_passed_site_to_its_revision_outside_the_window(world) -> None:
+    values = VALUES | {"site": VALUES["site"] | {"b": {"opens": "0 20 * * *"}}}
+    for build in (1, 2, 3):
+        assert deploy(world, {"web": app(build)}, rollout=ROLLOUT, values=values) == ExitCode.OK
+    assert builds(world.run(OPENING + 70)) == {"a": "3", "b": "1", "c": "3"}
+    assert run(world, "rollout abort shop --yes") == ExitCode.OK
+    assert builds(world.run_for(40)) == {"a": "2", "b": "1", "c": "1"}
+    assert status(world)["phase"] == "aborted"
+
+
+@long
+@three_sites
+def test_site_that_was_offline_waits_even_for_a_revision_without_waves(world) -> None:
+    assert release(world, 1) == ExitCode.OK
+    world.nodes["n3"].cut_power()
+    world.run_for(30)
+    assert release(world, 2) == ExitCode.OK
+    assert run(world, "rollout hold shop --site b --yes --timeout 30s") in {0, ExitCode.TIMED_OUT}
+    assert not newest(world).fallback
+    world.nodes["n3"].power_on()
+    assert builds(world.run(OPENING - 5))["c"] == "1"
+    assert run(world, "status") == ExitCode.OK
+    assert builds(world.run_for(30))["c"] == "2"
+
+
+@long
+@three_sites
+@pytest.mark.parametrize("command", ["stop shop", "stop shop/web", "delete shop"])
+def test_stop_and_delete_do_not_wait(world, command) -> None:
+    for build in (1, 2):
+        workloads = {"web": app(build), "db": app(build)}
+        assert deploy(world, workloads, rollout=ROLLOUT, values=VALUES) == ExitCode.OK
+    assert run(world, f"{command} --yes --timeout 60s") == ExitCode.OK
+    running = [e for e in world.run_for(10).container_runs if e.is_running]
+    expected = {"shop/db~a": "2", "shop/db~b": "2", "shop/db~c": "1"} if "/" in command else {}
+    assert {each.slot: each.workload.env["BUILD"] for each in running} == expected
+
+
+@long
+@pytest.mark.parametrize("world", [{"a": 1, "c": 3}], indirect=True)
+def test_hub_keeps_the_revision_of_a_waiting_site_which_fails_over_at_once(world) -> None:
+    values = VALUES | {"site": {"c": {"opens": "0 20 * * *"}}}
+    for build in range(1, 14):
+        assert deploy(world, {"web": app(build)}, rollout=ROLLOUT, values=values) == ExitCode.OK
+    world.hub.restart()
+    world.run_for(30)
+    kept = [each.document.version for each in world.hub.state.cache.history.revisions("shop")]
+    assert kept == [1, *range(4, 14)]
+    owner = next(e.node for e in world.container_runs if e.is_running and e.slot.endswith("~c"))
+    world.nodes[owner].cut_power()
+    assert builds(world.run_for(40)) == {"a": "13", "c": "1"}
+    assert builds_started_at(world, "c") == [1]
