@@ -1,4 +1,4 @@
-"""Alert limits and hours with a value for each site."""
+"""Alert limits, hours, schedules and windows with a value for each site."""
 
 import pytest
 from msgspec.structs import replace
@@ -8,7 +8,8 @@ from edge.ctl.apply import export
 from edge.documents import schemas
 from edge.errors import ManifestError
 from edge.model import Hours, Workload
-from edge.rollout import replacement
+from edge.rollout import replacement, windows
+from edge.rollout.shapes import Window
 from edge.util.units import HOUR, KIB
 from tests.support import builders as a
 
@@ -141,3 +142,77 @@ def test_invalid_collect_is_refused_at_its_place(old: str, new: str, path: str) 
     with pytest.raises(ManifestError) as raised:
         manifest.parse(COLLECTING.replace(old, new))
     assert raised.value.path == path
+
+
+FACTORIES = """name = "lines"
+[workload.export]
+image = "registry.example/export:1"
+every = "site"
+run = { at = "0 @{hour} * * *", zone = "@{zone}" }
+[rollout]
+window = { opens = "0 @{hour} * * @{day}", lasts = "@{lasts}", zone = "@{zone}", spread = "@{gap}" }
+[values]
+hour = "2"
+day = "0"
+lasts = "2h"
+gap = "0s"
+zone = "UTC"
+[values.site."acme-*"]
+hour = "22"
+zone = "Europe/Berlin"
+gap = "10m"
+[values.site."*-l2"]
+day = "6"
+zone = "Europe/Berlin"
+[values.site.acme-l3]
+hour = "23"
+"""
+
+
+def window_of(text: str) -> Window:
+    return manifest.parse(text).rollout.template.window
+
+
+@pytest.mark.parametrize(
+    ("site", "opens", "zone", "spread"),
+    [
+        ("bolt-l1", "0 2 * * 0", "UTC", 0),
+        ("acme-l1", "0 22 * * 0", "Europe/Berlin", 600),
+        ("acme-l2", "0 22 * * 6", "Europe/Berlin", 600),
+        ("acme-l3", "0 23 * * 0", "Europe/Berlin", 600),
+    ],
+)
+def test_window_and_schedule_follow_the_name_then_the_patterns(site, opens, zone, spread) -> None:
+    expected = Window(opens=opens, lasts=2 * HOUR, zone=zone, spread=spread)
+    assert windows.at_site(window_of(FACTORIES), site) == expected
+    job = substitution.workload_at_site(meter(FACTORIES), site).run
+    assert (job.at, job.zone) == (f"{opens[:-1]}*", zone)
+
+
+def test_window_with_values_needs_schema_14_and_is_exported() -> None:
+    rollout = manifest.parse(FACTORIES).rollout.template
+    assert schemas.required_schema(a.deployment(rollout=rollout))[0] == 14
+    assert schemas.required_schema(a.deployment(workloads=(meter(FACTORIES),)))[0] == 14
+    signed = a.deployment(workloads=(meter(FACTORIES),), rollout=rollout)
+    text = export.export_manifest(signed).text
+    assert (meter(text), window_of(text)) == (meter(FACTORIES), rollout.window)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "path"),
+    [
+        ('day = "6"', 'hour = "6"', 'values.site."acme-*".hour'),
+        ('day = "6"', 'day = "9"', 'values.site."*-l2".day'),
+        ('day = "6"', 'day = "sat"', 'values.site."*-l2".day'),
+        ('gap = "10m"', 'gap = "3h"', 'values.site."acme-*".gap'),
+        ('hour = "23"', 'hour = "24"', "values.site.acme-l3.hour"),
+        ('lasts = "2h"', "", "rollout.window.lasts"),
+        ('"acme-*"', '"Acme*"', 'values.site."Acme*"'),
+        ('spread = "@{gap}"', "templates = {}", "rollout.window.templates"),
+    ],
+)
+def test_invalid_window_is_refused_at_its_place(old: str, new: str, path: str) -> None:
+    with pytest.raises(ManifestError) as caught:
+        manifest.parse(FACTORIES.replace(old, new))
+    assert caught.value.path == path
+    assert caught.value.line

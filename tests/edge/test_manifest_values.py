@@ -165,7 +165,7 @@ def test_support_bundles_hide_values_also_in_messages():
             'site = "1"',
             'site.k = "1"',
         ),
-        *('sites.s1.k = "1"', 'site."s*".k = "1"', 'node.N1.k = "1"', 'site.s1.node = "1"'),
+        *('sites.s1.k = "1"', 'node."n*".k = "1"', 'node.N1.k = "1"', 'site.s1.node = "1"'),
     ],
 )
 def test_errors_name_their_line(values):

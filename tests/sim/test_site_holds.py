@@ -109,9 +109,9 @@ def test_hold_after_a_rollback_keeps_the_working_revision(world) -> None:
 
 @long
 @three_sites
-def test_hold_is_refused_during_a_rollout(world) -> None:
+def test_hold_is_refused_while_the_site_is_being_updated(world) -> None:
     assert deploy_app(world, 1) == ExitCode.OK
-    slow = BY_SITE | {"healthy_for": "5m", "progress_deadline": "10m"}
+    slow = BY_SITE | {"waves": ["site=b", "100%"], "healthy_for": "5m", "progress_deadline": "10m"}
     assert deploy_app(world, 2, rollout=slow) == ExitCode.TIMED_OUT
     assert hold(world, "b") == ExitCode.FAILURE
     assert newest(world).version == 2

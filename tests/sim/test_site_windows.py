@@ -3,7 +3,9 @@
 import json
 
 import pytest
+from msgspec.structs import replace
 
+from edge import documents
 from edge.ctl.output.exits import ExitCode
 from edge.sim import fleet
 from edge.sim.simulation import Simulation
@@ -11,6 +13,8 @@ from hub.rollouts import state_machine
 from tests.sim.combined.manifests import Table
 from tests.sim.sites import QUICK, app, builds, newest, output_of, starts_at, three_sites
 from tests.sim.test_commands import deploy, run, world
+from tests.sim.test_site_holds import hold
+from tests.support import deploy_keys
 
 __all__ = ["world"]
 long = pytest.mark.long
@@ -83,7 +87,7 @@ def test_wave_waits_for_its_online_site(world) -> None:
 @pytest.mark.parametrize("revision", [2, 3], ids=["rollback-target", "newest"])
 def test_device_keeps_its_window_if_the_hub_ignores_it(world, monkeypatch, revision) -> None:
     leave_c_behind(world, 3)
-    honest = state_machine._forward_revision
+    honest = state_machine._forward_revision  # noqa: SLF001
     monkeypatch.setattr(
         state_machine,
         "_forward_revision",
@@ -166,9 +170,9 @@ def test_site_that_was_offline_waits_even_for_a_revision_without_waves(world) ->
     world.nodes["n3"].cut_power()
     world.run_for(30)
     assert release(world, 2) == ExitCode.OK
-    assert run(world, "rollout hold shop --site b --yes --timeout 30s") in {0, ExitCode.TIMED_OUT}
+    assert hold(world, "b") == ExitCode.OK
     assert not newest(world).fallback
-    world.nodes["n3"].power_on()
+    world.nodes["n3"].boot()
     assert builds(world.run(OPENING - 5))["c"] == "1"
     assert run(world, "status") == ExitCode.OK
     assert builds(world.run_for(30))["c"] == "2"
@@ -201,3 +205,53 @@ def test_hub_keeps_the_revision_of_a_waiting_site_which_fails_over_at_once(world
     world.nodes[owner].cut_power()
     assert builds(world.run_for(40)) == {"a": "13", "c": "1"}
     assert builds_started_at(world, "c") == [1]
+
+
+@long
+@three_sites
+def test_waiting_site_can_be_held_and_released(world) -> None:
+    leave_c_behind(world)
+    assert hold(world, "c") == ExitCode.OK
+    assert builds(world.run(OPENING + 10)) == {"a": "2", "b": "2", "c": "1"}
+    assert status(world)["phase"] == "done"
+    assert [starts_at(world, each) for each in "abc"] == [2, 2, 1]
+    assert hold(world, "c", "--off") == ExitCode.OK
+    assert builds(world)["c"] == "2"
+
+
+@long
+@three_sites
+def test_hold_keeps_a_rollout_paused_and_its_waves_closed(world) -> None:
+    slow = {"healthy_for": "90s", "progress_deadline": "5m"}
+    assert release(world, 1) == ExitCode.OK
+    assert release(world, 2, **slow) == ExitCode.TIMED_OUT
+    assert run(world, "rollout pause shop --yes") == ExitCode.OK
+    assert hold(world, "c") == ExitCode.OK
+    assert builds(world.run_for(120)) == {"a": "2", "b": "1", "c": "1"}
+    assert run(world, "rollout resume shop --yes") == ExitCode.OK
+    assert builds(world.run_for(110)) == {"a": "2", "b": "2", "c": "1"}
+
+
+@long
+@three_sites
+def test_release_builds_on_a_revision_that_only_waits_for_sites(world) -> None:
+    now = world.hub.now
+    keys = deploy_keys.key_list(expires_at=now + deploy_keys.LIFETIME)
+    keys = replace(keys, fleet=fleet.FLEET_NAME, issued_at=now, keys=keys.keys[:1])
+    assert not world.hub.submit(documents.sign(keys, fleet.signing_key("root")))
+
+    def submit_release(fallback: int) -> object:
+        before = newest(world)
+        image = replace(before.workloads[0].image, tag="new")
+        parent = world.hub.state.ledger.heads[before.stream].digest
+        revision = deploy_keys.release(
+            before, images={"web": image}, parent=parent, fallback=fallback
+        )
+        return world.hub.submit(documents.sign(revision, deploy_keys.CI))
+
+    for build in (1, 2):
+        web = app(build) | {"deploy_keys": ["ci"]}
+        assert deploy(world, {"web": web}, rollout=ROLLOUT, values=VALUES) == ExitCode.OK
+    assert status(world)["awaits_only_sites"]
+    assert submit_release(fallback=1)
+    assert not submit_release(fallback=2)

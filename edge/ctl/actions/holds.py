@@ -9,7 +9,7 @@ from edge import control_labels
 from edge.ctl.deploy import pipeline
 from edge.ctl.deploy.loading.request import DeployRequest
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
-from edge.ctl.deploy.revisions import held_sites, undo
+from edge.ctl.deploy.revisions import held_sites, undo, wave_resolution
 from edge.ctl.deploy.revisions.site_waves import RolloutDevice
 from edge.ctl.fleet import sites
 from edge.ctl.fleet.fleet import Fleet
@@ -19,7 +19,7 @@ from edge.ctl.rollout.current_revision import CurrentRevision
 from edge.documents import Deployment
 from edge.errors import ConfigError, TrustError
 from edge.model import Workload
-from edge.status import rollout_status
+from edge.names import workload_of
 from edge.util.text_utils import join_truncated
 
 
@@ -29,9 +29,11 @@ def prepare_hold(fleet: Fleet, name: str, site: str, to: int | None) -> Prepared
     Returns None if the site is held there already.
     """
     problem = f"cannot hold {name} at site {site}"
-    current = _fetch_settled(fleet, name, problem)
+    current = _fetch_current(fleet, name, problem)
     base = current.effective
     sites.require_site(fleet.snapshot.nodes(), site)
+    if not _is_settled(current):
+        _require_unreached(current, site, problem)
     if not held_sites.site_workloads(base.workloads, site):
         why = f"only workloads with `every` belong to a site, and `sites` must include {site}"
         raise ConfigError(f"{problem}: {why}")
@@ -48,23 +50,27 @@ def prepare_hold(fleet: Fleet, name: str, site: str, to: int | None) -> Prepared
         workloads = held_sites.hold_site(base.workloads, source, site)
     except ConfigError as error:
         raise ConfigError(f"{problem}: {error}") from error
-    return _prepare(fleet, current, workloads, is_staged=to is not None)
+    if current.is_done or current.is_rolled_back:
+        return _prepare(fleet, current, workloads, is_staged=to is not None)
+    return _continue_rollout(fleet, current, workloads)
 
 
 def prepare_end_of_hold(fleet: Fleet, name: str, site: str) -> PreparedDeploy | None:
     """Prepare the revision that ends a site's hold, if it has one. A rollback restores the hold."""
     problem = f"cannot end the hold of {name} at site {site}"
-    current = _fetch_settled(fleet, name, problem)
+    current = _fetch_current(fleet, name, problem)
     if site not in current.effective.held_sites:
         sites.require_site(fleet.snapshot.nodes(), site)
         return None
+    if not _is_settled(current):
+        raise _rolling_out_error(current, problem, "is still rolling out")
     _require_no_failures_elsewhere(fleet, current, site, problem)
     workloads = held_sites.release_site(current.effective.workloads, site)
     return _prepare(fleet, current, workloads, is_staged=True)
 
 
-def _fetch_settled(fleet: Fleet, name: str, problem: str) -> CurrentRevision:
-    """Return the current revision; raise in mid-rollout, as signing it again would skip waves."""
+def _fetch_current(fleet: Fleet, name: str, problem: str) -> CurrentRevision:
+    """Return the current revision; raise during a rollback, which a new revision would end."""
     newest = fleet.snapshot.require_deployment(name)
     if newest not in fleet.permitted_deployments():
         advice = "ask an operator who may deploy it"
@@ -76,10 +82,29 @@ def _fetch_settled(fleet: Fleet, name: str, problem: str) -> CurrentRevision:
     if phase == "going-back":
         state = f"revision {newest.version} is still being rolled back"
         raise ConfigError(f"{problem}: {state}; wait with `edgectl rollout watch {name}`")
-    if phase not in {"done", *rollout_status.ROLLED_BACK_PHASES}:
-        advice = f"wait with `edgectl rollout watch {name}`, or run `edgectl rollout abort {name}`"
-        raise ConfigError(f"{problem}: revision {newest.version} is still rolling out; {advice}")
     return current
+
+
+def _is_settled(current: CurrentRevision) -> bool:
+    return current.has_passed or current.is_rolled_back
+
+
+def _require_unreached(current: CurrentRevision, site: str, problem: str) -> None:
+    """Raise if an unfinished rollout has begun to update a site, which has no single revision."""
+    newest = current.newest
+    if wave_resolution.awaits_promotion(newest, None):  # a third revision would replace one side
+        raise _rolling_out_error(current, problem, "is still rolling out")
+    local = held_sites.site_workloads(newest.workloads, site)
+    units = current.rollout.units if current.rollout else ()
+    for unit in (e for e in units if e.site == site and workload_of(e.slot) in local):
+        if newest.version in {unit.wanted, unit.version} and not (unit.proved or unit.waits_for):
+            raise _rolling_out_error(current, problem, "is being rolled out there")
+
+
+def _rolling_out_error(current: CurrentRevision, problem: str, state: str) -> ConfigError:
+    name = current.newest.name
+    advice = f"wait with `edgectl rollout watch {name}`, or run `edgectl rollout abort {name}`"
+    return ConfigError(f"{problem}: revision {current.newest.version} {state}; {advice}")
 
 
 def _require_no_failures_elsewhere(
@@ -130,8 +155,27 @@ def _fetch_source(fleet: Fleet, current: CurrentRevision, number: int, site: str
     raise not_found(f"{problem}; pass --to with one from `edgectl rollout history {newest.name}`")
 
 
+def _continue_rollout(
+    fleet: Fleet, current: CurrentRevision, workloads: tuple[Workload, ...]
+) -> PreparedDeploy:
+    """Plan a revision that takes over an unfinished rollout, with its pause and its promotions.
+
+    It has the same rollback target, so the sites that have passed still vouch for the change.
+    """
+    newest = current.newest
+    draft = _prepare(fleet, current, workloads, is_staged=True, fallback=newest.fallback)
+    control = fleet.snapshot.documents(f"control/{newest.name}").controls.get(newest.name)
+    inherited = control if control and control.target == newest.version else None
+    return replace(draft, continues_rollout=True, inherited_control=inherited)
+
+
 def _prepare(
-    fleet: Fleet, current: CurrentRevision, workloads: tuple[Workload, ...], *, is_staged: bool
+    fleet: Fleet,
+    current: CurrentRevision,
+    workloads: tuple[Workload, ...],
+    *,
+    is_staged: bool,
+    fallback: int = 0,
 ) -> PreparedDeploy:
     """Plan the revision. One that changes no program needs no waves and no rollback target."""
     newest = current.newest
@@ -139,7 +183,9 @@ def _prepare(
 
     def apply_rollout(new: Deployment, devices: Sequence[RolloutDevice], target: int) -> Deployment:
         inherited = replace(new, rollout=newest.rollout)
-        return undo.recompute_rollout_waves(inherited, devices, target if is_staged else 0)
+        return undo.recompute_rollout_waves(
+            inherited, devices, (fallback or target) if is_staged else 0
+        )
 
     request = DeployRequest(
         name=newest.name,

@@ -199,9 +199,12 @@ def hold(  # noqa: PLR0913 - one parameter for each option
         if draft:
             confirmation.confirm_deploy(draft, is_yes=yes, is_wide=opts.is_wide)
             submission.sign_and_submit_deploy(fleet, draft)
-            submission.wait_for_deploy(
-                fleet, draft, timeout, allow_unplaced=False, changed_site=site
-            )
+            if draft.continues_rollout:
+                terminal.print_message(f"the rollout continues: `edgectl rollout watch {name}`")
+            else:
+                submission.wait_for_deploy(
+                    fleet, draft, timeout, allow_unplaced=False, changed_site=site
+                )
             signed = draft.deployment
         else:
             signed = current_revision.fetch_current(fleet, fleet.ledger.deployments[name]).effective

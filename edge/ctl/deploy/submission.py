@@ -78,15 +78,18 @@ def revision_documents(fleet: Fleet, draft: PreparedDeploy) -> list[Document]:
 
 
 def _with_skipped_waves(fleet: Fleet, draft: PreparedDeploy) -> list[Document]:
-    """Return the new revision, and the command that skips its unchanged first waves.
+    """Return the new revision, and the command that it inherits or that skips unchanged waves.
 
     The hub stops at the first refusal, so the command cannot apply to a rival's revision.
     """
     new = draft.deployment
     count = _count_skipped_waves(fleet, draft)
-    if not count:
+    inherited = draft.inherited_control
+    if not (count or inherited):
         return [new]
-    fleet.ui.print_message(f"{new.name}: starts at wave {count + 1}; no earlier wave has a change")
+    if count:
+        skipped = f"starts at wave {count + 1}; no earlier wave has a change"
+        fleet.ui.print_message(f"{new.name}: {skipped}")
     stream = f"control/{new.name}"
     fleet.snapshot.documents(stream, warn=False)
     command = Control(
@@ -94,9 +97,9 @@ def _with_skipped_waves(fleet: Fleet, draft: PreparedDeploy) -> list[Document]:
         name=new.name,
         version=fleet.store.next_document_version(stream),
         target=new.version,
-        action="resume",
+        action=inherited.action if inherited else "resume",
         issued_at=fleet.now(),
-        wave=count,
+        wave=max(count, inherited.wave if inherited else 0),
         scope=new.scope,
     )
     return [new, command]

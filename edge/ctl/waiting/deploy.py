@@ -112,7 +112,7 @@ class Update(RevisionStep, kw_only=True):
         return Progress("done", summary, notices=[*outcome.unverified_warnings(view), *notices])
 
     def _check_unfinished(self, view: RolloutView, status: Status, elapsed: float) -> Progress:
-        if view.awaits_only_sites and view.version == self.deployment.version:
+        if self.tracker and view.awaits_only_sites and view.version == self.deployment.version:
             return self._leave_to_sites(view)
         if problem := self._sick_wait.find_problem(self.deployment, view, status, elapsed):
             if any(each.proved for each in view.units if each.slot == self.moved_slot):

@@ -8,7 +8,7 @@ from edge.ctl.output.exits import ExitCode
 from edge.sim.device import restic
 from node.backup.restore_choice import StartEmpty
 from tests.sim.shapes.cell import Cell
-from tests.sim.shapes.columns import BACKUP_SECRET, FORMATS, SECRET, SECRET_FILE, SHAPES, App
+from tests.sim.shapes.columns import BACKUP_SECRET, SECRET, SECRET_FILE, SHAPES, App
 
 
 @dataclass(frozen=True)
@@ -146,16 +146,16 @@ def bad_revision_rolls_back(cell: Cell) -> None:
 
 def site_waits_for_its_window(cell: Cell) -> None:
     """The simulation starts at 08:00. The wait is longer than the progress deadline."""
-    app = App(opens_at_a="4 8 * * *")
+    app = App(opens_at_a="3 8 * * *")
     cell.deploy(app)
     cell.wait_for_all_containers()
     rows = cell.rows()
     before = cell.containers()
     waiting = [each for each in before if cell.site_of(each) == "a"]
     assert waiting
-    path = FORMATS[cell.file_format](cell.shape, replace(app, build=2))
-    cell.run(f"deploy {path} --yes --no-wait")
-    cell.wait(230 - cell.world.kernel.now)
+    has_updates = len(waiting) < len(before)
+    cell.deploy(replace(app, build=2), ExitCode.OK if has_updates else ExitCode.TIMED_OUT)
+    cell.wait(170 - cell.world.kernel.now)
     assert all(each.is_running for each in waiting)
     assert cell.builds() == {(e, 1 if e == "a" else 2) for e in map(cell.site_of, before)}
     cell.run("status")

@@ -7,7 +7,7 @@ import msgspec
 from edge.ctl.deploy.previews.impact import ImpactInput
 from edge.ctl.deploy.previews.plan import DeployPlan
 from edge.ctl.secrets.distribution import SecretChanges
-from edge.documents import Deployment, Voters
+from edge.documents import Control, Deployment, Voters
 
 if TYPE_CHECKING:
     from edge.ctl.build.upload import ImageUploader
@@ -31,5 +31,9 @@ class PreparedDeploy(msgspec.Struct, frozen=True, kw_only=True):
     """The ``deployment/name`` of each secret whose value the Compose file changes."""
     has_failed: bool = False
     """Whether the revision is unchanged although it failed for some replicas."""
+    continues_rollout: bool = False
+    """Whether the revision only changes a hold, and takes over an unfinished rollout."""
+    inherited_control: Control | None = None
+    """The operator's last command for that rollout."""
     uploader: "ImageUploader | None" = None
     """Provides the manifest's images that the hub must store."""
