@@ -267,6 +267,9 @@ class ReplicaRow(Struct, frozen=True, kw_only=True, gc=False):
         ),
     ] = ""
     old_running: Annotated[bool, doc("during an update: the previous container still runs")] = False
+    running_revision: Annotated[
+        Counter, doc("the revision of the container that was last reported to run, 0: none")
+    ] = 0
     ended: Annotated[
         Counter, doc("a job's last successful run on any device: its scheduled time or revision")
     ] = 0

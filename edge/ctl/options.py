@@ -13,7 +13,7 @@ import click
 from click import Context, Parameter
 
 from edge.ctl.output import terminal
-from edge.util import debug_log
+from edge.util import debug_log, text_utils
 
 if TYPE_CHECKING:
     from datetime import datetime, tzinfo
@@ -212,6 +212,21 @@ log_level_option = click.option(
 )
 """``--log-level``, which configures logging as soon as click parses it."""
 yes_option = click.option("--yes", is_flag=True, help="Skip confirmation.")
+
+
+def _shorten_note(_context: Context, _option: Parameter, note: str) -> str:
+    """Make one line of a note, which is often a whole commit message."""
+    text = text_utils.replace_unprintable(" ".join(note.split()))
+    return text_utils.truncate(text, NOTE_MAX_CHARACTERS)
+
+
+NOTE_MAX_CHARACTERS = 256
+note_option = click.option(
+    "--note",
+    default="",
+    callback=_shorten_note,
+    help="Text that is shown with the revision, such as a commit.",
+)
 allow_unplaced_option = click.option(
     "--allow-unplaced", is_flag=True, help="Succeed even if some replicas cannot be scheduled."
 )

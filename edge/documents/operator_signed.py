@@ -94,7 +94,7 @@ class Deployment(Document, frozen=True, tag="deployment"):
     ] = {}
     """The manifest's images of the workloads with deploy keys, so that a deploy keeps releases."""
     note: Annotated[Short, Since(11, called="--note")] = ""
-    """The signer's text for the history, such as a commit."""
+    """The signer's text that is shown with the revision, such as a commit."""
 
     @property
     def stream(self) -> str:

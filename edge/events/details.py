@@ -18,7 +18,10 @@ KIND_MAX = 64
 SUBJECT_MAX = 256
 SUMMARY_CAUSE = "summary"
 """A ``run`` event with the cause ``summary N`` stands for N successful runs."""
+UPDATE_EVENT = "updated"
+"""The kind of event that charts mark. The hub keeps these longer than the others."""
 RATE_LIMIT_GROUPS = {
+    UPDATE_EVENT: "update",
     "action": "action",
     **dict.fromkeys(("replication", "damaged"), "data"),
     **dict.fromkeys(("takeover", "bad", "upgraded", "upgrade failed"), "outcome"),

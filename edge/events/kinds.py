@@ -180,6 +180,9 @@ EVENT_KINDS: Mapping[str, EventKind] = {
         "hub", "The MQTT broker did not accept a message that the hub published."
     ),
     "untold": EventKind("hub", "An alert notification could not be delivered."),
+    "updated": EventKind(
+        "device", "A service began to run another revision, in an update or a rollback."
+    ),
     "upgrade failed": EventKind("both", "An upgrade of a device or of the hub was rolled back."),
     "upgraded": EventKind("device", "An upgrade passed its health gate and was committed."),
     "upgrading": EventKind("device", "A device is switching to another release."),

@@ -69,6 +69,7 @@ DEVICE_SENTENCES: Mapping[str, tuple[str, str]] = {
     "takeover": ("taken over .*", "{about} moved to {node}; it was {text}"),
     "trial": REVISION_SENTENCE,
     "unknown": (".*", "{node} does not know whether {about} is up: {text}"),
+    "updated": ("runs .*", "{about} on {node} {text}"),
     "went back": ("rolled back .*", "{about} on {node} {text}"),
     "yielded": ("yielded .*", "{about} on {node} {text}"),
 }

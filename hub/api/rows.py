@@ -42,6 +42,7 @@ from edge.names import NodeName, Slot, deployment_of, replica_of, slot_order, wo
 from edge.placement import Placement, Unmatched, Unplaced, cdi
 from edge.site_features import TRANSITIONS_FEATURE
 from edge.status.replicated_data import replicating_workload
+from edge.status.running_revisions import container_revision
 from edge.trust import approvers
 from edge.upgrades.states import UpgradeState
 from edge.util.text_utils import join_truncated
@@ -403,6 +404,7 @@ def _replicas_on(
             data_note="" if is_unreachable else data_notes.get(slot, ""),
             ended=status.ended,
             old_running=status.old_running and not is_unreachable,
+            running_revision=container_revision(status),
             conditions=condition_rows(status.conditions),
         )
         if slot in wanted and (row.deployment, row.workload) in rotating:

@@ -14,6 +14,8 @@ from msgspec.structs import replace
 
 from edge.api.series import SeriesRow, TotalRow
 from edge.errors import RequestError, StoreError
+from edge.events.details import UPDATE_EVENT
+from edge.events.query import EventFilter
 from edge.telemetry import export
 from edge.telemetry.metric_units import is_counter
 from edge.telemetry.series import SeriesKey, SeriesPoint
@@ -25,10 +27,13 @@ from hub.dashboard.pages.metrics import MetricsSelection
 from hub.dashboard.parts.device_charts import draw_device_charts
 from hub.dashboard.parts.series import sort_by_name
 from hub.dashboard.parts.times import TimeFormatter
+from hub.dashboard.parts.update_marks import UpdateLog
+from hub.dashboard.redaction import GUEST_QUERY_SUFFIX
 from hub.intake.writer import StateWriter
 from hub.keys import links
 from hub.readings import site_history
 from hub.readings.records import StoredSeries
+from hub.store.database import STORED_EVENTS_MAX
 
 CACHED_SECTIONS_MAX = 16
 LOAD_TIMEOUT = 10.0
@@ -82,6 +87,8 @@ class ChartLoader:
             name = path.removeprefix("/deployments/")
             return series_table.render_deployment_summary(name, rows, self._writer.state.ledger)
         selection = self.select(path, query, rows)
+        is_operator = GUEST_QUERY_SUFFIX not in query and not selection.site
+        selection = replace(selection, shows_notes=is_operator)
         return await self._load_charts(selection, metrics.in_zone(clock, selection.zone))
 
     async def read_site_points(
@@ -168,6 +175,24 @@ class ChartLoader:
             problem = "they are unavailable" if selection.site else str(error)
             return metrics.render_metrics(selection, (), (), clock, problem or "the hub is busy")
 
+    async def _read_updates(self, selection: MetricsSelection) -> UpdateLog:
+        if not (selection.charts or selection.node):
+            return UpdateLog()
+        sites = {row.site for chart in selection.charts for row in chart.rows}
+        sought = EventFilter(
+            kind=UPDATE_EVENT,
+            site=min(sites) if len(sites) == 1 else "",
+            node="" if sites else selection.node,
+            since=min(selection.times.since, selection.bar_times.since),
+        )
+        events = await self._writer.database.events(None, STORED_EVENTS_MAX, sought)
+        if not selection.shows_notes:
+            return UpdateLog(events=events)
+        history = self._writer.state.cache.history
+        numbers = {(each.deployment, each.version) for each in events}
+        revisions = (history.deployment(name, number) for name, number in numbers)
+        return UpdateLog(events=events, notes={(e.name, e.version): e.note for e in revisions if e})
+
     async def _render(self, selection: MetricsSelection, clock: TimeFormatter) -> str:
         points: dict[int, list[SeriesPoint]] = {}
         totals: dict[int, list[TotalRow]] = {}
@@ -180,11 +205,15 @@ class ChartLoader:
             else:
                 lines = await asyncio.gather(*(self._read_points(e, selection) for e in chart.rows))
                 points.update(zip(ids, lines, strict=True))
+        updates = await self._read_updates(selection)
+        on_device = replace(updates, events=[e for e in updates.events if e.node == selection.node])
+        marks = on_device.draw(selection.times, clock)
         history = self._writer.history
-        own = list(draw_device_charts(history, selection.node, selection.times, clock.now))
+        charts = draw_device_charts(history, selection.node, selection.times, clock.now)
+        own = [replace(each, marks=marks) for each in charts]
 
         def draw() -> str:
-            figures = list(metrics.draw_figures(selection, points, totals, clock))
+            figures = list(metrics.draw_figures(selection, points, totals, clock, updates))
             return metrics.render_metrics(selection, figures, own, clock)
 
         return await asyncio.to_thread(draw) if selection.charts else draw()

@@ -26,6 +26,7 @@ from edge.api.audit import AuditItem
 from edge.api.hub import Event
 from edge.documents import kinds
 from edge.errors import StoreError
+from edge.events.details import UPDATE_EVENT
 from edge.events.query import EventFilter
 from edge.names import Slot
 from edge.status.older_releases import legacy_status
@@ -46,7 +47,10 @@ SCHEMA_REVISION = "0004"
 """The latest Alembic revision in ``hub/store/migrations/versions``."""
 MIGRATIONS_FOLDER = Path(__file__).parent / "migrations"
 STORED_EVENTS_MAX = 10_000
-"""How many events the database keeps. At about 150 bytes each, they take 1.5 MB."""
+"""How many events the database keeps. At about 150 bytes each, they take 1.5 MB.
+
+As many ``updated`` events are kept in addition, because charts reach further back than the log.
+"""
 BACKUPS_META_PREFIX = "backups/"
 """With a device's ID, the key of `DeviceReportRow.backups`. A new column would bar a downgrade."""
 NO_EVENT_FILTER = EventFilter()
@@ -407,11 +411,18 @@ def _write_events(connection: Connection, events: Sequence[Event]) -> None:
         return
     rows = [{key: v for key, v in structs.asdict(e).items() if key != "id"} for e in events]
     connection.execute(sa.insert(EVENTS), [*map(_without_nul, rows)])
+    is_update = EVENTS.c.kind == UPDATE_EVENT
+    _delete_old_events(connection, ~is_update)
+    if any(each.kind == UPDATE_EVENT for each in events):
+        _delete_old_events(connection, is_update)
+
+
+def _delete_old_events(connection: Connection, is_counted: sa.ColumnElement[bool]) -> None:
     # Count rows rather than ids: PostgreSQL also uses up ids for failed writes.
-    newest = sa.select(EVENTS.c.id).order_by(EVENTS.c.id.desc())
+    newest = sa.select(EVENTS.c.id).where(is_counted).order_by(EVENTS.c.id.desc())
     too_old = connection.execute(newest.offset(STORED_EVENTS_MAX).limit(1)).scalar()
     if too_old is not None:
-        connection.execute(sa.delete(EVENTS).where(EVENTS.c.id <= too_old))
+        connection.execute(sa.delete(EVENTS).where(is_counted, EVENTS.c.id <= too_old))
 
 
 def _without_nul(row: Mapping[str, object]) -> dict[str, object]:

@@ -8,5 +8,6 @@
 * `health` turns probe results into a verdict, and `backoff` delays restarts.
 * `backends` chooses the containers that get connections.
 * `standby` prepares the containers of replicas that may fail over to this device.
+* `update_tracker` notices when a service begins to run another revision.
 * `stale_listing` corrects the list of containers while Podman hangs.
 """

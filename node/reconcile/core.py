@@ -49,6 +49,7 @@ from node.reconcile.probe_tracker import ProbeTracker
 from node.reconcile.secret_rotator import SecretRotator
 from node.reconcile.stale_listing import PidFinder
 from node.reconcile.unverified import Verification
+from node.reconcile.update_tracker import UpdateTracker
 from node.rollout.bake_time import HealthSample
 from node.runs.scheduler import JobScheduler
 
@@ -104,6 +105,7 @@ class ReconcilerCore(Struct, kw_only=True):
     _listed: ObservedState = field(default_factory=ObservedState)
     """The observed state of the last pass, without the corrections made since."""
     _listing_began: float = 0.0
+    _updates: UpdateTracker = field(default_factory=UpdateTracker)
     _readiness: Readiness = field(default_factory=dict)
     _hours_at: float = float("inf")
     """The next time at which a replica's active hours start or end."""
@@ -194,6 +196,7 @@ class ReconcilerCore(Struct, kw_only=True):
         chains = tuple(each for each in plan.chains if each.key not in failing)
         for chain in chains:
             self.in_flight.begin(chain.key)
+        self._log_updates(current, plan)
         self._update_statuses(plan)
         self._publish_observed(plan)
         return PassResult(
@@ -419,6 +422,11 @@ class ReconcilerCore(Struct, kw_only=True):
         if status.state == "ready":
             return replace(sample, is_healthy=False, is_paused=True)
         return sample
+
+    def _log_updates(self, replicas: Iterable[Replica], plan: ReconcilePlan) -> None:
+        for update in self._updates.find_updates(replicas, plan.statuses, self.snapshot.containers):
+            text = f"runs revision {update.after} instead of {update.before}"
+            self.agent.emit_event("updated", update.slot, text, version=update.after)
 
     def _update_statuses(self, plan: ReconcilePlan) -> None:
         before = {status.slot: status.restarts for status in self.statuses}

@@ -341,7 +341,7 @@ class _Planner:
             exited = conditions.create(conditions.EXIT, str(record.exit_code))
             status = conditions.add(status, exited)
         status = conditions.add(status, *holds.hold_conditions(replica, step.state))
-        if status.old_running and replica.is_at_most_once:
+        if status.old_running:
             oldest = str(min(each.version for each in self.slots[replica.slot] if each.is_alive))
             status = conditions.add(status, conditions.create(conditions.OLD_CONTAINER, oldest))
         if replica.held_at:

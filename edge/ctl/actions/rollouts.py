@@ -70,6 +70,7 @@ def prepare_undo(fleet: Fleet, name: str, to: int | None, *, is_yes: bool) -> Pr
         workloads=workloads,
         together=old.together,
         origins=old.origins,
+        note=old.note,
         apply_rollout=lambda made, devices, back: undo.recompute_rollout_waves(
             replace(made, rollout=newest.rollout), devices, back
         ),

@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     type=DURATION_PARAM,
     help="How long to wait (default: 120s, or until a staged rollout ends).",
 )
+@options.note_option
 @yes_option
 @allow_unplaced_option
 @click.option(
@@ -56,6 +57,7 @@ def deploy(  # noqa: PLR0913 - one parameter for each option
     compose: "ComposeOptions",
     scope: str | None,
     timeout: float | None,
+    note: str,
     yes: bool,
     allow_unplaced: bool,
     watch: bool,
@@ -79,6 +81,8 @@ def deploy(  # noqa: PLR0913 - one parameter for each option
     if watch:
         if scope is not None:
             raise click.UsageError("hand the deployment over first, without --watch")
+        if note:
+            raise click.UsageError("--note describes one revision; omit it with --watch")
         if opts.is_json or str(file) == "-" or not hasattr(os, "fork"):
             raise click.UsageError("--watch needs a FILE, text output, and Linux or macOS")
         from edge.ctl.commands.autodeploy import session
@@ -86,7 +90,7 @@ def deploy(  # noqa: PLR0913 - one parameter for each option
         flags["discovers_files"] = compose.is_discovered
         options = given if compose.is_discovered else compose
         return session.watch(opts.context, file, options, timeout, **flags)
-    _deploy_once(opts, file, compose, timeout, scope=scope, **flags)
+    _deploy_once(opts, file, compose, timeout, scope=scope, note=note, **flags)
     return 0
 
 
@@ -97,6 +101,7 @@ def _deploy_once(  # noqa: PLR0913 - the options of `deploy`
     timeout: float | None,
     *,
     scope: str | None,
+    note: str,
     is_yes: bool,
     allow_unplaced: bool,
     is_verbose: bool,
@@ -117,14 +122,14 @@ def _deploy_once(  # noqa: PLR0913 - the options of `deploy`
             from edge.ctl.apply import folder
 
             folder.check_file_deployable_alone(file, fleet.context.fleet)
-        draft = _prepare(fleet, file, compose, is_yes=is_yes)
+        draft = _prepare(fleet, file, compose, note, is_yes=is_yes)
         if draft.uploader and file.is_file() and file.with_name("images.lock").is_file():
             from edge.ctl.apply import folder
 
             for warning in folder.bypassed_pin_warnings(file.parent, draft.deployment.workloads):
                 terminal.print_message(warning)
-        for note in draft.plan.secrets if is_verbose else draft.plan.brief_secrets:
-            terminal.print_message(note)
+        for line in draft.plan.secrets if is_verbose else draft.plan.brief_secrets:
+            terminal.print_message(line)
         submission.check_schedulable(draft, allow_unplaced=allow_unplaced)
         confirmation.confirm_data_location(
             draft, is_yes=is_yes, advice="choose a device with --on NODE"
@@ -143,13 +148,13 @@ def _deploy_once(  # noqa: PLR0913 - the options of `deploy`
 
 
 def _prepare(
-    fleet: "Fleet", file: Path, compose: "ComposeOptions", *, is_yes: bool
+    fleet: "Fleet", file: Path, compose: "ComposeOptions", note: str, *, is_yes: bool
 ) -> "PreparedDeploy":
     from edge.ctl.commands.shared import confirmation
     from edge.ctl.deploy.loading import deployed_reading, manifests
 
     parsed = manifests.load_manifest(file, deployed_reading.with_lookup(fleet, compose))
-    return confirmation.prepare_with_notices(fleet, parsed, compose, is_yes=is_yes)
+    return confirmation.prepare_with_notices(fleet, parsed, compose, note=note, is_yes=is_yes)
 
 
 @click.command()

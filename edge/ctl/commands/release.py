@@ -14,6 +14,7 @@ from edge.ctl.options import (
     allow_unplaced_option,
     deployment_argument,
     global_options,
+    note_option,
 )
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
@@ -30,9 +31,7 @@ from edge.model import Image, Workload
 from edge.names import deployment_of
 from edge.placement import slot_kinds
 from edge.trust import grants, release_rules
-from edge.util.text_utils import join_truncated, replace_unprintable, truncate
-
-NOTE_MAX_CHARACTERS = 256
+from edge.util.text_utils import join_truncated
 
 
 @click.command()
@@ -45,7 +44,7 @@ NOTE_MAX_CHARACTERS = 256
     metavar="IMAGE",
     help="Upload this image of the local Podman or Docker; repeat it for each architecture.",
 )
-@click.option("--note", default="", help="Text for `rollout history`, such as a commit.")
+@note_option
 @click.option("--check", is_flag=True, help="Sign nothing; exit with 2 if there is a new image.")
 @click.option(
     "--timeout",
@@ -88,7 +87,7 @@ def release(  # noqa: PLR0913 - one parameter for each option
         revision = current.newest
         replicas = []
         if images and not check:
-            revision = _submit(fleet, current, lookup, images, _one_line(note))
+            revision = _submit(fleet, current, lookup, images, note)
         if not check and (images or not current.is_rolled_back):
             steps = deploy_steps(revision, allow_unplaced=allow_unplaced)
             status = watch.wait_for_revision(fleet, steps, timeout)
@@ -241,9 +240,3 @@ def _submit(
         f"{revision.name}: revision {revision.version} accepted from {key.title}"
     )
     return revision
-
-
-def _one_line(note: str) -> str:
-    """Shorten a note, which is often a whole commit message."""
-    text = replace_unprintable(" ".join(note.split()))
-    return truncate(text, NOTE_MAX_CHARACTERS)

@@ -230,7 +230,10 @@ def history(opts: GlobalOptions, name: str) -> None:
         | {"signed_by": signers.get(row.version, ""), "note": notes.get(row.version, "")}
         for row in rows
     ]
-    texts = {each.version: each.note or undo.summarise_commands(each) for each in revisions}
+    texts = {
+        each.version: ", ".join(filter(None, (each.note, undo.summarise_commands(each))))
+        for each in revisions
+    }
     images = origins.describe_new_images(revisions)
     opts.print_result(data, rollout_text.format_history(rows, texts, signers, images))
 

@@ -1,7 +1,8 @@
 """`edgectl get` and `ps`: list devices, deployments and replicas."""
 
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import cache
 from typing import Any
 
 import click
@@ -27,9 +28,10 @@ from edge.ctl.options import (
 from edge.ctl.output import tables, terminal
 from edge.documents import Deployment
 from edge.errors import RequestError
-from edge.util.text_utils import join_truncated
+from edge.util.text_utils import join_truncated, truncate
 from edge.util.units import format_size
 
+NOTE_COLUMN_WIDTH = 48
 LABEL_OPTION = click.option(
     "-l",
     "--label",
@@ -163,7 +165,10 @@ def deployments(opts: GlobalOptions, *, is_watched: bool) -> None:
 def ps(
     opts: GlobalOptions, target: str, site: str, *, labels: LabelSelectors, is_watched: bool
 ) -> None:
-    """List replicas, of one deployment or of all. DEPLOYMENT/WORKLOAD selects one workload."""
+    """List replicas, of one deployment or of all. DEPLOYMENT/WORKLOAD selects one workload.
+
+    -o wide adds the revision that each replica really runs, with its image tags and its note.
+    """
     deployment, _, workload = target.partition("/")
     with open_fleet(opts.context) as fleet:
         _warn_if_stale(fleet)
@@ -185,13 +190,38 @@ def ps(
                 rows = tuple(row for row in rows if row.node in nodes)
             return rows, etag
 
+        columns = _running_columns(fleet) if opts.is_wide else None
         view = ListCommand(
             fetch=fetch,
             data=tables.replica_to_json,
-            table=lambda rows: tables.format_replicas(rows, time.time(), is_wide=opts.is_wide),
+            table=lambda rows: tables.format_replicas(
+                rows, time.time(), is_wide=opts.is_wide, more_columns=columns
+            ),
             key=("deployment", "replica", "node", "revision"),
         )
         listing.show(opts, view, is_watched=is_watched)
+
+
+def _running_columns(fleet: Fleet) -> dict[str, Callable[[ReplicaRow], str]]:
+    """Return the columns for the revision that a replica runs, with its signed tags and note."""
+    from edge.ctl.rollout import old_revisions
+    from edge.status.running_revisions import RunningRevision, find_running
+
+    @cache
+    def fetch(name: str, number: int) -> Deployment | None:
+        try:
+            return old_revisions.fetch_unverified_revision(fleet, name, number)
+        except RequestError:  # a key may list replicas without being able to read revisions
+            return None
+
+    def running(row: ReplicaRow) -> RunningRevision:
+        return find_running(row, fetch) or RunningRevision(number=0)
+
+    return {
+        "RUNNING": lambda row: str(running(row).number or ""),
+        "TAG": lambda row: running(row).tags,
+        "NOTE": lambda row: truncate(running(row).note, NOTE_COLUMN_WIDTH),
+    }
 
 
 def filter_by_labels(rows: Sequence[NodeRow], labels: LabelSelectors) -> Sequence[NodeRow]:

@@ -30,7 +30,7 @@ from edge.manifest import Manifest
 from edge.placement import volumes
 
 
-def prepare_from_manifest(  # noqa: PLR0913 - three are flags
+def prepare_from_manifest(  # noqa: PLR0913 - options of the commands
     fleet: Fleet,
     parsed: Manifest,
     options: ComposeOptions,
@@ -38,6 +38,7 @@ def prepare_from_manifest(  # noqa: PLR0913 - three are flags
     is_dry: bool = False,
     is_yes: bool = False,
     is_temporary: bool = False,
+    note: str = "",
 ) -> PreparedDeploy:
     """Resolve a manifest's images and preview the deploy; hub and registries answer in parallel."""
     lookup = ManifestImages(fleet, parsed)
@@ -52,6 +53,7 @@ def prepare_from_manifest(  # noqa: PLR0913 - three are flags
         can_retry=True,
         is_as_written=options.is_as_written or is_temporary,
         is_temporary=is_temporary,
+        note=note,
         is_dry=is_dry,
         is_yes=is_yes,
     )

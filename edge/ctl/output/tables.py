@@ -97,7 +97,13 @@ def replica_to_json(row: ReplicaRow) -> dict[str, Any]:
     return pick_fields(row, PS_FIELDS if row.job is None else JOB_FIELDS)
 
 
-def format_replicas(rows: Iterable[ReplicaRow], now: float, *, is_wide: bool = False) -> str:
+def format_replicas(
+    rows: Iterable[ReplicaRow],
+    now: float,
+    *,
+    is_wide: bool = False,
+    more_columns: Mapping[str, Callable[[ReplicaRow], str]] | None = None,
+) -> str:
     """Format the table of `edgectl ps`.
 
     The TERM column is a counter that starts at 1 and rises when a replica moves to another device.
@@ -116,6 +122,7 @@ def format_replicas(rows: Iterable[ReplicaRow], now: float, *, is_wide: bool = F
         "SINCE": lambda row: format_age(row.since, now),
         "ADDRESS": lambda row: row.address,
         **({"RESTARTS": lambda row: str(row.restarts)} if is_wide else {}),
+        **(more_columns or {}),
         "": lambda row: _replica_note(row, is_brief=not (is_wide or row.site in reporting_sites)),
     }
     lines = ([cell(row) for cell in columns.values()] for row in replica_rows)

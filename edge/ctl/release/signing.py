@@ -82,7 +82,7 @@ def submit_as_operator(
     changed = grants.with_images(current.effective, images)
 
     def apply_rollout(new: Deployment, devices: Sequence[RolloutDevice], target: int) -> Deployment:
-        new = replace(new, rollout=newest.rollout, note=note)
+        new = replace(new, rollout=newest.rollout)
         is_running = not images and (current.is_done or current.is_rolled_back)
         return new if is_running else undo.recompute_rollout_waves(new, devices, target)
 
@@ -91,6 +91,7 @@ def submit_as_operator(
         workloads=tuple(map(control_labels.without_move_requests, changed.workloads)),
         together=changed.together,
         origins=changed.origins,
+        note=note if images else changed.note,
         apply_rollout=apply_rollout,
         is_forced=True,
     )

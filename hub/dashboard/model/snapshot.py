@@ -79,7 +79,7 @@ class DashboardSnapshot(Struct, frozen=True, kw_only=True):
     unapproved_devices: tuple[DeviceSummary, ...] = ()
     """The pending devices, then those that need approval for a secret or a copy of data."""
     shows_values: bool = False
-    """Whether the viewer is an operator, who may see each site's values."""
+    """Whether the viewer is an operator, who may see each site's values, and notes."""
 
     @property
     def alerting_sites(self) -> set[str]:

@@ -12,10 +12,11 @@ from hub.dashboard.model.devices import DeviceSummary, group_by_site
 from hub.dashboard.model.jobs import JobSummary
 from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.pages.filters import PAGE_SIZE, PageFilters
-from hub.dashboard.parts import attention, headline, recoveries
+from hub.dashboard.parts import attention, headline, recoveries, revisions
 from hub.dashboard.parts.attention import AttentionItem
 from hub.dashboard.parts.headline import FleetHeadline
 from hub.dashboard.parts.recoveries import AutoRecovery
+from hub.dashboard.parts.revisions import FleetRevision
 from hub.dashboard.parts.times import TimeFormatter
 
 BADGES_PER_SITE_MAX = 24
@@ -73,6 +74,12 @@ class FleetPage(Struct, frozen=True, kw_only=True):
     jobs: Sequence[JobSummary]
     more_jobs: int
     deployments: Sequence[DeploymentSummary]
+    revisions: Mapping[str, Sequence[FleetRevision]]
+    """Deployment name → the revisions that its sites run."""
+
+    @property
+    def deployment_rows(self) -> Sequence[tuple[DeploymentSummary, Sequence[FleetRevision]]]:
+        return [(each, self.revisions.get(each.name, ())) for each in self.deployments]
 
 
 def build_page(
@@ -107,6 +114,7 @@ def build_page(
         jobs=snapshot.jobs[:PAGE_SIZE],
         more_jobs=len(snapshot.jobs[PAGE_SIZE:]),
         deployments=snapshot.deployments,
+        revisions=revisions.count_fleet_revisions(snapshot),
     )
 
 

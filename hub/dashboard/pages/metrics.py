@@ -20,6 +20,7 @@ from hub.dashboard.parts.bar_charts import BarPlot, draw_bars
 from hub.dashboard.parts.chart_axes import COUNTER_RANGE, DEFAULT_RANGE, RANGES, TimeAxis
 from hub.dashboard.parts.charts import Chart, ChartSeries, draw_chart
 from hub.dashboard.parts.times import TimeFormatter
+from hub.dashboard.parts.update_marks import UpdateLog
 from hub.keys import links
 from hub.readings import time_zones
 
@@ -77,6 +78,8 @@ class MetricsSelection(Struct, frozen=True, kw_only=True):
     """The device whose own metrics are shown too."""
     site: str
     """Set for a site's share link, which sees only the points that were recorded there."""
+    shows_notes: bool = False
+    """Whether the viewer is an operator, who may see the notes of revisions."""
 
     @property
     def per(self) -> Period:
@@ -177,6 +180,7 @@ def draw_figures(
     points: Mapping[int, Sequence[SeriesPoint]],
     totals: Mapping[int, Sequence[TotalRow]],
     clock: TimeFormatter,
+    updates: UpdateLog,
 ) -> Iterator[Figure]:
     """Yield the selected charts, given the totals of counters and the points of other series."""
     for chart in selection.charts:
@@ -185,14 +189,16 @@ def draw_figures(
         drawn = [_chart_series(row, source, points.get(row.id, ()), clock) for row, source in pairs]
         if not is_counter(chart.metric):
             lines = draw_chart(chart.metric, chart.deployment, drawn, selection.times)
+            own = updates.select({each.site for each in chart.rows}, chart.deployment)
+            lines = replace(lines, marks=own.draw(selection.times, clock))
             yield Figure(selection=chart, unit=unit, lines=lines)
             continue
         bars = []
         for row, zone, counter in zip(chart.rows, chart.zones, drawn, strict=True):
             calendar = time_zones.load_calendar(selection.per, zone)
-            bars.append(
-                draw_bars(counter, totals[row.id], calendar, selection.bar_times, clock.now)
-            )
+            plot = draw_bars(counter, totals[row.id], calendar, selection.bar_times, clock.now)
+            own = updates.select({row.site}, chart.deployment)
+            bars.append(replace(plot, marks=own.draw(plot.times, in_zone(clock, zone))))
         yield Figure(selection=chart, unit=unit, bars=bars)
 
 

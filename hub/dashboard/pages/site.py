@@ -15,9 +15,10 @@ from hub.dashboard.model.devices import DeviceSummary, is_or_are
 from hub.dashboard.model.failures import DeviceFailure
 from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.pages.filters import PageFilters
-from hub.dashboard.parts import attention, mesh, services, timeline, values
+from hub.dashboard.parts import attention, mesh, revisions, services, timeline, values
 from hub.dashboard.parts.attention import AttentionItem
 from hub.dashboard.parts.mesh import MeshDiagram
+from hub.dashboard.parts.revisions import SiteRevision
 from hub.dashboard.parts.services import SiteService, SiteTunnel
 from hub.dashboard.parts.timeline import FailoverTimeline
 from hub.dashboard.parts.values import SiteValue
@@ -46,6 +47,7 @@ class SitePage(Struct, frozen=True, kw_only=True):
     tab: str
     attention: Sequence[AttentionItem]
     """Alerts and maintenance notices for the site."""
+    revisions: Sequence[SiteRevision]
     mesh: MeshDiagram | None
     timeline: FailoverTimeline | None
     """The timeline of the newest device failure; shown for a day."""
@@ -78,6 +80,7 @@ def build_page(snapshot: DashboardSnapshot, name: str, filters: PageFilters) -> 
         address=snapshot.addresses.get(name),
         tab=state if worst == "ok" else f"{count} {worst}",
         attention=notices,
+        revisions=revisions.list_site_revisions(snapshot, name),
         mesh=mesh.build_mesh_diagram(devices, statuses, _current_failure(snapshot, name)),
         timeline=_timeline(snapshot, name),
         outlook=_outlook(snapshot, name, devices),

@@ -14,6 +14,7 @@ from edge.util.text_utils import pluralise
 from hub.dashboard.parts.chart_axes import TimeAxis, TimeRange, ValueAxis, fit_value_axis
 from hub.dashboard.parts.charts import ChartSeries, format_value
 from hub.dashboard.parts.times import TimeFormatter
+from hub.dashboard.parts.update_marks import UpdateMark
 from hub.readings.totals import Calendar
 
 GAP_FRACTION = 0.15
@@ -39,6 +40,9 @@ class BarPlot(Struct, frozen=True, kw_only=True):
     summary: str
     hover: str
     """JSON for charts.js: the position and the description of each period."""
+    times: TimeAxis
+    """The whole hours or days that the plot shows."""
+    marks: Sequence[UpdateMark] = ()
 
 
 def draw_bars(
@@ -67,6 +71,7 @@ def draw_bars(
         reading="" if series.value is None else format_value(series.value, series.unit),
         summary=_summarise(known, series.unit, calendar, now),
         hover=msgspec.json.encode(hover).decode(),
+        times=whole,
     )
 
 

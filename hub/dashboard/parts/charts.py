@@ -9,6 +9,7 @@ from msgspec import Struct
 from edge.api.series import SeriesLimit
 from edge.telemetry.series import SeriesPoint
 from hub.dashboard.parts.chart_axes import TimeAxis, ValueAxis, fit_value_axis
+from hub.dashboard.parts.update_marks import UpdateMark
 
 LABEL_HEIGHT_PERCENT = 8
 WHOLE_NUMBERS_FROM = 1e5
@@ -54,6 +55,7 @@ class Chart(Struct, frozen=True, kw_only=True):
     lines: Sequence[ChartLine]
     ticks: Sequence[tuple[float, str]]
     limits: Sequence[tuple[float, str]]
+    marks: Sequence[UpdateMark] = ()
 
 
 def draw_chart(

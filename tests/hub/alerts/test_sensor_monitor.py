@@ -29,6 +29,7 @@ from hub.broker import messages
 from hub.dashboard.pages import metrics
 from hub.dashboard.pages.filters import PageFilters
 from hub.dashboard.parts.times import TimeFormatter
+from hub.dashboard.parts.update_marks import UpdateLog
 from hub.fleet.devices import DevicePresence
 from hub.readings import time_zones
 from hub.store.records import WriteBatch
@@ -500,7 +501,7 @@ async def test_the_legend_has_no_current_value_for_a_missing_sensor(room):
     await room.wait(10)
     (row,) = room.rows()
     page = metrics.select_metrics("/", PageFilters(), [row], room.writer.series.zone, at(10))
-    (figure,) = metrics.draw_figures(page, {row.id: []}, {}, TimeFormatter(now=at(10)))
+    (figure,) = metrics.draw_figures(page, {row.id: []}, {}, TimeFormatter(now=at(10)), UpdateLog())
     assert [each.series.value for each in figure.lines.lines] == [None]
 
 

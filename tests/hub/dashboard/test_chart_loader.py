@@ -1,6 +1,7 @@
 """Who sees which charts, and what happens with odd URLs and a broken database."""
 
 import json
+import re
 
 import pytest
 
@@ -13,6 +14,7 @@ from hub.dashboard.pages import metrics
 from hub.dashboard.service import DashboardService
 from hub.fleet.rate_limits import RateLimiter
 from hub.keys import links
+from hub.store import database
 from tests.support import asgi, blob_hub, builders, offline_hub
 from tests.support.deploy_keys import key_list
 from tests.support.series_batches import NOW, encode_batch
@@ -145,3 +147,29 @@ def test_failed_query_is_shown_once_the_cache_expires(hub):
     assert "freezer" in get_page(hub, "/wall")
     hub.writer.clock.now += 60
     assert "no such table" in get_page(hub, "/wall")
+
+
+def log_update(hub, version, **fields):
+    deployment = hub.writer.series.rows(hub.writer.state.view(NOW), NOW)[0].deployment
+    parts = {"site": "home", "node": "n1", "deployment": deployment, "version": version} | fields
+    hub.writer.emit_event("updated", "", "", **parts)
+    hub.run(hub.writer.flush())
+
+
+def test_charts_mark_only_the_updates_of_their_site_and_deployment(hub):
+    log_update(hub, 71)
+    log_update(hub, 72, site="away")
+    log_update(hub, 73, deployment="other")
+    page = get_page(hub, "/sites/home")
+    assert re.findall(r"revision (7\d)", page) == ["71", "71"]  # the line, and the counter's bars
+
+
+def test_marks_outlive_the_other_events(hub, monkeypatch):
+    monkeypatch.setattr(database, "STORED_EVENTS_MAX", 2)
+    for version in (71, 72, 73):
+        log_update(hub, version)
+        for _ in range(3):
+            hub.writer.emit_event("heard", "n1", "online")
+    hub.run(hub.writer.flush())
+    events = hub.run(hub.writer.database.events(None, 100))
+    assert [each.version for each in events] == [72, 73, 0, 0]

@@ -18,7 +18,7 @@ from edge.util.text_utils import join_truncated, pluralise
 
 
 def prepare_with_notices(
-    fleet: Fleet, parsed: Manifest, compose: ComposeOptions, **flags: bool
+    fleet: Fleet, parsed: Manifest, compose: ComposeOptions, *, note: str = "", **flags: bool
 ) -> PreparedDeploy:
     """Plan a file's deploy, and print its warnings and new notes. Old notes are only counted."""
     notes = []
@@ -30,7 +30,7 @@ def prepare_with_notices(
     shown = notes
     record = contexts.home_folder() / shown_notes.FOLDER / fleet.context.fleet / parsed.name
     try:
-        draft = pipeline.prepare_from_manifest(fleet, parsed, compose, **flags)
+        draft = pipeline.prepare_from_manifest(fleet, parsed, compose, note=note, **flags)
         if draft.before:
             shown = shown_notes.find_new(record, notes)
         if len(shown) > 1 and not draft.plan.is_new_version:
@@ -38,10 +38,13 @@ def prepare_with_notices(
         elif not flags.get("is_dry"):
             shown_notes.save(record, parsed.notices)
     finally:  # a note may explain an error
-        for note in shown:
-            terminal.print_message(note)
+        for notice in shown:
+            terminal.print_message(notice)
     if hidden := len(notes) - len(shown):  # an ignored edit may be why nothing has changed
         terminal.print_message(f"{parsed.file}: -o wide shows {pluralise(hidden, 'more note')}")
+    if note and note != draft.deployment.note:
+        problem = f"{parsed.name}: the note is not recorded"
+        terminal.print_message(f"warning: {problem}, because there is no new revision")
     return draft
 
 

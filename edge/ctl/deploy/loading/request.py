@@ -57,6 +57,8 @@ class DeployRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Volume name → the local folder that it is meant to start with."""
     project_folder: str = ""
     """The folder of the manifest, to which the sources of mounts are relative."""
+    note: str = ""
+    """The text of ``--note``. A command that keeps or restores a revision's programs copies it."""
     is_temporary: bool = False
     """Whether the revision comes from `deploy --watch`."""
     is_compose: bool = False

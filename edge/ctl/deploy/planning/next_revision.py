@@ -42,6 +42,7 @@ def build_revision(fleet: Fleet, request: DeployRequest) -> Deployment:
         together=request.together,
         origins={name: each for name, each in request.origins.items() if name in releasable},
         temporary=request.is_temporary,
+        note=request.note,
         set=request.set or (before.set if before else ""),
     )
     _check_size(deployment)  # before any prompt
