@@ -43,7 +43,7 @@ from edge.names import (
     is_numbered_at_site,
     replica_of,
 )
-from edge.placement import platforms
+from edge.placement import platforms, volumes
 from edge.rollout import replacement
 from node.containers import log_config, secret_mounts, vm_spec
 from node.containers.config import config_mounts, run_mounts
@@ -63,6 +63,7 @@ WORKLOAD_LABEL = f"{TUTTI_PREFIX}.workload"
 REVISION_LABEL = f"{TUTTI_PREFIX}.revision"
 FAILOVER_COUNT_LABEL = f"{TUTTI_PREFIX}.term"
 SPEC_DIGEST_LABEL = f"{TUTTI_PREFIX}.spec"
+NAMED_VOLUMES_LABEL = f"{TUTTI_PREFIX}.named-volumes"
 DEVICES_LABEL = f"{TUTTI_PREFIX}.devices"
 DEVICE_FOLDERS_LABEL = f"{TUTTI_PREFIX}.device-folders"
 JOB_RUN_LABEL = f"{TUTTI_PREFIX}.run"
@@ -319,6 +320,7 @@ def _labels(replica: Replica, host: HostSettings) -> dict[str, str]:
         REVISION_LABEL: str(replica.version),
         FAILOVER_COUNT_LABEL: str(replica.term),
         SPEC_DIGEST_LABEL: spec_digest(replica, host),
+        NAMED_VOLUMES_LABEL: " ".join(sorted(volumes.named_volumes(replica.workload))),
     }
 
 

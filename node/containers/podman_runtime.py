@@ -492,6 +492,7 @@ class PodmanRuntime:
             spec="" if devfs.device_numbers_changed(identity.devices) else identity.spec,
             image_id=image_store.with_sha256_prefix(entry.image_id),
             disk_id=labels.get(VM_DISK_IMAGE_LABEL, ""),
+            named_volumes=frozenset(labels.get(container_spec.NAMED_VOLUMES_LABEL, "").split()),
             state=entry.state,
             pid=entry.pid,
             is_alive=processes.is_alive(entry.pid, entry.id),

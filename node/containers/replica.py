@@ -219,6 +219,8 @@ class Container(Struct, frozen=True, kw_only=True):
     """The image that a virtual machine boots from."""
     volumes: tuple[str, ...] = ()
     """Podman's names of the persistent volumes at the `VOLUME` paths of the container's image."""
+    named_volumes: frozenset[str] = frozenset()
+    """The deployment's volumes that it mounts; empty if release 0.5.0 or earlier created it."""
     missing_devices: tuple[str, ...] = ()
     """The paths in /dev that were passed to the container, and no longer exist."""
     has_wrong_device: bool = False

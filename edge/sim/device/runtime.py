@@ -390,6 +390,7 @@ class SimRuntime:
             term=replica.term,
             spec=container_spec.spec_digest(replica, self.host),
             image_id=container_spec.image_id(replica, self.host.architecture),
+            named_volumes=volumes.named_volumes(replica.workload),
             state="created",
             ports=replica.workload.ports,
             files=config_mounts.config_files_digest(replica.workload.files),

@@ -312,7 +312,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         return max(pulled or revisions.values(), default=0)
 
     def _has_predecessor(self, spec: UnitSpec) -> bool:
-        """Return whether a replica from before a rename may still write to a unit's volumes."""
+        """Return whether a replica from before an edit may still write to a unit's volumes."""
         unit = spec.unit
         agent = self.agent
         running = {each.slot for each in agent.observed.containers if each.is_running}
@@ -320,7 +320,11 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             if deployment_of(slot) != unit.deployment:
                 continue
             replica = agent.replica(slot)  # None while its container is being removed
-            if replica is None or volumes.named_volumes(replica.workload) & {*unit.all_volumes}:
+            if replica is None:
+                return True
+            # An update may have taken a volume from the replica, but not yet from its container.
+            mounts = (e.named_volumes for e in agent.observed.containers if e.slot == slot)
+            if volumes.named_volumes(replica.workload).union(*mounts) & {*unit.all_volumes}:
                 return True
         return False
 

@@ -113,6 +113,7 @@ def test_named_volumes_are_scoped_to_their_deployment():
     )
     spec = rendered(volumes=volumes)
     assert spec["volumes"][0]["Name"] == "tutti-web_data"
+    assert spec["labels"][container_spec.NAMED_VOLUMES_LABEL] == "data"
     assert spec["mounts"][0]["Options"] == ["rbind", "ro"]
 
 
