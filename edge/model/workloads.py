@@ -323,6 +323,10 @@ class Run(Value, frozen=True):
     ] = {}
     """As in `Hours`."""
 
+    def __hash__(self) -> int:
+        """Leave out `templates`, which cannot be hashed."""
+        return hash((self.at, self.zone, self.topic, self.http))
+
     @property
     def has_timeout(self) -> bool:
         """Return whether a run is stopped after `timeout`."""

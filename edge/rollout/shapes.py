@@ -57,6 +57,10 @@ class Window(Value, frozen=True):
     ] = {}
     """The entries of ``[values]`` that `templates` use; `edge.rollout.windows.at_site` reads it."""
 
+    def __hash__(self) -> int:
+        """Leave out the dictionaries, which cannot be hashed."""
+        return hash((self.opens, self.lasts, self.zone, self.spread))
+
 
 class Rollout(Value, frozen=True):
     """A deployment's rollout policy: strategy, waves, limits and failure handling."""

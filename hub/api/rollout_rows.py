@@ -18,7 +18,7 @@ from edge.rollout.shapes import Rollout, Wave
 from edge.status.rollout_status import ROLLED_BACK_PHASES
 from hub.fleet.revisions import RevisionHistory
 from hub.placement.inputs import CurrentPlacement
-from hub.rollouts import units
+from hub.rollouts import delays, units
 from hub.rollouts.inputs import RolloutSpec
 from hub.rollouts.manager import RolloutState
 from hub.rollouts.models import Phase, RolloutProgress, RolloutReplica, RolloutStep
@@ -36,6 +36,7 @@ class RolloutSnapshot(Struct, frozen=True, kw_only=True):
     rollouts: Mapping[str, RolloutState]
     stranded: Mapping[str, tuple[str, ...]]
     """Deployment name → devices that cannot update until an operator signs a rollout command."""
+    now: float = 0.0
 
     def find_rollout(self, newest: Deployment) -> RolloutState | None:
         """Return the rollout of a deployment's newest revision, or None if it has none."""
@@ -56,6 +57,7 @@ def take_rollout_snapshot(state: HubState, now: float) -> RolloutSnapshot:
         ),
         rollouts=state.rollout_states,
         stranded={name: each.stranded for name, each in state.evidence.items()},
+        now=now,
     )
 
 
@@ -96,7 +98,7 @@ def _rollout_row(
     replicas: tuple[RolloutReplica, ...],
 ) -> RolloutRow:
     name = newest.name
-    step = progress.step if progress else _all_at_once_step(newest, replicas)
+    step = progress.step if progress else _all_at_once_step(newest, replicas, snapshot.now)
     limits = newest.rollout or ALL_AT_ONCE_ROLLOUT
     control = None
     if order := snapshot.fleet.ledger.controls.get(name):
@@ -164,17 +166,28 @@ def _assigned(snapshot: RolloutSnapshot, name: str) -> dict[Slot, NodeName]:
     }
 
 
-def _all_at_once_step(newest: Deployment, replicas: Iterable[RolloutReplica]) -> RolloutStep:
+def _all_at_once_step(
+    newest: Deployment, replicas: Iterable[RolloutReplica], now: float
+) -> RolloutStep:
     """Return the progress of a deployment that updates everywhere at once.
 
     It stays in progress if it has a revision to roll back to, or if no replica is online.
     """
     online = [unit for unit in replicas if unit.online and not unit.missing_need]
     bad = next((unit for unit in online if unit.bad), None)
+    times = delays.WindowTimes(rollout=newest.rollout or ALL_AT_ONCE_ROLLOUT, now=now)
+    waiting = {
+        unit.slot: delays.reported_delay(unit, times)
+        for unit in online
+        if unit.delay and unit.is_behind(newest.version)
+    }
     phase: Phase = "rolling"
     if online and not newest.fallback:
-        is_done = all(unit.proved or unit.unverified == UNVERIFIED_STOPPED for unit in online)
-        phase = "failed" if bad else "done" if is_done else "rolling"
+        pending = {e.slot for e in online if not (e.proved or e.unverified == UNVERIFIED_STOPPED)}
+        if bad or not pending:
+            phase = "failed" if bad else "done"
+        elif pending <= waiting.keys():
+            phase = "waiting"
     memory = RolloutProgress(
         since=newest.issued_at,
         progress_at=newest.issued_at,
@@ -182,7 +195,9 @@ def _all_at_once_step(newest: Deployment, replicas: Iterable[RolloutReplica]) ->
         reason=f"{bad.slot} failed on {bad.node}: {bad.reason}" if bad else "",
     )
     unhealthy = sum(not unit.healthy for unit in online)
-    return RolloutStep(memory=memory, versions={}, unavailable=unhealthy, allowed=len(online))
+    return RolloutStep(
+        memory=memory, versions={}, delays=waiting, unavailable=unhealthy, allowed=len(online)
+    )
 
 
 def _replica_row(unit: RolloutReplica, step: RolloutStep, fleet: FleetView) -> UnitRow:

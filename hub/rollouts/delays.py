@@ -55,7 +55,7 @@ def find_delays(inputs: RolloutInput) -> Delays:
     units = [e for e in scope.units if inputs.memory.is_rollback or e.wave <= inputs.memory.wave]
     for unit in (each for each in units if each.online and not each.bad):
         if unit.delay and _is_delayed_by_device(inputs, unit):
-            delays[unit.slot] = _reported_delay(unit, times)
+            delays[unit.slot] = reported_delay(unit, times)
         elif _is_due(inputs, unit) and (at := times.earliest_update_time(unit)) != inputs.now:
             delays[unit.slot] = Delay(cause=WINDOW_HOLD, opens_at=at)
     for unit in units:  # a new replica has no window, but waits for its dependencies
@@ -72,7 +72,8 @@ def _is_delayed_by_device(inputs: RolloutInput, unit: RolloutReplica) -> bool:
     return is_assigned and unit.slot in scope.delayed_replica_ids
 
 
-def _reported_delay(unit: RolloutReplica, times: WindowTimes) -> Delay:
+def reported_delay(unit: RolloutReplica, times: WindowTimes) -> Delay:
+    """Return the wait of a replica whose device delays the update; a closed window comes first."""
     opens_at = times.earliest_update_time(unit)
     if opens_at == times.now:
         return Delay(cause=unit.delay)

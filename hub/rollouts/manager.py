@@ -53,7 +53,8 @@ class RolloutState(Struct, frozen=True, kw_only=True):
     def is_in_progress(self) -> bool:
         """Return whether the rollout is unfinished, or replicas are still changing revision."""
         memory = self.step.memory
-        return memory.phase not in FINAL_PHASES or bool(memory.changing or memory.catching_up)
+        is_changing = memory.changing or memory.catching_up or self.scope.delayed_replica_ids
+        return memory.phase not in FINAL_PHASES or bool(is_changing)
 
     @property
     def has_empty_wave(self) -> bool:

@@ -1,6 +1,7 @@
 """Each site has its own update window, so sites can be several revisions apart."""
 
 import json
+from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
@@ -175,6 +176,7 @@ def test_site_that_was_offline_waits_even_for_a_revision_without_waves(world) ->
     world.nodes["n3"].boot()
     assert builds(world.run(OPENING - 5))["c"] == "1"
     assert run(world, "status") == ExitCode.OK
+    assert "08:04:00" in output_of(world, "rollout status shop")
     assert builds(world.run_for(30))["c"] == "2"
 
 
@@ -255,3 +257,46 @@ def test_release_builds_on_a_revision_that_only_waits_for_sites(world) -> None:
     assert status(world)["awaits_only_sites"]
     assert submit_release(fallback=1)
     assert not submit_release(fallback=2)
+
+
+@long
+@three_sites
+def test_job_runs_on_the_schedule_of_its_site(world) -> None:
+    job = {"image": app(1)["image"], "every": "site"}
+    job["run"] = {"at": "1 @{hour} * * *", "zone": "@{zone}", "late": "10s"}
+    values = {"hour": "8", "zone": "UTC", "site": {"b": {"zone": "Asia/Tokyo"}}}
+    values["site"]["c*"] = {"hour": "17", "zone": "Asia/Tokyo"}
+    assert deploy(world, {"export": job}, values=values) == ExitCode.OK
+    world.run(200)
+    assert [starts_at(world, each) for each in "abc"] == [1, 0, 1]
+    assert run(world, "status") == ExitCode.OK
+
+
+@long
+@pytest.mark.parametrize("world", [{"a": 2, "c": 2}], indirect=True)
+def test_application_on_two_devices_waits_as_a_whole(world) -> None:
+    """Meanwhile, secrets rotate at the waiting site, and data moves at the other one."""
+
+    def workloads(build: int) -> Table:
+        job = {"image": app(build)["image"], "every": "site", "env": app(build)["env"], "run": {}}
+        return {
+            "db": app(build) | {"volumes": ["data:/data"], "secrets": {"token": "$TOKEN"}},
+            "migrate": job | {"needs": ["db"]},
+            "web": app(build) | {"every": "*", "needs": ["db", "migrate"]},
+        }
+
+    def set_secret(value: str) -> int:
+        Path("value").write_text(value)
+        return run(world, "secret set shop/token --from-file value --yes --timeout 60s")
+
+    assert set_secret("first") == ExitCode.OK
+    for build in (1, 2, 3):
+        assert deploy(world, workloads(build), rollout=ROLLOUT, values=VALUES) == ExitCode.OK
+    assert set_secret("second") == ExitCode.OK
+    owner = next(e.node for e in world.container_runs if e.is_running and e.slot == "shop/db~a")
+    target = ({"n1", "n2"} - {owner}).pop()
+    assert run(world, f"move shop/db~a --to {target} --timeout 60s") == ExitCode.OK
+    assert builds_started_at(world.run(OPENING - 5), "c") == [1]
+    assert run(world, "status") == ExitCode.OK
+    running = [each for each in world.run_for(60).container_runs if each.is_running]
+    assert [each.workload.env["BUILD"] for each in running] == ["3"] * 6

@@ -53,7 +53,7 @@ def prepare_reassignment(fleet: Fleet, slot: str, node: str, problem: str) -> Pr
     progress = _fetch_progress(fleet, slot)
     current = progress.effective
     if not (progress.is_rolled_back or progress.is_done):
-        _require_no_rollout(fleet, progress, problem)
+        _require_no_rollout(fleet, progress, slot, problem)
     revision = fleet.store.next_document_version(current.stream)
 
     def add_request(workload: Workload) -> Workload:
@@ -79,7 +79,7 @@ def prepare_data_move(fleet: Fleet, unit: Sequence[str], node: str) -> PreparedD
     progress = _fetch_progress(fleet, unit[0])
     current = progress.effective
     problem = f"cannot move {unit[0]} to {node}"
-    _require_no_rollout(fleet, progress, problem)
+    _require_no_rollout(fleet, progress, unit[0], problem)
     terms = {row.slot: row.term for row in fleet.snapshot.replicas() if row.wanted}
 
     def add_requests(workload: Workload) -> Workload:
@@ -106,10 +106,13 @@ def _fetch_progress(fleet: Fleet, slot: str) -> CurrentRevision:
     return progress
 
 
-def _require_no_rollout(fleet: Fleet, progress: CurrentRevision, problem: str) -> None:
+def _require_no_rollout(fleet: Fleet, progress: CurrentRevision, slot: str, problem: str) -> None:
     name = progress.newest.name
     revision = progress.newest.version
     rows = [row for row in fleet.snapshot.replicas() if row.deployment == name]
+    if progress.rollout and progress.rollout.awaits_only_sites:  # the others keep their window
+        sites = {row.site for row in rows if row.slot == slot}
+        rows = [row for row in rows if row.site in sites]
     revisions = {row.wanted for row in rows}
     if progress.newest.fallback and not progress.is_done:
         revisions |= {row.revision for row in rows}  # a device may have rolled back by itself

@@ -38,7 +38,7 @@ def test_accepts_a_command_that_has_an_effect(phase, action):
         ("going-back", "pause", "it is already rolling back"),
         ("paused", "pause", "it is paused; `edgectl rollout resume web` continues it"),
         ("rolling", "resume", "it is not paused; `edgectl rollout watch web` shows it"),
-        ("waiting", "promote", "its update window is closed; wait until it opens"),
+        ("waiting", "promote", "--now"),
     ],
 )
 def test_rejects_a_command_without_effect(phase, action, problem):

@@ -41,7 +41,7 @@ def test_missing_or_past_deadline_shows_no_time(deadline):
 
 def test_closed_window_shows_when_it_opens():
     shut = rollout_view(phase="waiting", deadline=a.NOW + 9000)
-    assert rollout_text.format_countdown(shut, a.NOW) == "the window opens in 2 h 30 min"
+    assert rollout_text.format_countdown(shut, a.NOW) == "the next window opens in 2 h 30 min"
     assert rollout_text.format_countdown(rollout_view(phase="waiting"), a.NOW) == ""
 
 
