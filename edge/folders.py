@@ -14,6 +14,8 @@ BUDGET = 240 * 1024
 """Bytes that the folders of a deployment may take at most; its settings need the rest."""
 ARCHIVE_MAX_BYTES, ARCHIVE_MAX_ENTRIES = 64 << 20, 20_000
 """The limits of a larger folder, which travels as an image (`edge.manifest.folder_archives`)."""
+IMAGE_MOUNT_ADVICE = 'mount a folder as an image, with "/path" = { build = "FOLDER" } in `mounts`'
+"""The remedy for a file or folder that exceeds a limit."""
 ARCHIVE_ENCODED_BYTES = 256
 """Bytes that such a folder takes in the deployment, without its secrets."""
 GIT_FOLDER = ".git"

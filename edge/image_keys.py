@@ -1,18 +1,19 @@
 """Image keys: an image ID, or ``repository@ID`` if the image must come from that repository.
 
 A deploy key can sign any image ID, including that of another deployment's private image. So a
-workload with `deploy_keys` treats its image as missing until it was pulled from the signed
-repository, even if an image with that ID is stored.
+workload or mount with `deploy_keys` treats its image as missing until it was pulled from the
+signed repository, even if an image with that ID is stored.
 """
 
 from collections.abc import Iterable
 
-from edge.model import Image, Workload
+from edge.model import Image, ImageMount, Workload
 
 
 def required_repository(workload: Workload, image: Image) -> str:
     """Return the repository that one of a workload's images must come from, or "" for any."""
-    return image.reference if workload.deploy_keys and image == workload.image else ""
+    owners: tuple[Workload | ImageMount, ...] = (workload, *workload.image_mounts.values())
+    return image.reference if any(e.deploy_keys and e.image == image for e in owners) else ""
 
 
 def make_key(repository: str, image_id: str) -> str:

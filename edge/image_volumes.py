@@ -25,5 +25,6 @@ def unmounted_volume_paths(workload: Workload, declared: Iterable[str]) -> tuple
         return ()
     covered = {each.target for each in workload.volumes}
     covered |= {each.target for each in workload.tmpfs} | workload.mounts.keys()
+    covered |= workload.image_mounts.keys()
     mounted = {*map(normalize_volume_path, covered), "/"}
     return tuple(sorted(set(map(normalize_volume_path, declared)) - mounted))

@@ -24,6 +24,10 @@ Slot = NewType("Slot", str)
 
 # The same rules as type annotations, for the strict document decoder.
 Name = Annotated[str, Meta(pattern=r"\A[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\Z")]
+ReleaseTarget = Annotated[
+    str, Meta(pattern=r"(?s)\A[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?(:/.{0,4095})?\Z")
+]
+"""A workload, or one of its mounted images: ``infer``, ``infer:/model``."""
 KEY_SPELLING = r"[A-Za-z0-9_-]{42}[AEIMQUYcgkosw048]"
 """The pattern of a 32-byte key in unpadded base64url.
 

@@ -19,6 +19,7 @@ from edge.remote.wipe import WipeStatus
 from edge.util import files
 from node.containers.container_spec import FLEET_LABEL, TUTTI_PREFIX
 from node.containers.image_store import ImageStore, with_sha256_prefix
+from node.containers.mounted_images import MountedImages
 from node.containers.podman_api import HELPER_SUFFIX, PodmanApi, PodmanRequest
 from node.containers.volume_store import EMPTY_IMAGE, VolumeStore
 from node.device import device, systemd
@@ -149,6 +150,7 @@ class _Wiper:
         for volume in listing.image_volumes.values():
             if volume.uses_anonymous_volume:  # a failure must keep the volume that names it
                 self._delete(f"/volumes/{volume.data}")
+        MountedImages(self._api).prune()
         for name in filter(VOLUME_NAME.fullmatch, sorted(listing.podman)):
             with self._removing(f"volume {name}"):
                 self._delete(f"/volumes/{name}")

@@ -48,6 +48,7 @@ TYPES = (
     "edge.folders.FolderContents",
     "edge.manifest.drafts.BackupDraft",
     "edge.manifest.drafts.FileDraft",
+    "edge.manifest.drafts.ImageMountDraft",
     "edge.manifest.drafts.LocalFolder",
     "edge.manifest.fields.Place",
     "edge.manifest.fields.Source",

@@ -11,7 +11,7 @@ from msgspec import Meta
 from edge import model
 from edge.documents.base import Document
 from edge.model import Since
-from edge.names import Counter, Digest, KeyText, Name, Seconds, Short
+from edge.names import Counter, Digest, KeyText, Name, ReleaseTarget, Seconds, Short
 
 RESTRICTED_KEYS_STREAM = "restricted-keys"
 RESTRICTED_KEYS_MAX = 1024
@@ -73,8 +73,8 @@ class Grant(Document, frozen=True, tag="release-grant"):
     issued_at: Seconds
     template: Digest
     """The digest of everything in the revision that a release must keep."""
-    images: Annotated[dict[Name, model.Image], Meta(max_length=64)]
-    """The revision's images, for the workloads that name deploy keys."""
+    images: Annotated[dict[ReleaseTarget, model.Image], Meta(max_length=64)]
+    """The revision's images, for the workloads and mounts that name deploy keys."""
     fallback: Counter = 0
     """The revision's rollback target."""
 
@@ -83,7 +83,7 @@ class ReleasedImage(Document, frozen=True, tag="released-image"):
     """A deploy key's choice of an image for one workload. Releases by other keys carry it on."""
 
     name: Name
-    workload: Name
+    workload: ReleaseTarget
     revision: Annotated[Counter, Since(11, called="deploy_keys")]
     """The release that first had the image."""
     image: Digest

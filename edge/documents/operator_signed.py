@@ -24,6 +24,7 @@ from edge.names import (
     KeyText,
     Labels,
     Name,
+    ReleaseTarget,
     Seconds,
     Short,
     Text,
@@ -87,10 +88,12 @@ class Deployment(Document, frozen=True, tag="deployment"):
     """
     grant: Annotated[str, Since(11, called="deploy_keys")] = ""
     """The operator's signed `Grant`, if a workload names deploy keys."""
-    released: Annotated[dict[Name, str], Meta(max_length=64), Since(11, called="releases")] = {}
-    """Workload name → its signed `ReleasedImage`. Only a deploy key's revision has any."""
+    released: Annotated[
+        dict[ReleaseTarget, str], Meta(max_length=64), Since(11, called="releases")
+    ] = {}
+    """Workload or mount → its signed `ReleasedImage`. Only a deploy key's revision has any."""
     origins: Annotated[
-        dict[Name, ImageOrigin], Meta(max_length=64), Since(11, called="deploy_keys")
+        dict[ReleaseTarget, ImageOrigin], Meta(max_length=64), Since(11, called="deploy_keys")
     ] = {}
     """The manifest's images of the workloads with deploy keys, so that a deploy keeps releases."""
     note: Annotated[Short, Since(11, called="--note")] = ""

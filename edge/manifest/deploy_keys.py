@@ -1,4 +1,4 @@
-"""Reads the workload keys `deploy_keys` and `deploy_key_uploads`."""
+"""Reads `deploy_keys` and `deploy_key_uploads`, of a workload or of a mounted image."""
 
 from edge.manifest import builds, converters, scalars
 from edge.manifest.fields import TomlTable
@@ -12,11 +12,14 @@ def read_deploy_keys(table: TomlTable) -> tuple[str, ...]:
     return names
 
 
-def read_uploads(table: TomlTable) -> bool:
-    """Return whether deploy keys may upload images, which is needed for an image on the hub."""
+def read_uploads(table: TomlTable, workload: TomlTable | None = None) -> bool:
+    """Return whether deploy keys may upload images, which is needed for an image on the hub.
+
+    If ``table`` is a mount, ``workload`` is the table that it is in.
+    """
     may_upload = table.read("deploy_key_uploads", scalars.parse_bool, default=False)
     has_keys = bool(table.content.get("deploy_keys"))
-    is_on_hub = "build" in table or builds.read_via_hub(table)
+    is_on_hub = "build" in table or builds.read_via_hub(workload or table)
     is_local = str(table.content.get("image", "")).startswith(builds.LOCAL_PREFIX)
     if may_upload and not has_keys:
         advice = 'write deploy_keys = ["ci"]'

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 import msgspec
 
 from edge.errors import ManifestError
-from edge.manifest.fields import Place
+from edge.manifest.fields import Place, format_path
 from edge.manifest.swarm import SwarmPlacement
 from edge.model import Backup, Image, PlatformImage, ValueTable, Workload
 from edge.names import DeploymentName
@@ -28,6 +28,17 @@ class FileDraft:
 
     target: str
     source: str
+    place: Place = field(compare=False, repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class ImageMountDraft:
+    """An image to mount into a workload, by its name."""
+
+    target: str
+    image: str
+    folder: str
+    """The folder that the image is made from, relative to the manifest; "" if it exists already."""
     place: Place = field(compare=False, repr=False)
 
 
@@ -121,12 +132,13 @@ class Draft:
     via_hub: bool = False
     """Whether devices get the workload's registry images from the hub."""
     backup: BackupDraft | None = None
+    image_mounts: tuple[ImageMountDraft, ...] = ()
 
     @property
     def image_names(self) -> tuple[str, ...]:
         """Return the names of the workload's images, as written."""
         names = (self.image, self.disk, self.backup.image if self.backup else "")
-        return tuple(filter(None, names))
+        return (*filter(None, names), *(each.image for each in self.image_mounts))
 
     @property
     def name(self) -> str:
@@ -208,6 +220,12 @@ def images(manifest: Manifest) -> tuple[str, ...]:
     return tuple(sorted({name for each in manifest.workloads for name in each.image_names}))
 
 
+def mounted_folders(manifest: Manifest) -> dict[str, str]:
+    """Return image name → folder, for the mounted images that are made from a folder."""
+    mounts = (mount for each in manifest.workloads for mount in each.image_mounts)
+    return {each.image: each.folder for each in mounts if each.folder}
+
+
 def resolve(manifest: Manifest, images: Mapping[str, Image]) -> tuple[Workload, ...]:
     """Return the workloads with their images pinned to digests.
 
@@ -221,7 +239,9 @@ def resolve(manifest: Manifest, images: Mapping[str, Image]) -> tuple[Workload, 
                 raise image_error(manifest, name, problem)
     return tuple(
         msgspec.structs.replace(
-            draft.template,
+            draft.template.with_mounted_images(
+                {each.target: images[each.image] for each in draft.image_mounts}
+            ),
             image=images[draft.image],
             disk=images.get(draft.disk),
             backup=_resolve_backup(draft, images),
@@ -247,6 +267,10 @@ def image_error(manifest: Manifest, image: str, problem: str) -> ManifestError:
     for draft in manifest.workloads:
         if image not in draft.image_names:
             continue
+        for mount in (each for each in draft.image_mounts if each.image == image):
+            path = format_path((manifest.section, draft.name, "mounts", mount.target))
+            line = mount.place.line or draft.line
+            return ManifestError(problem, path=path, file=manifest.file, line=line)
         key = "build" if draft.build else "image"
         line = draft.line
         if image == draft.disk:

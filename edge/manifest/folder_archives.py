@@ -64,9 +64,7 @@ def archive_folder(folder: Folder) -> tuple[Folder, ImageIndex, bytes]:
             header.type = tarfile.DIRTYPE if entry.is_folder else tarfile.REGTYPE
             out.addfile(header, io.BytesIO(content))
     tar = buffer.getvalue()
-    rootfs = {"type": "layers", "diff_ids": [image_index.sha256_digest(tar)]}
-    config = {"architecture": "", "os": "linux", "config": {}, "rootfs": rootfs}
-    index = ImageIndex(msgspec.json.encode(config), (len(tar),))
+    index = folder_index(image_index.sha256_digest(tar), len(tar))
     archive = FolderArchive(
         manifest=image_index.sha256_digest(index.plain_manifest),
         image_id=index.image_id,
@@ -74,6 +72,13 @@ def archive_folder(folder: Folder) -> tuple[Folder, ImageIndex, bytes]:
         size=len(tar),
     )
     return Folder(entries=tuple(e for e in folder.entries if e.secret), archive=archive), index, tar
+
+
+def folder_index(tar_digest: str, size: int) -> ImageIndex:
+    """Return the image whose only layer is a folder's tar."""
+    rootfs = {"type": "layers", "diff_ids": [tar_digest]}
+    config = {"architecture": "", "os": "linux", "config": {}, "rootfs": rootfs}
+    return ImageIndex(msgspec.json.encode(config), (size,))
 
 
 def _folders(workload: Workload, field: Field) -> Iterator[Folder]:

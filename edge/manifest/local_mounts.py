@@ -23,7 +23,7 @@ MountReader = Callable[[str], FolderEntry | FolderContents]
 
 
 def read_mounts(table: TomlTable) -> tuple[FileDraft, ...]:
-    """Return a workload's mounts, each with its container path and source name."""
+    """Return a workload's local files and folders, after checking the paths of all its mounts."""
     if "mounts" not in table:
         return ()
     taken = {each.target for each in mounts.read_volumes(table)}
@@ -37,6 +37,8 @@ def read_mounts(table: TomlTable) -> tuple[FileDraft, ...]:
             raise place.error(f"cannot mount over {target}: the container needs what is there")
         if target in taken:
             raise place.error(f"cannot mount two things at {target}: choose another path")
+        if isinstance(value, dict):  # `edge.manifest.image_mounts` reads it
+            continue
         source = posixpath.normpath(convert_or_raise_at(value, scalars.parse_text, place))
         drafts.append(FileDraft(target, source, place))
     return tuple(drafts)

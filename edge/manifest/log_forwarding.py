@@ -41,7 +41,7 @@ def check_mount_point(table: TomlTable, draft: Draft) -> None:
         "volumes": [each.target for each in workload.volumes],
         "tmpfs": [each.target for each in workload.tmpfs],
         "files": [each.target for each in draft.files],
-        "mounts": [each.target for each in draft.mounts],
+        "mounts": [*(each.target for each in draft.mounts), *workload.image_mounts],
         "secrets": list(workload.secrets.values()),
     }
     for key, paths in targets.items():

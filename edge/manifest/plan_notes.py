@@ -33,9 +33,14 @@ def weakenings(workload: Workload) -> tuple[str, ...]:
 def _deploy_keys(workload: Workload) -> list[str]:
     repository = workload.image.reference or "its repository"
     code = "code" if workload.deploy_key_uploads else f"image of {repository}"
-    return [
+    texts = [
         f"deploy key {name} can run any {code} with this workload's secrets and volumes"
         for name in workload.deploy_keys
+    ]
+    return texts + [
+        f"deploy key {name} can replace the files at {path}, including any code among them"
+        for path, mount in sorted(workload.image_mounts.items())
+        for name in mount.deploy_keys
     ]
 
 

@@ -49,6 +49,16 @@ BUILD = {
     "no_cache": Field(BOOLEAN, "Build without the builder's cache."),
     "pull": Field(BOOLEAN, "Pull the base images for each build."),
 }
+IMAGE_MOUNT = {
+    "image": Field(TEXT, "The image to mount."),
+    "build": Field(TEXT, "The folder to send as an image, relative to the manifest."),
+    "deploy_keys": Field(list_of(TEXT), "The deploy keys that may change this image."),
+    "deploy_key_uploads": Field(BOOLEAN, "Let those keys upload it to the hub. Default: false."),
+}
+IMAGE_MOUNT_TABLE = {
+    **table_of(IMAGE_MOUNT),
+    "oneOf": [{"required": [key]} for key in ("image", "build")],
+}
 AUTOSCALING = {
     "min": Field(integer(1, readers.REPLICAS_MAX), "The fewest replicas. Default: 1."),
     "max": Field(integer(1, readers.REPLICAS_MAX), "The most replicas."),

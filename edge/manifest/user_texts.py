@@ -43,6 +43,8 @@ class UserText(Struct, frozen=True):
 def text_kind(path: KeyPath) -> TextKind:
     """Return the kind of the texts at or below a path in a workload's table."""
     keys = tuple(step for step in path if isinstance(step, str))
+    if keys[2:] and keys[0] == "mounts" and keys[1].startswith("/"):  # a key of a mounted image
+        return "setting"
     return KINDS.get(keys[:1]) or KINDS.get(keys[:2], "setting")
 
 

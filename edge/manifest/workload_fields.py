@@ -8,6 +8,7 @@ from edge.manifest import (
     config_files,
     converters,
     deploy_keys,
+    image_mounts,
     kernel,
     local_mounts,
     log_forwarding,
@@ -448,6 +449,9 @@ WORKLOAD_FIELDS = {
         bundle="keys",
     ),
     "mounts": Field(
-        map_of(TEXT), "Read-only files and folders, as container path = local path.", bundle="keys"
+        map_of({"anyOf": [TEXT, subtables.IMAGE_MOUNT_TABLE]}),
+        "Read-only files, folders and images, as container path = local path or table.",
+        bundle="keys",
     ),
+    "image_mounts": Field(read=image_mounts.read_image_mounts, bundle="keys"),
 }

@@ -14,6 +14,7 @@ from edge.manifest import (
     backups,
     builds,
     config_files,
+    image_mounts,
     local_mounts,
     log_forwarding,
     mounts,
@@ -40,6 +41,7 @@ WORKLOAD_KEYS = {
     "value_tables": "write [values] at the top level",
     "site_values": "write [values] at the top level",
     "held": "run `edgectl rollout hold` to keep a site on a revision",
+    "image_mounts": 'write mounts = { "/path" = { image = "…" } }',
     "site_needs": "write `needs`",
     "secrets_per": 'write NAME = { per = "site" } under [secret]',
     "args": "write `command`",
@@ -84,7 +86,8 @@ def read_workload(name: str, table: TomlTable, deployment: str) -> Draft:
     _check_secret_selectors(table, template)
     _check_secret_variables(table, template)
     _check_broker_credentials(table, template)
-    draft = _make_draft(table, template, image, disk)
+    draft = _make_draft(named, template, image, disk)
+    image_mounts.check_mount_points(draft)
     log_forwarding.check_mount_point(table, draft)
     return draft
 
@@ -101,7 +104,7 @@ def _read_fields(table: WorkloadTable) -> Workload:
     return Workload(image=UNRESOLVED_IMAGE, **values)
 
 
-def _make_draft(table: TomlTable, template: Workload, image: str, disk: str) -> Draft:
+def _make_draft(table: WorkloadTable, template: Workload, image: str, disk: str) -> Draft:
     """Return a `Draft` of a validated workload, with its image names, files and line numbers."""
     return Draft(
         image=image,
@@ -109,6 +112,7 @@ def _make_draft(table: TomlTable, template: Workload, image: str, disk: str) -> 
         template=_round_trip(table, template),
         files=config_files.read_files(table),
         mounts=local_mounts.read_mounts(table),
+        image_mounts=image_mounts.read_drafts(table),
         seeds=seeds.read_seeds(table),
         build=builds.read_build(table),
         via_hub=builds.read_via_hub(table),

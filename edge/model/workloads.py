@@ -79,6 +79,7 @@ SecretSplit = Literal["site", "node"]
 NUMBERED_AT_SITE = Since(
     12, called="replicas per site", when=lambda part: site_and_number(part.slot)[1] > 1
 )
+IMAGE_MOUNTS = Since(14, called="images in mounts")
 ReplicaId = Annotated[SlotName, Since(8, text="~"), NUMBERED_AT_SITE]
 """The type of the ``slot`` fields in signed documents."""
 FILE_MAX = 64 * 1024  # bytes in one configuration file
@@ -116,6 +117,14 @@ class Image(Value, frozen=True):
     def pinned(self) -> str:
         """Return the name to pull: ``registry/repository@sha256:…``."""
         return f"{self.reference}@{self.digest}"
+
+
+class ImageMount(Value, frozen=True):
+    """An image whose files a container sees read-only. The other fields are as in `Workload`."""
+
+    image: Image
+    deploy_keys: Annotated[tuple[Name, ...], Meta(max_length=16)] = ()
+    deploy_key_uploads: bool = False
 
 
 class Port(Value, frozen=True):
@@ -452,6 +461,7 @@ class HeldProgram(Value, frozen=True):
     health: Health | None = None
     values: Annotated[tuple[Short, ...], Meta(max_length=64)] = ()
     value_tables: Annotated[dict[Short, ValueTable], Meta(max_length=64)] = {}
+    image_mounts: Annotated[dict[Text, ImageMount], Meta(max_length=MAX_MOUNTS), IMAGE_MOUNTS] = {}
 
 
 PROGRAM_FIELDS = HeldProgram.__struct_fields__[1:]
@@ -633,6 +643,8 @@ class Workload(Value, frozen=True):
         Since(13, called="rollout hold"),
     ] = ()
     """The programs of the held sites; `edge.substitution.workload_at_site` applies them."""
+    image_mounts: Annotated[dict[Text, ImageMount], Meta(max_length=MAX_MOUNTS), IMAGE_MOUNTS] = {}
+    """The entries of the manifest's ``mounts`` that are images, by path in the container."""
 
     def held_program(self, site: str) -> HeldProgram | None:
         """Return the program on which a site is held, or None if it follows the revisions."""
@@ -650,6 +662,11 @@ class Workload(Value, frozen=True):
         A workload that has any stays with its data, and gets restore points.
         """
         return self.replicate or (WITHOUT_STANDBYS if self.backup else None)
+
+    @property
+    def has_deploy_keys(self) -> bool:
+        """Return whether a deploy key may change the workload's image, or a mounted one."""
+        return bool(self.deploy_keys) or any(e.deploy_keys for e in self.image_mounts.values())
 
     @property
     def excluded_from_backup(self) -> tuple[str, ...]:
@@ -716,8 +733,18 @@ class Workload(Value, frozen=True):
 
     @property
     def program_images(self) -> tuple[Image, ...]:
-        """Return the container's image and, for a virtual machine, its boot disk."""
+        """Return the container's image, and its mounted images or a virtual machine's boot disk."""
+        if self.image_mounts:
+            return (self.image, *(each.image for _, each in sorted(self.image_mounts.items())))
         return (self.image, self.disk) if self.disk else (self.image,)
+
+    def with_mounted_images(self, images: Mapping[str, Image]) -> "Workload":
+        """Return the workload with other images in its mounts, given by path."""
+        mounts = {
+            path: structs.replace(each, image=images.get(path, each.image))
+            for path, each in self.image_mounts.items()
+        }
+        return structs.replace(self, image_mounts=mounts)
 
     @property
     def folder_images(self) -> tuple[Image, ...]:

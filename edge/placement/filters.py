@@ -209,6 +209,9 @@ def _can_verify(ask: Ask, node: NodeView) -> str | None:
 def _runs_image(ask: Ask, node: NodeView) -> str | None:
     image = ask.workload.image
     disk = ask.workload.disk
+    for path, mount in ask.workload.image_mounts.items():
+        if problem := _supports_platform(f"the image at {path}", mount.image, node):
+            return problem
     if disk is None:
         return _supports_platform("image", image, node)
     return _supports_platform("disk", disk, node) or _supports_platform("QEMU's image", image, node)

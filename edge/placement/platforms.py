@@ -16,6 +16,8 @@ CPU_VARIANT_FALLBACK_SCHEMA = 3
 """The first schema version whose devices can run images built for an older CPU variant."""
 UNRESOLVED_IMAGE_ID_SCHEMA = 4
 """The first schema version whose devices can run an image pinned only by manifest digest."""
+ANY_ARCHITECTURE = "any"
+"""Marks a mounted image that exists for one platform only. It is data, so it suits every device."""
 _ARM = ("arm/v7", "arm/v6", "arm/v5", "arm")
 _COMPATIBLE = MappingProxyType({name: _ARM[at:] for at, name in enumerate(_ARM)})
 
@@ -30,7 +32,7 @@ def select_platform(platforms: Iterable[PlatformImage], architecture: str) -> Pl
     known = {each.architecture: each for each in platforms}
     if architecture in known:
         return known[architecture]
-    compatible = compatible_architectures(architecture)
+    compatible = (*compatible_architectures(architecture), ANY_ARCHITECTURE)
     return next((known[each] for each in compatible if each in known), None)
 
 

@@ -7,12 +7,13 @@ the part that changed.
 import msgspec
 
 from edge import virtual_machines
-from edge.model import Image, PlatformImage, Resources, Run, Workload
+from edge.model import Image, ImageMount, PlatformImage, Resources, Run, Workload
 from edge.model.value import KEEPS_CONTAINER
 from edge.secrets import secret_files
 from edge.substitution import LabelledDevice, workload_on_device
 
 PLACEHOLDER_IMAGE = Image(reference="", digest="", platforms=())
+_PLACEHOLDER_MOUNT = ImageMount(image=PLACEHOLDER_IMAGE)
 _DEFAULTS = Workload(name="", image=PLACEHOLDER_IMAGE)
 _IGNORED_FIELDS = {
     name: getattr(_DEFAULTS, name)
@@ -53,7 +54,7 @@ def _is_same_image(old: PlatformImage, new: PlatformImage | None) -> bool:
 
 
 def container_spec(workload: Workload) -> tuple[Workload, bool]:
-    """Return the settings that define a workload's container, except its image.
+    """Return the settings that define a workload's container, except its images.
 
     The result is the workload with all other fields reset, and whether it has at-most-once
     (``strict``) failover.
@@ -71,6 +72,7 @@ def container_spec(workload: Workload) -> tuple[Workload, bool]:
         resources=_creation_limits(workload.resources),
         image=PLACEHOLDER_IMAGE,
         disk=PLACEHOLDER_IMAGE if workload.disk else None,
+        image_mounts=dict.fromkeys(workload.image_mounts, _PLACEHOLDER_MOUNT),
     )
     return spec, workload.failover == "strict"
 

@@ -72,7 +72,7 @@ def singly_mounted_secret_paths(workload: Workload) -> tuple[str, ...]:
         return ()
     mounts = [each.target for each in workload.volumes]
     mounts += (each.target for each in workload.tmpfs)
-    mounts += (*workload.files, *workload.mounts)
+    mounts += (*workload.files, *workload.mounts, *workload.image_mounts)
     readable = world_readable_secret_paths(workload)
     paths = (each for each in workload.secrets.values() if each.startswith("/"))
     return tuple(sorted(path for path in paths if path in readable or _hides(path, mounts)))

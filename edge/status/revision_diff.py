@@ -6,6 +6,7 @@ alike, both are shown exactly as signed.
 """
 
 import hashlib
+import re
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Literal
 
@@ -247,6 +248,7 @@ def _flatten(value: object, prefix: str = "") -> dict[str, object]:
         leaves["qemu"] = leaves.pop("image")
     if isinstance(value, Workload):
         del leaves["collect"], leaves["held"]
+        leaves = {re.sub(r"^image_mounts\.", "mounts.", key): e for key, e in leaves.items()}
         leaves |= _flatten_holds(value)
         leaves.pop("backup.fleet_id", None)  # no manifest has it
         leaves |= _flatten({f"collect[{at}]": each for at, each in enumerate(value.collect)})

@@ -1,15 +1,15 @@
 """Builds and reads the grants and released images that are embedded in revisions."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import TypeVar
 
 import msgspec
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from edge import documents, envelope
 from edge.documents import Deployment, Document, Grant, ReleasedImage, canonical
 from edge.errors import WireError
-from edge.model import Image
+from edge.model import Image, Workload
 from edge.sealing import Signer
 
 RELEASES_PER_GRANT_MAX = 1000
@@ -49,14 +49,43 @@ def authorising_keys(revision: Deployment, signers: frozenset[str]) -> frozenset
     return open_embedded(revision.grant, Grant)[1] if is_release(revision) else signers
 
 
+def mount_target(workload: str, path: str) -> str:
+    """Return the name under which a workload's mounted image is granted and released."""
+    return f"{workload}:{path}"
+
+
+def release_targets(workloads: Iterable[Workload]) -> Iterator[Workload]:
+    """Yield each workload, and each mounted image as a workload with its own name and deploy keys.
+
+    The rules of releases then apply to both alike, and a grant for one never covers the other.
+    """
+    for workload in workloads:
+        yield workload
+        for path, mount in workload.image_mounts.items():
+            yield Workload(name=mount_target(workload.name, path), **asdict(mount))
+
+
+def target_images(workloads: Iterable[Workload]) -> dict[str, Image]:
+    """Return the image of each release target, by its name."""
+    return {each.name: each.image for each in release_targets(workloads)}
+
+
 def names_key(revision: Deployment, name: str) -> bool:
-    """Return whether any workload of a revision names this deploy key."""
-    return any(name in each.deploy_keys for each in revision.workloads)
+    """Return whether any workload or mount of a revision names this deploy key."""
+    return any(name in each.deploy_keys for each in release_targets(revision.workloads))
+
+
+def with_target_images(workload: Workload, images: Mapping[str, Image]) -> Workload:
+    """Return a workload with other images, which are given by release target."""
+    targets = ((path, mount_target(workload.name, path)) for path in workload.image_mounts)
+    mounted = {path: images[name] for path, name in targets if name in images}
+    own = images.get(workload.name, workload.image)
+    return replace(workload.with_mounted_images(mounted), image=own)
 
 
 def with_images(revision: Deployment, images: Mapping[str, Image]) -> Deployment:
-    """Return a revision with other images, which are given by workload name."""
-    workloads = (replace(e, image=images.get(e.name, e.image)) for e in revision.workloads)
+    """Return a revision with other images, which are given by release target."""
+    workloads = (with_target_images(each, images) for each in revision.workloads)
     return replace(revision, workloads=tuple(workloads))
 
 
@@ -83,7 +112,9 @@ def template_digest(revision: Deployment) -> str:
 
 def with_grant(revision: Deployment, *operators: Signer) -> Deployment:
     """Return an operator's revision with a new grant, if any workload names a deploy key."""
-    images = {each.name: each.image for each in revision.workloads if each.deploy_keys}
+    images = {
+        each.name: each.image for each in release_targets(revision.workloads) if each.deploy_keys
+    }
     if not images:
         return revision
     grant = Grant(

@@ -1,7 +1,8 @@
 """Verification rules for releases: revisions that a deploy key signed.
 
 A release must be the revision that an operator granted, except for the images of workloads that
-name a deploy key. Each such image must be signed by a key that its own workload names.
+name a deploy key. Each such image must be signed by a key that its own workload names. Here, a
+mounted image counts as a workload of its own (`grants.release_targets`).
 docs/adr/0026-deploy-keys.md gives the reasons.
 """
 
@@ -89,10 +90,10 @@ def images_of_removed_keys(ledger: Ledger, revision: Deployment) -> list[str]:
     if newest is None:
         return []
     listed = {key for key, each in ledger.restricted_keys.items() if not each.is_removed}
-    images = {each.name: each.image for each in revision.workloads}
+    images = grants.target_images(revision.workloads)
     return [
         each.name
-        for each in newest.workloads
+        for each in grants.release_targets(newest.workloads)
         if each.name in newest.released and images.get(each.name) == each.image
         if listed.isdisjoint(grants.open_embedded(newest.released[each.name], ReleasedImage)[1])
     ]
@@ -133,10 +134,11 @@ def _check_images(
 ) -> Refused | None:
     if key.key not in grants.releasing_keys(release):
         return _out_of_scope(f"it has no image from {key.title}")
-    changed = [e for e in release.workloads if e.image != grant.images.get(e.name, e.image)]
+    targets = list(grants.release_targets(release.workloads))
+    changed = [e for e in targets if e.image != grant.images.get(e.name, e.image)]
     if not {each.name for each in changed} <= release.released.keys() <= grant.images.keys():
         return _out_of_scope("an image is not signed by a deploy key that its workload names")
-    released = (each for each in release.workloads if each.name in release.released)
+    released = (each for each in targets if each.name in release.released)
     return next(filter(None, (_check_image(context, each, grant, key) for each in released)), None)
 
 

@@ -45,7 +45,8 @@ def route_problem(key: RestrictedKey, access: Access, deployment: str, ledger: L
         return "" if _is_named_by(key, deployment, ledger) else problem
     if access is Access.UPLOAD:
         workloads = (each for d in ledger.deployments.values() for each in d.workloads)
-        may_upload = any(e.deploy_key_uploads and key.name in e.deploy_keys for e in workloads)
+        targets = grants.release_targets(workloads)
+        may_upload = any(e.deploy_key_uploads and key.name in e.deploy_keys for e in targets)
         return "" if may_upload else f"no workload of {key.title} sets `deploy_key_uploads = true`"
     problem = f"{key.title} may only release and watch the deployments that name it"
     return "" if access is Access.ANY_SESSION else problem

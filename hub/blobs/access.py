@@ -9,7 +9,7 @@ from edge import envelope, placement
 from edge.documents import Deployment, RestrictedKey
 from edge.model import Workload
 from edge.placement import platforms
-from edge.trust import Accepted, Refused
+from edge.trust import Accepted, Refused, grants
 from hub.keys import readers
 from hub.store.state import HubState
 
@@ -40,11 +40,12 @@ def upload_scope(key: RestrictedKey) -> str:
 
 
 def is_releasable_image(state: HubState, key: RestrictedKey, image_id: str) -> bool:
-    """Return whether a kept revision has this image in a workload that names a deploy key."""
+    """Return whether a kept revision has this image where it names a deploy key."""
     return any(
-        key.name in use.workload.deploy_keys and use.name == use.workload.image.reference
+        key.name in target.deploy_keys and use.name == target.image.reference
         for use in related_image_uses(state, image_id)
         if use.image_id == image_id
+        for target in grants.release_targets([use.workload])
     )
 
 

@@ -26,7 +26,7 @@ def check_release(
     if problem := _rollout_problem(state, newest, release) or _version_problem(state, release):
         return _refusal("conflict", problem)
     key = state.ledger.restricted_keys[min(accepted.signers)]
-    for workload in release.workloads:
+    for workload in grants.release_targets(release.workloads):
         record = release.released.get(workload.name)
         if record is None or record == newest.released.get(workload.name):
             continue
@@ -98,7 +98,7 @@ def _image_problem(
 def _kept_workloads(history: RevisionHistory, names: Iterable[str]) -> Iterator[Workload]:
     for revision in (each.document for name in names for each in history.revisions(name)):
         if isinstance(revision, Deployment):
-            yield from revision.workloads
+            yield from grants.release_targets(revision.workloads)
 
 
 def _digests(variants: Iterable[PlatformImage]) -> set[str]:

@@ -66,6 +66,7 @@ SPEC_DIGEST_LABEL = f"{TUTTI_PREFIX}.spec"
 NAMED_VOLUMES_LABEL = f"{TUTTI_PREFIX}.named-volumes"
 DEVICES_LABEL = f"{TUTTI_PREFIX}.devices"
 DEVICE_FOLDERS_LABEL = f"{TUTTI_PREFIX}.device-folders"
+MOUNTED_IMAGES_LABEL = f"{TUTTI_PREFIX}.mounted-images"
 JOB_RUN_LABEL = f"{TUTTI_PREFIX}.run"
 JOB_ATTEMPT_LABEL = f"{TUTTI_PREFIX}.attempt"
 
@@ -88,6 +89,9 @@ TELEMETRY_FOLDER = "/run/tutti"
 SECRET_MOUNT_OPTIONS = ("rbind", "ro", "nosuid", "nodev", "noexec", "z")
 EXECUTABLE_MOUNT_OPTIONS = ("rbind", "ro", "nosuid", "nodev", "exec", "z")
 JOB_MOUNT_OPTIONS = ("nosuid", "nodev", "z")
+MOUNTED_IMAGE_OPTIONS = ("ro", "nosuid", "nodev", "nocopy")
+MOUNTED_IMAGE_PREFIX = f"{TUTTI_PREFIX}.mount."
+"""Starts the name of a mounted image's volume. No volume with data has such a name."""
 SELINUX_RELABEL = "z"
 """Podman labels a volume only at its creation, but replication moves other files into it later."""
 # Without notmpcopyup, Podman copies the masked files into the tmpfs.
@@ -156,8 +160,17 @@ def image_id(replica: Replica, architecture: str) -> str:
 
 
 def image_ids(replica: Replica, architecture: str) -> tuple[str, ...]:
-    """Return the IDs of a replica's image, a virtual machine's disk, and large folders."""
+    """Return the IDs of a replica's image, and of its disk, mounted images and large folders."""
     return tuple(platforms.images_to_pull(replica.seeded_workload, architecture))
+
+
+def mounted_image_ids(replica: Replica, architecture: str) -> dict[str, str]:
+    """Return volume name → image ID for a replica's mounted images, in the order of their paths."""
+    ids = {}
+    for position, (_, mount) in enumerate(sorted(replica.workload.image_mounts.items())):
+        platform = platforms.select_platform(mount.image.platforms, architecture)
+        ids[_mounted_image_volume(replica, position)] = platform.image_id if platform else ""
+    return ids
 
 
 def spec_digest(replica: Replica, host: HostSettings) -> str:
@@ -167,6 +180,7 @@ def spec_digest(replica: Replica, host: HostSettings) -> str:
     identity = [replica.deployment, replica.slot, image_id(replica, host.architecture)]
     if replica.workload.disk:
         identity += image_ids(replica, host.architecture)
+    identity += mounted_image_ids(replica, host.architecture).values()
     if secret_rotation.recreates_container(replica.workload):
         identity.append(replica.secrets)
     if replica.network_owner:
@@ -252,7 +266,7 @@ def build_podman_spec(
             *_run_mounts(replica, host),
             *_collector_mounts(replica, host),
         ],
-        "volumes": _named_volumes(replica),
+        "volumes": [*_named_volumes(replica), *_mounted_image_volumes(replica)],
         "resource_limits": _limits(workload.resources, host),
         "log_configuration": log_config.build_log_config(workload.log, name, host.logs),
         "healthconfig": {"Test": ["NONE"]},
@@ -311,8 +325,12 @@ def volume_name(deployment: str, source: str) -> str:
 
 def _labels(replica: Replica, host: HostSettings) -> dict[str, str]:
     attempt = replica.attempt
-    run = {JOB_RUN_LABEL: attempt.run, JOB_ATTEMPT_LABEL: str(attempt.number)} if attempt else {}
-    return run | {
+    optional = {}
+    if attempt:
+        optional = {JOB_RUN_LABEL: attempt.run, JOB_ATTEMPT_LABEL: str(attempt.number)}
+    if mounted := mounted_image_ids(replica, host.architecture):
+        optional[MOUNTED_IMAGES_LABEL] = " ".join(mounted.values())
+    return optional | {
         FLEET_LABEL: host.fleet,
         **replica_id_labels(replica.slot),
         DEPLOYMENT_LABEL: replica.deployment,
@@ -566,4 +584,19 @@ def _named_volumes(replica: Replica) -> list[dict[str, Any]]:
         }
         for v in replica.workload.volumes
         if not v.source.startswith("/")
+    ]
+
+
+def _mounted_image_volume(replica: Replica, position: int) -> str:
+    return f"{MOUNTED_IMAGE_PREFIX}{container_name(replica)}.{position}"
+
+
+def _mounted_image_volumes(replica: Replica) -> list[dict[str, Any]]:
+    return [
+        {
+            "Name": _mounted_image_volume(replica, position),
+            "Dest": path,
+            "Options": list(MOUNTED_IMAGE_OPTIONS),
+        }
+        for position, path in enumerate(sorted(replica.workload.image_mounts))
     ]

@@ -29,6 +29,7 @@ from node.containers import (
     image_store,
     log_rotation,
     masked_paths,
+    mounted_images,
     podman_api,
     processes,
     secret_mounts,
@@ -123,6 +124,9 @@ class PodmanRuntime:
         self.veths = VethManager(Path(host.networks))
         self._images = ImageStore(self._api)
         self._image_volumes = ImageVolumeMounts(self._api, host.fleet)
+        self._mounted_images = mounted_images.MountedImages(self._api)
+        self._has_mounted_images = False
+        """Whether a container with mounted images was seen, so that there may be volumes."""
         self.logs = LogRotator(host.logs)
         self._files = ConfigFiles(host.files)
         self._creations = CreationTracker()
@@ -381,6 +385,7 @@ class PodmanRuntime:
 
     async def remove_image(self, image_id: str, repositories: Collection[str]) -> bool:
         """Remove an image, unless it is in use or has a name that Tutti did not give it."""
+        await run_in_thread(self._mounted_images.prune)  # a crash may have left a volume
         return await run_in_thread(self._images.discard, image_id, frozenset(repositories))
 
     async def image_folder(self) -> Path:
@@ -417,6 +422,8 @@ class PodmanRuntime:
             if DAMAGED_LAYER_ERROR in str(error):
                 return True
             raise
+        if container_spec.MOUNTED_IMAGE_PREFIX in problem:
+            return True  # the volume's own layer was not synced before a power cut
         mounts = (each for each in details.get("Mounts") or () if each["Type"] == "bind")
         binds = [ContainerMount(m["Source"], m["Destination"]) for m in mounts]
         masks = details.get("HostConfig", {}).get("Tmpfs") or ()
@@ -441,6 +448,7 @@ class PodmanRuntime:
             self._files.prune(name for name in names if name not in creating)
             ours = [each for entry in listed if (each := self._container(entry))]
             self.veths.sync_with_containers(each for each in ours if each.name not in creating)
+        self._has_mounted_images |= any(each.mounted_ids for each in ours)
         present = frozenset(image for image in images if self._images.has_image_cached(image))
         ids = {image_keys.split_key(key)[1] for key in present}
         return RuntimeSnapshot(
@@ -449,7 +457,7 @@ class PodmanRuntime:
             images=present,
             volume_paths={e: paths for e in ids if (paths := self._volume_paths(e))},
             used=frozenset(image_store.with_sha256_prefix(entry.image_id) for entry in listed)
-            | {each.disk_id for each in ours if each.disk_id},
+            | {image for each in ours for image in (each.disk_id, *each.mounted_ids) if image},
             foreign=len(listed) - len(ours),
         )
 
@@ -493,6 +501,7 @@ class PodmanRuntime:
             image_id=image_store.with_sha256_prefix(entry.image_id),
             disk_id=labels.get(VM_DISK_IMAGE_LABEL, ""),
             named_volumes=frozenset(labels.get(container_spec.NAMED_VOLUMES_LABEL, "").split()),
+            mounted_ids=tuple(labels.get(container_spec.MOUNTED_IMAGES_LABEL, "").split()),
             state=entry.state,
             pid=entry.pid,
             is_alive=processes.is_alive(entry.pid, entry.id),
@@ -516,6 +525,7 @@ class PodmanRuntime:
     def _remove_stopped(self, container: str) -> None:
         with self._image_volumes.guard_container_removal(container) as is_disposable:
             self._api.delete(f"/containers/{container}", volumes=str(is_disposable).lower())
+        self._prune_mounted_images()
 
     def _remove(self, container: str) -> None:
         with self._image_volumes.guard_container_removal(container) as is_disposable:
@@ -527,6 +537,12 @@ class PodmanRuntime:
             except RuntimeFailure:
                 # The first try made Podman notice the dead process; this one removes it.
                 self._api.delete(f"/containers/{container}", **query)
+        self._prune_mounted_images()
+
+    def _prune_mounted_images(self) -> None:
+        if self._has_mounted_images:
+            with suppress(RuntimeFailure):  # the next removal tries again
+                self._mounted_images.prune()
 
     def _host_folders(self) -> "HostFolders":
         from node.containers.host_folders import HostFolders  # noqa: PLC0415 - saves memory
@@ -565,7 +581,13 @@ class PodmanRuntime:
             raise
         if replica.workload.timezone and not Path("/etc/localtime").exists():
             spec = spec | {"timezone": ""}  # the device uses UTC, and Podman would fail
-        with self._image_volumes.mount_for_new_container(spec, replica, declared, replaces) as full:
+        mounted = container_spec.mounted_image_ids(replica, self._host.architecture)
+        for each in mounted.values():
+            self._images.forget_cached_image(each)  # it may be gone, so check again next time
+        with (
+            self._mounted_images.provide(mounted),
+            self._image_volumes.mount_for_new_container(spec, replica, declared, replaces) as full,
+        ):
             return self._create(full, replica.workload.tmpfs)
 
     def _layer_store(self) -> "LayerStore | None":

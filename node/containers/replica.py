@@ -217,6 +217,8 @@ class Container(Struct, frozen=True, kw_only=True):
     """When the container exited (Unix time), or 0 if it has not or a power cut stopped it."""
     disk_id: str = ""
     """The image that a virtual machine boots from."""
+    mounted_ids: tuple[str, ...] = ()
+    """The images that the container mounts."""
     volumes: tuple[str, ...] = ()
     """Podman's names of the persistent volumes at the `VOLUME` paths of the container's image."""
     named_volumes: frozenset[str] = frozenset()

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from edge.model import Image, ImageMount, Workload
 from edge.names import Digest
 from edge.placement import platforms
 from node.containers.replica import Replica
@@ -48,11 +49,17 @@ class ImageIdCache:
 
     def _with_ids(self, replica: Replica) -> Replica:
         workload = replica.workload
-        image = platforms.with_resolved_image_ids(workload.image, self._ids)
-        if workload.deploy_keys and image != workload.image:
-            image = replace(image, on_hub=False)  # the hub never checked who uploaded this ID
+        image = self._resolve_image(workload)
+        mounted = {path: self._resolve_image(each) for path, each in workload.image_mounts.items()}
+        workload = workload.with_mounted_images(mounted)
         disk = workload.disk and platforms.with_resolved_image_ids(workload.disk, self._ids)
         if backup := workload.backup:
             restic = platforms.with_resolved_image_ids(backup.image, self._ids)
             workload = replace(workload, backup=replace(backup, image=restic))
         return replace(replica, workload=replace(workload, image=image, disk=disk))
+
+    def _resolve_image(self, owner: Workload | ImageMount) -> Image:
+        image = platforms.with_resolved_image_ids(owner.image, self._ids)
+        if owner.deploy_keys and image != owner.image:
+            return replace(image, on_hub=False)  # the hub never checked who uploaded this ID
+        return image

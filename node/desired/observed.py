@@ -33,7 +33,8 @@ class ObservedState(Struct, frozen=True, kw_only=True):
         A replica that gained `deploy_keys` keeps its container, wherever that image came from.
         """
         pulls = required_pulls(replica, architecture)
-        in_use = {each.image_id for each in self.containers if each.slot == replica.slot}
+        own = (each for each in self.containers if each.slot == replica.slot)
+        in_use = {image for each in own for image in (each.image_id, *each.mounted_ids)}
         return bool(pulls) and all(
             key in self.images or (pull.repository and pull.platform.image_id in in_use)
             for key, pull in pulls.items()

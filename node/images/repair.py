@@ -145,7 +145,7 @@ class ImageRepairer(Struct, kw_only=True):
         images = {SHA256_PREFIX + image for image in damage.images}
         why = "the container's image is damaged"
         for container in (await self.runtime.list_containers_and_images(())).containers:
-            if images.isdisjoint((container.image_id, container.disk_id)):
+            if images.isdisjoint((container.image_id, container.disk_id, *container.mounted_ids)):
                 continue
             if container.is_running:
                 stop = Stop(slot=container.slot, container=container.id, reason=why)

@@ -280,7 +280,7 @@ class _Planner:
         replica that gained `deploy_keys` keeps its container, but its next one may need a pull.
         """
         present = self.observed.snapshot.images
-        kept = (e for e in self.replicas if e.workload.deploy_keys and self.current[e.key])
+        kept = (e for e in self.replicas if e.workload.has_deploy_keys and self.current[e.key])
         standbys = self.observed.standbys
         wanted = (*backup_helpers(self.replicas), *kept, *standbys, *backup_helpers(standbys))
         missing = standby.missing_images(wanted, present, self.host)

@@ -12,7 +12,7 @@ from edge.ctl.home import keys
 from edge.ctl.rollout import old_revisions
 from edge.documents import Command, Deployment, Scope
 from edge.errors import TrustError, WireError
-from edge.model import Image, Workload
+from edge.model import Image, ImageMount, Workload
 from edge.remote import permission
 from edge.rollout.shapes import Rollout
 from edge.trust import grants
@@ -241,3 +241,35 @@ def test_a_restricted_key_cannot_decrypt_a_secret():
     opener = keys.operator_key_from_seeds("ci", a.seed("ci")).opener
     with pytest.raises(TrustError):
         trust.open_secret(a.secret("shop/pw", N1), opener, ledger)
+
+
+MODEL = ImageMount(image=image("model"), deploy_keys=("backend",))
+WITH_MOUNTS = granted(
+    workloads=(
+        replace(WEB, image_mounts={"/model": MODEL, "/map": ImageMount(image=image("map"))}),
+    )
+)
+
+
+@pytest.mark.parametrize(
+    ("key", "target", "repository", "is_accepted"),
+    [
+        (BACKEND, "web:/model", "model", True),
+        (CI, "web", "web", True),
+        (BACKEND, "web:/model", "private", False),
+        (BACKEND, "web", "web", False),
+        (BACKEND, "web:/map", "map", False),
+        (BACKEND, "web:/new", "model", False),
+        (CI, "web:/model", "model", False),
+        (CI, "web:/map", "map", False),
+    ],
+)
+def test_a_workload_and_its_mounts_are_granted_separately(key, target, repository, is_accepted):
+    data = a.signed(release(WITH_MOUNTS, key, {target: image(repository, "2")}), key)
+    assert bool(receive(device(a.signed(WITH_MOUNTS)), data).accepted) == is_accepted
+
+
+def test_a_release_cannot_change_a_mount_on_the_side():
+    honest = release(WITH_MOUNTS)
+    forged = grants.with_images(honest, {"web:/model": image("model", "2")})
+    assert not receive(device(a.signed(WITH_MOUNTS)), a.signed(forged, CI)).accepted

@@ -11,6 +11,7 @@ registry with gzip layers, and a second Podman on each device pulls them.
 
 ``watch`` is the time from the exit of ``podman build`` until the changed line answers on one
 device. ``idle`` compares the daemon's memory with an older revision, in two labs of its own.
+``model`` changes a tenth of a mounted model (`tests.bench.shipping_model`), in a lab of its own.
 """
 
 import argparse
@@ -28,7 +29,7 @@ from edge.lab import podman
 from edge.lab.layout import LabMachine
 from edge.util import files
 from tests.bench import fleet as fleets
-from tests.bench import measure, shipping_inputs, shipping_memory, uplink
+from tests.bench import measure, shipping_inputs, shipping_memory, shipping_model, uplink
 from tests.bench.fleet import Fleet
 from tests.bench.measure import BenchFailed, Measurement, Report, Target
 from tests.bench.shipping_memory import PeakMemory
@@ -40,9 +41,12 @@ UPDATES = {
     "base": ("rebuilt base image", 5, "MB"),
 }
 """Row → its title, and the target for its uplink traffic with the unit."""
-ROWS = (*UPDATES, "watch", "idle")
+ROWS = (*UPDATES, "watch", "model", "idle")
 UNIT_BYTES = {"kB": 1e3, "MB": 1e6}
 PEAK_AT_MOST, IDLE_GROWTH_AT_MOST = 64.0, 0.5  # MiB
+MODEL_SIZES = {"100 MB": 10**8, "1 GB": 10**9}
+MODEL_DOWNLOAD_AT_MOST = 1.3  # times the changed bytes
+MODEL_MEMORY_AT_MOST = 1.5  # times that for the smaller model
 WATCH_AT_MOST = 3.0  # seconds
 BASELINE = "51eeddbe"  # the last commit without image distribution
 TIMEOUT = 900  # seconds
@@ -120,17 +124,20 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run_benchmark(args: argparse.Namespace) -> Report:
-    """Measure the selected rows. The first image is deployed for every row but ``idle``."""
+    """Measure the selected rows. The first image is deployed for all but the last two."""
     results = Results()
     program = os.environ.get(podman.PODMAN_ENV_VAR, "podman")
     version = measure.run((program, "--version")).split()[-1]
     if args.podman and not version.startswith(args.podman):
         raise BenchFailed(f"the lab would use Podman {version}: set {podman.PODMAN_ENV_VAR}")
     results.notes.append(f"the builder and the devices use Podman {version}")
-    if set(args.rows) - {"idle"}:
+    if set(args.rows) - {"model", "idle"}:
         downloads = shipping_inputs.download()
         with fleets.fleet("--nodes", "3") as fleet:
             _measure_lab(Project(fleet, downloads), args, results)
+    if "model" in args.rows:
+        with fleets.fleet("--nodes", "3") as fleet:
+            _measure_models(fleet, results)
     if "idle" in args.rows:
         before, after = shipping_memory.idle_daemons(args.baseline), shipping_memory.idle_daemons()
         results.add("idle daemon, shared pages counted once", args.baseline, "MiB", *before)
@@ -190,6 +197,28 @@ def _measure_deploy(project: Project, row: str, results: Results) -> None:
         results.notes.append(f"{title} takes {total:.1f} {unit} in all, with MQTT")
     else:
         results.expect(f"{title}: all uplink bytes", total, limit, unit)
+
+
+def _measure_models(fleet: Fleet, results: Results) -> None:
+    uplink.start_counting(fleet.layout)
+    fleet.pull()
+    memory = PeakMemory(fleet)
+    updates = []
+    for label, size in MODEL_SIZES.items():
+        update = shipping_model.measure_update(fleet, memory, size)
+        updates.append(update)
+        title = f"a tenth of a model of {label}"
+        results.add(f"{title}: all uplink bytes", "tutti", "MB", update.downloaded / 1e6)
+        results.add(f"{title}: operator to hub", "tutti", "MB", update.uploaded / 1e6)
+        results.add(f"{title}: edgectl deploy", "tutti", "s", update.seconds)
+        results.add(f"{title}: peak memory of edgectl", "tutti", "MiB", update.edgectl)
+        results.add(f"{title}: a device's peak memory above idle", "tutti", "MiB", update.daemon)
+    small, large = updates
+    share = large.downloaded / large.changed
+    results.expect(f"{title}: uplink bytes per changed byte", share, MODEL_DOWNLOAD_AT_MOST, "x")
+    growth = {"edgectl": large.edgectl / small.edgectl, "a device": large.daemon / small.daemon}
+    for who, ratio in growth.items():
+        results.expect(f"memory of {who} for 1 GB, to 100 MB", ratio, MODEL_MEMORY_AT_MOST, "x")
 
 
 def _measure_registry(project: Project, images: dict[str, str], results: Results) -> None:

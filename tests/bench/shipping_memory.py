@@ -6,6 +6,7 @@ As a script, it prints the idle daemons' memory for the checkout in PYTHONPATH.
 import json
 import os
 import re
+import subprocess
 import sys
 import threading
 import time
@@ -64,6 +65,15 @@ class PeakMemory:
             self.tutti = max(self.tutti, _status(daemon, "VmRSS") - idle_rss + children)
         for pid in usage.process_tree(self._activator.pid) - {self._activator.pid}:
             self.podman = max(self.podman, _status(pid, "VmHWM"))
+
+
+def peak_until_exit(process: "subprocess.Popen[str]") -> float:
+    """Wait for a process, and return its peak RSS in MiB."""
+    peak = 0.0
+    while process.poll() is None:
+        peak = _status(process.pid, "VmHWM") or peak  # the last value: an exec resets it
+        time.sleep(SAMPLE_INTERVAL)
+    return peak
 
 
 def idle_daemons(revision: str = "") -> tuple[float, ...]:

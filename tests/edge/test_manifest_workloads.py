@@ -244,7 +244,15 @@ def test_every_known_key_is_validated(key: str) -> None:
 def test_known_keys_match_the_model_fields() -> None:
     known = {key for key, advice in workloads.WORKLOAD_KEYS.items() if not advice}
     fields = {field.name for field in msgspec.structs.fields(Workload)}
-    derived = {"name", "values", "scale", "site_needs", "secrets_per", "value_tables"}
+    derived = {
+        "image_mounts",
+        "name",
+        "values",
+        "scale",
+        "site_needs",
+        "secrets_per",
+        "value_tables",
+    }
     derived |= {"site_values", "held"}
     assert known == fields - derived | {"qemu", "build", "via_hub"}
 

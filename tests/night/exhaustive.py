@@ -524,6 +524,12 @@ EXHAUSTIVE_PARTS = {
         integration("image_sharing"),
         ("node/images", "edge/blobs"),
     ),
+    "image-mounts": Part(
+        6,
+        "mounted images",
+        integration("image_mounts"),
+        ("node/containers", "edge/ctl/build", "edge/ctl/release"),
+    ),
     "image-origin": Part(
         6,
         "images of deploy keys",

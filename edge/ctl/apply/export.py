@@ -147,6 +147,10 @@ def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
         "env": workload.env if workload.values else _escaped(workload.env),
     }
     formatted |= mounted_files.manifest_keys(workload)
+    formatted["mounts"] |= {
+        path: mount | {"image": _image(workload.image_mounts[path].image)}
+        for path, mount in table.pop("image_mounts", {}).items()
+    }
     table |= {key: value for key, value in formatted.items() if value}
     return {key: table[key] for key in (*KEYS_WRITTEN_FIRST, *table) if key in table}
 

@@ -82,7 +82,7 @@ def read_manifest_folder(
         return folder
     if is_promoted:
         for parsed in pinned:
-            for draft in (each for each in parsed.workloads if each.template.deploy_keys):
+            for draft in (each for each in parsed.workloads if each.template.has_deploy_keys):
                 problem = "cannot use `deploy_keys` in a folder with `images_from`"
                 advice = "release to staging, and promote with `edgectl pin`"
                 raise ManifestError(f"{problem}: {advice}", file=parsed.file, line=draft.line)

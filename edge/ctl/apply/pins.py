@@ -69,6 +69,8 @@ def apply_pinned_digests(parsed: Manifest, pins: ImagePins) -> Manifest:
     def pin_draft(draft: Draft) -> Draft:
         if draft.backup:
             draft = replace(draft, backup=replace(draft.backup, image=pin(draft.backup.image)))
+        mounts = tuple(replace(each, image=pin(each.image)) for each in draft.image_mounts)
+        draft = replace(draft, image_mounts=mounts)
         return (
             draft if draft.build else replace(draft, image=pin(draft.image), disk=pin(draft.disk))
         )

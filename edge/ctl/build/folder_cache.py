@@ -3,17 +3,18 @@
 Errors are ignored, because a cache miss only makes the next upload larger.
 """
 
-import io
+import hashlib
 import shutil
 from collections.abc import Iterable
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import BinaryIO
 
-from edge.blobs import image_index
 from edge.util import files
 
 MAX_BYTES = 256 << 20
+MIN_TARS = 2
+"""For a mounted image beyond that limit, the cache grows to hold this many of its size."""
 
 
 def store(cache: Path, image_id: str, tar: BinaryIO, max_bytes: int = MAX_BYTES) -> None:
@@ -32,11 +33,11 @@ def store(cache: Path, image_id: str, tar: BinaryIO, max_bytes: int = MAX_BYTES)
                 each.unlink()
 
 
-def open_tars(cache: Path, image_ids: Iterable[str]) -> dict[str, BinaryIO]:
+def open_tars(cache: Path, image_ids: Iterable[str], stack: ExitStack) -> dict[str, BinaryIO]:
     """Return the cached tars by their actual digest, so that a damaged one matches no layer."""
     tars: dict[str, BinaryIO] = {}
     for image_id in image_ids:
         with suppress(OSError):
-            tar = (cache / image_id.removeprefix("sha256:")).read_bytes()
-            tars[image_index.sha256_digest(tar)] = io.BytesIO(tar)
+            tar = stack.enter_context((cache / image_id.removeprefix("sha256:")).open("rb"))
+            tars[f"sha256:{hashlib.file_digest(tar, 'sha256').hexdigest()}"] = tar
     return tars

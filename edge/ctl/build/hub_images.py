@@ -39,8 +39,21 @@ def describe_platform(index: ImageIndex) -> PlatformImage:
 def make_image(name: Reference, variants: Iterable[PlatformImage]) -> Image:
     """Return an image without a registry. Its digest covers all of its architectures."""
     ordered = tuple(sorted(variants, key=lambda each: each.architecture))
-    digest = image_index.sha256_digest(msgspec.json.encode(ordered))
+    digest = _platforms_digest(ordered)
     return Image(reference=name.name, digest=digest, platforms=ordered, tag=name.tag, on_hub=True)
+
+
+def for_mount(image: Image) -> Image:
+    """Return an image as it is signed in a mount: a single platform suits all architectures."""
+    if len(image.platforms) != 1:
+        return image
+    variants = (replace(image.platforms[0], architecture=platforms.ANY_ARCHITECTURE),)
+    digest = _platforms_digest(variants) if has_no_registry(image) else image.digest
+    return replace(image, platforms=variants, digest=digest)
+
+
+def _platforms_digest(variants: Sequence[PlatformImage]) -> str:
+    return image_index.sha256_digest(msgspec.json.encode(variants))
 
 
 def keep_deployed(image: Image, deployed: Iterable[Image]) -> Image:
@@ -118,7 +131,9 @@ def without_via_hub(workload: Workload) -> tuple[Workload, str]:
 def _mark(workload: Workload, images: Sequence[Image], *, on_hub: bool) -> Workload:
     fields = {"image": workload.image, "disk": workload.disk}
     changes = {key: replace(e, on_hub=on_hub) for key, e in fields.items() if e and e in images}
-    return replace(workload, **changes)
+    mounts = workload.image_mounts.items()
+    mounted = {path: replace(e.image, on_hub=on_hub) for path, e in mounts if e.image in images}
+    return replace(workload.with_mounted_images(mounted), **changes)
 
 
 def is_outdated(node: NodeRow) -> bool:

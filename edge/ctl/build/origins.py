@@ -8,15 +8,18 @@ from edge.documents import Deployment, ImageOrigin
 from edge.manifest import Manifest
 from edge.model import Image, Workload
 from edge.status import revision_diff
+from edge.trust import grants
 from edge.util.text_utils import join_truncated
 
 
 def manifest_origins(parsed: Manifest, workloads: Iterable[Workload]) -> dict[str, ImageOrigin]:
-    """Return the images that a manifest gives its workloads with deploy keys."""
+    """Return the images that a manifest gives its workloads and mounts with deploy keys."""
     written = {each.name: each.image for each in parsed.workloads}
+    for draft in parsed.workloads:
+        written |= {grants.mount_target(draft.name, e.target): e.image for e in draft.image_mounts}
     return {
         each.name: ImageOrigin(name=written[each.name], digest=documents.identity(each.image))
-        for each in workloads
+        for each in grants.release_targets(workloads)
         if each.deploy_keys
     }
 
@@ -31,22 +34,21 @@ def manifest_images(revision: Deployment | None) -> list[Image]:
     """Return the images that an operator resolved. A deploy key could have forged the others."""
     if revision is None:
         return []
-    return [
-        image
-        for each in revision.workloads
-        for image in each.all_images
-        if image is not each.image or not is_released(revision, each)
-    ]
+    targets = grants.release_targets(revision.workloads)
+    released = [each.image for each in targets if is_released(revision, each)]
+    images = (image for each in revision.workloads for image in each.all_images)
+    return [image for image in images if not any(image is each for each in released)]
 
 
 def images_to_keep(
     running: Deployment, workloads: Iterable[Workload], origins: Mapping[str, ImageOrigin]
 ) -> dict[str, Image]:
     """Return the released images of the workloads whose manifest names the same image as before."""
-    released = {each.name: each.image for each in running.workloads if is_released(running, each)}
+    targets = grants.release_targets(running.workloads)
+    released = {each.name: each.image for each in targets if is_released(running, each)}
     return {
         each.name: image
-        for each in workloads
+        for each in grants.release_targets(workloads)
         if each.name in origins and (image := released.get(each.name))
         if (origins[each.name].name, each.image.on_hub)
         == (running.origins[each.name].name, image.on_hub)
@@ -64,9 +66,10 @@ def describe_new_images(revisions: Iterable[Deployment]) -> dict[int, str]:
     texts = {}
     before = dict[str, Image]()
     for revision in sorted(revisions, key=lambda each: each.version):
-        new = (each for each in revision.workloads if each.image != before.get(each.name))
-        texts[revision.version] = join_truncated(f"{e.name} {describe_image(e.image)}" for e in new)
-        before = {each.name: each.image for each in revision.workloads}
+        images = grants.target_images(revision.workloads)
+        new = (f"{k} {describe_image(e)}" for k, e in images.items() if e != before.get(k))
+        texts[revision.version] = join_truncated(new)
+        before = images
     return texts
 
 
@@ -75,7 +78,8 @@ def was_undone(history: Iterable[Deployment], workload: str, image: Image) -> bo
 
     ``history`` has the newest revision first, and is read only as far as that change.
     """
-    uses = ((e, each) for e in history for each in e.workloads if each.name == workload)
+    targets = ((e, each) for e in history for each in grants.release_targets(e.workloads))
+    uses = ((revision, each) for revision, each in targets if each.name == workload)
     for (later, new), (earlier, old) in pairwise(uses):
         if new.image != old.image:
             return old.image == image and is_released(earlier, old) and not later.released

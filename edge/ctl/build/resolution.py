@@ -67,11 +67,13 @@ class ImageBuilder(LocalImages):
         self._nodes = nodes
         self._labels = labels
         self._built: dict[tuple[Build, str], LocalImage] = {}
+        self.folder_images: dict[str, LocalImage] = {}
+        """The images that were made from mounted folders, by name."""
 
     def resolve(self, name: str) -> Image:
         """Return the image of this name; raise `ManifestError` at the line that names it."""
         drafts = [each for each in self._manifest.workloads if name in each.image_names]
-        draft = next((each for each in drafts if each.build), drafts[0])
+        draft = next((each for each in drafts if each.build and each.image == name), None)
         reference = manifest.reference(name)
         if reference.digest:
             for deployment in self._revisions(reference.name):
@@ -81,14 +83,17 @@ class ImageBuilder(LocalImages):
                         return image  # as `edgectl show` writes it
         try:
             self._check_hub(name)
-            if draft.pinned_build:
+            if name in self.folder_images:
+                return self._resolve_folder(name)
+            if draft and draft.pinned_build:
                 variants = draft.pinned_build
-            elif draft.build:
+            elif draft and draft.build:
                 own = MACHINE_ARCHITECTURES.get(platform.machine(), platform.machine())
                 wanted = self._architectures(drafts) or [own]
                 variants = tuple(self._build(draft, draft.build, each) for each in wanted)
             else:
-                variants = self._find(name, self._architectures(drafts))
+                is_data = all(_only_mounts(each, name) for each in drafts)
+                variants = self._find(name, [] if is_data else self._architectures(drafts))
         except (ConfigError, ImageError) as error:
             raise manifest.image_error(self._manifest, name, str(error)) from error
         before = self._fleet.ledger.deployments.get(self._manifest.name)
@@ -96,6 +101,15 @@ class ImageBuilder(LocalImages):
         image = hub_images.make_image(reference, variants)
         kept = hub_images.keep_deployed(image, deployed)
         return kept if kept == image or self._is_stored(kept) else image
+
+    def _resolve_folder(self, name: str) -> Image:
+        reference = manifest.reference(name)
+        variant = self._add(self.folder_images[name])
+        image = hub_images.for_mount(hub_images.make_image(reference, [variant]))
+        if reference.digest not in {"", image.digest}:
+            advice = "apply the staging folder and run `edgectl pin`, or restore the files"
+            raise ImageError(f"the folder differs from the one in images.lock; {advice}")
+        return image
 
     def _revisions(self, image_name: str) -> Iterator[Deployment]:
         """Yield all newest revisions, then the kept ones of the deployments that used an image."""
@@ -224,3 +238,8 @@ class ImageBuilder(LocalImages):
     def _add(self, image: LocalImage) -> PlatformImage:
         self.local_images[image.index.image_id] = image
         return hub_images.describe_platform(image.index)
+
+
+def _only_mounts(draft: Draft, name: str) -> bool:
+    """Return whether a workload mounts an image without also running it."""
+    return name != draft.image and any(each.image == name for each in draft.image_mounts)

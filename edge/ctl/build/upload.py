@@ -1,7 +1,7 @@
 """Uploads the images and layers that the hub lacks. It runs before anything is signed."""
 
 from collections.abc import Sequence
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, suppress
 from typing import BinaryIO
 
 from edge.api.blobs import BlobQueryResult
@@ -148,14 +148,15 @@ class ImageUploader:
         done = 0
         sent = 0
         bases = {}
-        is_folder = name.startswith(ARCHIVE_PREFIX)
+        stack = ExitStack()
+        is_folder = name.startswith(ARCHIVE_PREFIX) and len(sizes) == 1
         if is_folder:
-            tars = folder_cache.open_tars(self._folder_cache, previous)
+            tars = folder_cache.open_tars(self._folder_cache, previous, stack)
             bases = {key: tars[key] for key in hub.query(blobs=tars).pack_sizes}
         elif previous and total >= DELTA_MIN_BYTES and image.index.image_id in self.local_images:
             bases = self._open_bases(hub, previous[0], list(sizes))
         step = f"uploading {pluralise(len(missing), 'layer')} of {name}"
-        with progress_bar.show_progress(name) as report:
+        with stack, progress_bar.show_progress(name) as report:
             for digest, size in missing.items():
 
                 def progress(count: int, before: int = done) -> None:
@@ -166,8 +167,10 @@ class ImageUploader:
                 done += size
         hub.upload_index(image.index)
         if is_folder:
-            tar = image.open_layer(image.index.layers[0].digest)
-            folder_cache.store(self._folder_cache, image.index.image_id, tar)
+            layer = image.index.layers[0]
+            room = max(folder_cache.MAX_BYTES, folder_cache.MIN_TARS * layer.size)
+            tar = image.open_layer(layer.digest)
+            folder_cache.store(self._folder_cache, image.index.image_id, tar, room)
         summary = f"{len(missing)} of {pluralise(len(sizes), 'layer')} new"
         self._fleet.ui.print_message(
             f"{name} ({architecture}): {summary}, {format_size(sent)} uploaded"

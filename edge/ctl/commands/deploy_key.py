@@ -73,7 +73,7 @@ def add(  # noqa: PLR0913 - one parameter for each option
 ) -> None:
     """Create deploy key NAME, or replace it, and print the value for EDGE_DEPLOY_KEY.
 
-    The key can change only the images of workloads that list NAME in `deploy_keys`.
+    The key can change only the images of workloads and mounts that list NAME in `deploy_keys`.
     """
     seed = secrets.token_bytes(sealing.SEED_BYTES)
     with open_fleet(opts.context) as fleet:
@@ -156,7 +156,7 @@ def list_keys(opts: GlobalOptions) -> None:
         workloads = sorted(
             f"{deployment.name}/{each.name}"
             for deployment in deployments.values()
-            for each in deployment.workloads
+            for each in grants.release_targets(deployment.workloads)
             if key.name in each.deploy_keys
         )
         fields = tables.pick_fields(key, ("name", "key", "expires_at", "quota"))
@@ -193,7 +193,9 @@ def _find_releases(fleet: Fleet, key: RestrictedKey) -> list[CurrentRevision]:
 def _offer_to_keep(fleet: Fleet, releases: Sequence[CurrentRevision], *, is_yes: bool) -> None:
     for current in releases:
         name = current.newest.name
-        for each in (e for e in current.effective.workloads if e.deploy_keys):
+        for each in (
+            e for e in grants.release_targets(current.effective.workloads) if e.deploy_keys
+        ):
             terminal.print_message(
                 f"  {name}/{each.name} runs {origins.describe_image(each.image)}"
             )

@@ -1,6 +1,8 @@
 """`edgectl release`: rolls out new images for a deployment, without its manifest."""
 
+import posixpath
 from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
 
 import click
 from msgspec.structs import replace
@@ -42,8 +44,10 @@ from edge.util.text_utils import join_truncated
     "uploads",
     multiple=True,
     metavar="IMAGE",
-    help="Upload this image of the local Podman or Docker; repeat it for each architecture.",
+    help="Upload this image of the local Podman or Docker; repeat it for each architecture. "
+    "With --mount, it may be a folder.",
 )
+@click.option("--mount", metavar="PATH", help="Release the image that is mounted at this path.")
 @note_option
 @click.option("--check", is_flag=True, help="Sign nothing; exit with 2 if there is a new image.")
 @click.option(
@@ -59,6 +63,7 @@ def release(  # noqa: PLR0913 - one parameter for each option
     tag: str | None,
     *,
     uploads: tuple[str, ...],
+    mount: str | None,
     note: str,
     check: bool,
     timeout: float | None,
@@ -76,7 +81,7 @@ def release(  # noqa: PLR0913 - one parameter for each option
         raise click.UsageError("--upload needs a TAG for the image, such as the commit")
     with open_fleet(opts.context) as fleet:
         current = _fetch_deployment(fleet, deployment_of(name))
-        workloads = _select_workloads(current.newest, name, fleet.restricted_key)
+        workloads = _select_workloads(current.newest, name, mount, fleet.restricted_key)
         lookup = ReleaseImages(fleet)
         images = _new_images(current, _find_images(lookup, current, workloads, tag, uploads), tag)
         if tag is None:
@@ -114,17 +119,33 @@ def _fetch_deployment(fleet: Fleet, name: str) -> CurrentRevision:
     return fetch_current(fleet, newest)
 
 
-def _select_workloads(newest: Deployment, target: str, key: RestrictedKey | None) -> list[Workload]:
-    """Return the workloads of ``target`` that the key may release; None stands for an operator."""
-    named = targets.matching_workloads(newest, target)
+def _select_workloads(
+    newest: Deployment, target: str, mount: str | None, key: RestrictedKey | None
+) -> list[Workload]:
+    """Return the workloads of ``target``, or their mounts at a path, that the key may release.
+
+    The key None stands for an operator.
+    """
+    named = owners = targets.matching_workloads(newest, target)
+    paths = join_truncated(sorted({path for each in owners for path in each.image_mounts}))
+    if mount is not None:
+        wanted = {grants.mount_target(each.name, posixpath.normpath(mount)) for each in owners}
+        named = [each for each in grants.release_targets(owners) if each.name in wanted]
+        if not named:
+            advice = f"use one of {paths}" if paths else "its `mounts` have none"
+            raise CommandExit(ExitCode.NOT_FOUND, f"{target} has no image at {mount}; {advice}")
+        target = f"{mount} of {target}"
     allowed = [each for each in named if each.deploy_keys]
     if key and key.role == "deploy":
         allowed = [each for each in allowed if key.name in each.deploy_keys]
     if not allowed:
         keys = join_truncated(sorted({each for e in named for each in e.deploy_keys}))
         problem = f"only {keys} may release it" if keys else "its manifest has no `deploy_keys`"
+        if paths and mount is None:
+            problem += f"; for a mounted image ({paths}), pass --mount"
         raise CommandExit(ExitCode.NOT_ALLOWED, f"cannot release {target}: {problem}")
-    if not any(map(slot_kinds.is_active, allowed)):
+    names = {each.name.partition(":")[0] for each in allowed}
+    if not any(slot_kinds.is_active(each) for each in owners if each.name in names):
         problem = f"cannot release {target}: it is stopped, so no replica could test the image"
         raise ConfigError(f"{problem}; an operator must start it first")
     return allowed
@@ -143,7 +164,7 @@ def _find_images(
         raise ConfigError(
             f"cannot upload one image for several repositories; name one of {choices}"
         )
-    running = {each.name: each.image for each in current.effective.workloads}
+    running = grants.target_images(current.effective.workloads)
     images = {}
     for workload in workloads:
         is_built = hub_images.has_no_registry(workload.image)
@@ -159,11 +180,14 @@ def _find_images(
             raise ConfigError(
                 f"{workload.name} has no registry; name its image with --upload IMAGE"
             )
-        images[workload.name] = (
-            lookup.from_engine(reference, uploads)
-            if uploads
-            else lookup.from_registry(workload, reference)
-        )
+        is_mount = workload.name not in current.newest.workloads_by_name
+        if is_mount and len(uploads) == 1 and Path(uploads[0]).is_dir():
+            image = lookup.from_folder(reference, Path(uploads[0]))
+        elif uploads:
+            image = lookup.from_engine(reference, uploads)
+        else:
+            image = lookup.from_registry(workload, reference)
+        images[workload.name] = hub_images.for_mount(image) if is_mount else image
     return images
 
 
@@ -172,10 +196,10 @@ def _new_images(
 ) -> dict[str, Image]:
     """Print and return the images that need a new revision; raise if one cannot be released."""
     newest = current.newest
-    running = {e.name: e.image for e in current.effective.workloads}
+    running = grants.target_images(current.effective.workloads)
     granted = grants.grant_of(newest).images
     images = {}
-    for workload in (each for each in newest.workloads if each.name in wanted):
+    for workload in (e for e in grants.release_targets(newest.workloads) if e.name in wanted):
         old = running.get(workload.name, workload.image)
         new = wanted[workload.name]
         if new == old and (tag is None or new == workload.image):
@@ -193,13 +217,14 @@ def _new_images(
 
 def _check_not_rolled_back(fleet: Fleet, newest: Deployment, images: Mapping[str, Image]) -> None:
     """Raise if a scheduled release would repeat one that failed, or that an operator undid."""
-    for workload in (each for each in newest.workloads if each.name in images):
+    for workload in (e for e in grants.release_targets(newest.workloads) if e.name in images):
         subject = f"{newest.name}/{workload.name}"
         new = images[workload.name]
         history = _fetch_history(fleet, newest)
         if new == workload.image or origins.was_undone(history, workload.name, new):
             problem = f"{subject}: {origins.describe_image(new)} was rolled back before"
-            advice = f"push a fixed image, or retry with `edgectl release {subject} {new.tag}`"
+            arguments = f"{subject.replace(':', ' --mount ', 1)} {new.tag}"
+            advice = f"push a fixed image, or retry with `edgectl release {arguments}`"
             raise CommandExit(ExitCode.ROLLOUT_FAILED, f"{problem}; {advice}")
 
 

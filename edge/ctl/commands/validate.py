@@ -70,7 +70,7 @@ def _validate(path: Path, compose: ComposeOptions) -> list[ValidationResult]:
     from edge.ctl.apply import folder
     from edge.ctl.build import inputs
     from edge.ctl.compose import diagnostics
-    from edge.ctl.deploy.loading import manifests
+    from edge.ctl.deploy.loading import folder_images, manifests
 
     if path.is_dir():
         content = folder.read_manifest_folder(path, compose)
@@ -87,6 +87,7 @@ def _validate(path: Path, compose: ComposeOptions) -> list[ValidationResult]:
         for warning in diagnostics.unsent_folder_warnings(each.local_folders):
             terminal.print_message(warning)
         inputs.check_dockerfiles(each)
+        folder_images.read_folders(each, len)
     return [
         ValidationResult(
             file=each.file,

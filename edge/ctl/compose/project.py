@@ -365,8 +365,12 @@ def _translate_extension(service: ComposeService) -> Iterator[Translation]:
 
 
 def _extension_fields(path: KeyPath, at: YamlCursor) -> Iterator[ManifestField]:
-    """Yield a setting. A backup's variables and files are separate, so that each can be sealed."""
-    if path not in BACKUP_TABLES:
+    """Yield a setting. A backup's variables and files are separate, so that each can be sealed.
+
+    So are the keys of a mounted image, which add to its entry under ``volumes``.
+    """
+    is_image_mount = path[0] == "mounts" and at.is_map and bool(at.mapping_entries())
+    if path not in BACKUP_TABLES and not is_image_mount:
         yield _extension_field(path, at)
         return
     for name, entry in at.mapping_entries().items():

@@ -187,6 +187,8 @@ def mount_init_files(pod: PodDraft) -> None:
         return
     for job in pod.init_jobs:
         for target, source in job.table.get("mounts", {}).items():
+            if not isinstance(source, str):  # an image, which an edit of files does not change
+                continue
             mounted = pod.main.table.get("mounts", {}).values()
             if not any(f"{source}/".startswith(f"{each}/") for each in mounted):
                 path = f"{INIT_MOUNT_FOLDER}/{source.partition('/')[2]}"

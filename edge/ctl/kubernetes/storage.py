@@ -4,11 +4,13 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 
+from edge.ctl.compose.service import process
 from edge.ctl.kubernetes import containers, environment, host_paths, pods, projections, scheduling
 from edge.ctl.kubernetes.drafts import DeploymentDraft, PodDraft, WorkloadDraft, unique_name
 from edge.ctl.kubernetes.fields import ObjectField
 from edge.ctl.kubernetes.objects import KubernetesObject
 from edge.ctl.kubernetes.projections import ProjectionTranslator, VolumeMount
+from edge.manifest.image_mounts import SUBPATH_ADVICE
 from edge.manifest.mounts import SHM_PATH
 from edge.util.text_utils import join_truncated
 
@@ -35,6 +37,8 @@ def translate_storage(deployment: DeploymentDraft) -> None:
             projector.translate(mount)
         elif volume["hostPath"]:
             host_paths.translate_host_path(deployment, mount, volume["hostPath"])
+        elif volume["image"]:
+            _translate_image(deployment, mount, volume["image"])
         elif types := _other_types(volume):
             volume.mark_handled()
             _report_unsupported(deployment, mount, volume[types[0]])
@@ -47,6 +51,15 @@ def translate_storage(deployment: DeploymentDraft) -> None:
         _translate_empty_dir(deployment, mounts, names)
     for pod in deployment.pods:
         projections.mount_init_files(pod)
+
+
+def _translate_image(deployment: DeploymentDraft, mount: VolumeMount, at: ObjectField) -> None:
+    image = process.qualify_image(at["reference"].required_text().strip())
+    at.mark_handled()  # `pullPolicy` means nothing for a pinned image
+    mount.workload.set_entry("mounts", mount.target, {"image": image}, mount.at)
+    if mount.sub_path:
+        problem = f"{mount.workload.name} mounts only {mount.sub_path} of {image}"
+        deployment.report.unresolved(mount.at, f"{problem}: {SUBPATH_ADVICE}")
 
 
 def _other_types(volume: ObjectField) -> list[str]:

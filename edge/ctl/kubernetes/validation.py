@@ -73,7 +73,7 @@ def _check_size(deployment: DeploymentDraft) -> None:
         (len(deployment.files[source].content), source, workload.origins["mounts", target])
         for workload in deployment.workloads
         for target, source in workload.table.get("mounts", {}).items()
-        if source in deployment.files
+        if isinstance(source, str) and source in deployment.files
     ]
     if sum(size for size, _, _ in sizes) > MAX_SINGLE_FILE_BYTES:
         _, source, at = max(sizes, key=lambda each: each[0])

@@ -169,6 +169,8 @@ def merge_with_deployed(image: Image, known: Iterable[Image], old: Collection[st
     for other in known:
         if (other.reference, other.digest) != (image.reference, image.digest):
             continue
+        if any(each.architecture == platforms.ANY_ARCHITECTURE for each in other.platforms):
+            continue  # a mounted image, whose real architecture is not signed
         read = {e.architecture for e in other.platforms if not platforms.lacks_image_id(e)}
         if needed <= read | ({e.architecture for e in other.platforms} - {*old}):
             return replace(image, platforms=other.platforms)

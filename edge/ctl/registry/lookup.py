@@ -224,7 +224,7 @@ class _Repository(Struct, frozen=True):
         if needed or indexes.needed_architectures(by_architecture, indexes.DEFAULT_ARCHITECTURES):
             return tuple(
                 self._platform(name, each)
-                if name in needed
+                if name in needed or len(by_architecture) == 1  # any device can mount that one
                 else platforms.platform_without_image_id(name, each.digest)
                 for name, each in by_architecture.items()
             )

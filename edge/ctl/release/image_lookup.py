@@ -3,6 +3,7 @@
 import os
 from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
+from pathlib import Path
 
 from msgspec.structs import replace
 
@@ -10,6 +11,7 @@ from edge import manifest
 from edge.ctl.build import engine, hub_images
 from edge.ctl.build.local_images import LocalImage
 from edge.ctl.deploy.loading import image_defaults, images
+from edge.ctl.deploy.loading.project_folder import ProjectFolder
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.registry.lookup import RegistryAccessError
@@ -78,6 +80,18 @@ class ReleaseImages:
             self._local[variant.image_id] = image
             self._resolver.cache.put(variant.image_id, image.index.config)
         return hub_images.make_image(reference, variants.values())
+
+    def from_folder(self, reference: Reference, folder: Path) -> Image:
+        """Make an image of a folder's files."""
+        from edge.ctl.deploy.loading import folder_images  # it imports zstd
+
+        try:
+            entries = ProjectFolder(str(folder / "manifest")).list_image_folder(".")
+        except OSError as error:
+            raise ImageError(f"cannot make an image of {folder}: {error.strerror}") from error
+        image = folder_images.make_image(entries)
+        self._local[image.index.image_id] = image
+        return hub_images.make_image(reference, [hub_images.describe_platform(image.index)])
 
     def check_volumes(self, running: Deployment, new: Mapping[str, Image]) -> None:
         """Raise if an image drops a `VOLUME` path, because that would leave its data behind."""

@@ -39,9 +39,9 @@ def with_failed_images_reverted(
 ) -> dict[str, Image]:
     """Add the running image of each other workload whose release was rolled back."""
     newest = current.newest
-    running = {e.name: e.image for e in current.effective.workloads}
+    running = grants.target_images(current.effective.workloads)
     changes = dict(images)
-    for each in newest.workloads:
+    for each in grants.release_targets(newest.workloads):
         if each.name in images or each.name not in newest.released:
             continue
         if running.get(each.name, each.image) == each.image:

@@ -30,6 +30,10 @@ def service(program: str = "db", build: int = 1, fault: str = "") -> Table:
     }
 
 
+def mounted_model(version: int) -> Table:
+    return {"mounts": {"/model": {"image": f"registry.example/model:{version}"}}}
+
+
 def deploy(*settings: Table, **workloads: Table) -> Command:
     table = {"name": "shop", "workload": workloads}
     for each in settings:
@@ -161,6 +165,9 @@ TRANSITIONS = {
     "port-and-volume": _change(deploy(db=OLD), deploy(db=OLD | VOLUME | {"ports": ["8080:80"]})),
     "volume-to-sibling": _change(
         deploy(GROUP, db=OLD | DATA, web=WEB), deploy(ROLLING, GROUP, db=NEW, web=WEB | DATA)
+    ),
+    "image-mount": _change(
+        deploy(db=DATABASE | mounted_model(1)), deploy(ROLLING, db=DATABASE | mounted_model(2))
     ),
     "hours": _change(
         deploy(db=OLD), deploy(db=OLD | {"hours": {"opens": "0 20 * * *", "lasts": "1h"}})

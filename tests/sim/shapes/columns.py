@@ -13,6 +13,7 @@ VOLUME = "data"
 SITES = {"a": 2, "b": 2}
 """The devices are n1 and n2 at site a, and n3 and n4 at site b."""
 LABELS = {"n1": {"role": "till"}, "n3": {"role": "till"}}
+MODEL = "registry.example/model"
 BACKUP_SECRET = "backup-password"
 SECRET = "token"
 SECRET_FILE = Path("token.txt")
@@ -61,6 +62,8 @@ class App:
     has_secret: bool = False
     opens_at_a: str = ""
     """When site a's update window opens. That of the other site is always open."""
+    model: str = ""
+    """The tag of an image to mount at /model."""
 
     @property
     def image(self) -> str:
@@ -81,6 +84,8 @@ def write_manifest(shape: Shape, app: App) -> Path:
     workload |= {"every": shape.every} if shape.every else {"replicas": shape.replicas}
     if app.has_secret:
         workload["secrets"] = {SECRET: "$TOKEN"}
+    if app.model:
+        workload["mounts"] = {"/model": {"image": f"{MODEL}:{app.model}"}}
     workloads = {name: dict(workload) for name in shape.workloads}
     if app.has_backup:
         workloads["db"]["backup"] = _backup_table(shape)
@@ -98,6 +103,9 @@ def write_compose_file(shape: Shape, app: App) -> Path:
         "volumes": [f"{VOLUME}:/data"],
         "healthcheck": {"test": ["CMD", "true"], "interval": "2s"},
     }
+    if app.model:
+        mount = {"type": "image", "source": f"{MODEL}:{app.model}", "target": "/model"}
+        service["volumes"].append(mount)
     extension = _top_level_keys(shape, app)
     if shape.every:
         extension["every"] = shape.every

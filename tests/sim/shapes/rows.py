@@ -6,6 +6,7 @@ from pathlib import Path
 
 from edge.ctl.output.exits import ExitCode
 from edge.sim.device import restic
+from edge.sim.device.runtime import ContainerRun
 from node.backup.restore_choice import StartEmpty
 from tests.sim.shapes.cell import Cell
 from tests.sim.shapes.columns import BACKUP_SECRET, SECRET, SECRET_FILE, SHAPES, App
@@ -184,6 +185,28 @@ def secret_rotates(cell: Cell) -> None:
     cell.run("status")
 
 
+def mounted_image_updates(cell: Cell) -> None:
+    """Only the model changes. The containers of the bad one fail their health check."""
+
+    def model(container: ContainerRun) -> str:
+        return container.workload.image_mounts["/model"].image.tag
+
+    for node in cell.world.nodes.values():
+        node.containers.find_fault = lambda run: "unhealthy" if model(run) == "bad" else ""
+    cell.deploy(App(model="old", has_rollout=True))
+    cell.wait_for_all_containers()
+    rows = cell.rows()
+    cell.deploy(App(model="new", has_rollout=True))
+    assert set(map(model, cell.containers())) == {"new"}
+    cell.deploy(App(model="bad", has_rollout=True), ExitCode.ROLLOUT_FAILED)
+    cell.wait_for_all_containers()
+    assert set(map(model, cell.containers())) == {"new"}
+    assert not cell.replicas_without(rows)
+    for each in cell.containers():
+        (platform, *_) = each.workload.image_mounts["/model"].image.platforms
+        assert platform.image_id in cell.world.nodes[each.node].containers.images
+
+
 NUMBERED_SHAPES = [name for name, shape in SHAPES.items() if not shape.every]
 """Their replicas belong to no site."""
 
@@ -222,6 +245,10 @@ ROWS = {
     "window": Row(
         site_waits_for_its_window,
         mutation=("edge.rollout.windows.at_site", lambda window, _: window),
+    ),
+    "image-mount": Row(
+        mounted_image_updates,
+        mutation=("node.containers.container_spec.mounted_image_ids", lambda *_: {}),
     ),
     "secret": Row(
         secret_rotates,

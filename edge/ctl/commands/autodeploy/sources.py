@@ -14,7 +14,7 @@ import msgspec
 from edge.ctl.build.ignore_rules import IgnoreRules
 from edge.ctl.build.inputs import DOCKERFILES, IGNORE_FILES
 from edge.folders import GIT_FOLDER
-from edge.manifest import Manifest
+from edge.manifest import Manifest, drafts
 
 Snapshot = Mapping[str, tuple[int, ...]]
 """Path → the file's change time in nanoseconds, and other metadata. A folder has only a 0."""
@@ -29,7 +29,9 @@ class Source(msgspec.Struct, frozen=True, order=True):
 
 
 def build_sources(parsed: Manifest) -> Iterator[Source]:
-    """Yield each build context, and the files that a builder reads even if they are ignored."""
+    """Yield the folders that images are made from, and the ignored files that a builder reads."""
+    for folder in drafts.mounted_folders(parsed).values():
+        yield Source(str((Path(parsed.file).parent / folder).resolve()))
     for build in filter(None, (each.build for each in parsed.workloads)):
         context = (Path(parsed.file).parent / build.context).resolve()
         dockerfiles = (build.file,) if build.file else DOCKERFILES

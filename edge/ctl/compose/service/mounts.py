@@ -85,7 +85,7 @@ def _anonymous_volume(service: str, target: str, at: YamlCursor) -> ComposeMount
 def _parse_long_mount(service: str, at: YamlCursor) -> ComposeMount:
     kind = mount_type(at)
     if kind not in {"bind", "volume"}:
-        raise at.error(f'cannot mount a {kind}: write "bind" or "volume"')
+        raise at.error(f'cannot mount a {kind}: write "bind", "volume", "tmpfs" or "image"')
     source = at.get("source")
     target = at.get("target")
     if target is not None and source is None and kind == "volume":

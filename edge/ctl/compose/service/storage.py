@@ -16,8 +16,16 @@ from edge.ctl.compose.models import (
     VolumeMapping,
     WarningNotice,
 )
-from edge.ctl.compose.service import host_paths, local_paths, mounts, syntax, volume_drivers
+from edge.ctl.compose.service import (
+    host_paths,
+    local_paths,
+    mounts,
+    process,
+    syntax,
+    volume_drivers,
+)
 from edge.ctl.compose.service.mounts import ComposeMount
+from edge.manifest.image_mounts import SUBPATH_ADVICE
 from edge.manifest.mounts import KERNEL_FOLDERS
 
 
@@ -28,6 +36,8 @@ def translate_mounts(service: ComposeService) -> Iterator[Translation]:
     for entry in service.at.get_or_empty("volumes").items():
         if entry.is_map and mounts.mount_type(entry) == "tmpfs":
             yield _tmpfs_volume(entry)
+        elif entry.is_map and mounts.mount_type(entry) == "image":
+            yield _image_volume(entry)
         else:
             yield from _mount(service, mounts.parse_mount(service.name, entry))
     for entry in service.get_list("tmpfs"):
@@ -47,7 +57,10 @@ def _volumes_from(service: ComposeService, at: YamlCursor) -> Iterator[Translati
         advice = "give both services the same named volume under `volumes`"
         raise at.error(f"cannot use volumes_from {reference}: {rule}; {advice}")
     for entry in volumes.items():
-        if not entry.is_map or mounts.mount_type(entry) != "tmpfs":
+        kind = mounts.mount_type(entry) if entry.is_map else ""
+        if kind == "image":
+            yield _image_volume(entry)
+        elif kind != "tmpfs":
             mount = mounts.parse_mount(name, entry)
             is_read_only = mount.is_read_only or at.text().endswith(":ro")
             yield from _mount(service, replace(mount, is_read_only=is_read_only))
@@ -149,6 +162,17 @@ def _external_volume_notice(
         dest = f"{service.project.name}/{service.workload}:{mount.target}"
         command = f"edgectl cp FOLDER/. {shlex.quote(dest)}"
         yield Notice(f"{notice}; fill it with: {command}", mount.at)
+
+
+def _image_volume(at: YamlCursor) -> ManifestField:
+    source = at.get("source")
+    target = at.get("target")
+    if source is None or target is None:
+        raise at.error("cannot mount this image: write both `source` and `target`")
+    if posixpath.normpath(at.get_or_empty("image", "subpath").text()) != ".":
+        raise at.error(f"cannot mount a part of an image (`subpath`): {SUBPATH_ADVICE}")
+    path = ("mounts", posixpath.normpath(target.text()), "image")
+    return ManifestField(path, process.qualify_image(source.text()), at)
 
 
 def _tmpfs_volume(at: YamlCursor) -> ManifestField:

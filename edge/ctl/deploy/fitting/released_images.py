@@ -13,6 +13,7 @@ from edge.ctl.rollout import current_revision, old_revisions
 from edge.documents import Deployment
 from edge.errors import ConfigError, TrustError
 from edge.status import rollout_status
+from edge.trust import grants
 
 
 def with_released_images(fleet: Fleet, request: DeployRequest) -> StepResult:
@@ -50,7 +51,7 @@ def _keep_images(request: DeployRequest, running: Deployment) -> StepResult:
         )
         for name, image in kept.items()
     ]
-    workloads = [replace(e, image=kept.get(e.name, e.image)) for e in request.workloads]
+    workloads = [grants.with_target_images(each, kept) for each in request.workloads]
     if lookup := request.image_lookup:
         workloads = [lookup.with_released_defaults(e) if e.name in kept else e for e in workloads]
     request = replace(
@@ -66,7 +67,7 @@ def check_deploy_keys(fleet: Fleet, request: DeployRequest) -> list[DeployNotice
     warnings = []
     known = restricted_keys.fetch_keys(fleet, "deploy")
     removed = {each.name for each in fleet.ledger.restricted_keys.values() if each.role == "deploy"}
-    for workload in request.workloads:
+    for workload in grants.release_targets(request.workloads):
         place = f"cannot deploy {request.name}: workload.{workload.name}.deploy_keys"
         for name in sorted(set(workload.deploy_keys) - known.keys()):
             if name in removed:  # the deploy may be the one that drops a stolen key's image

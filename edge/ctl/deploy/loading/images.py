@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from edge import image_volumes, manifest
 from edge.api.nodes import NodeRow
-from edge.ctl.build import origins
+from edge.ctl.build import hub_images, origins
 from edge.ctl.build.hub_images import ExtraLabels
 from edge.ctl.deploy.loading import image_defaults
 from edge.ctl.fleet.fleet import Fleet
@@ -21,7 +21,7 @@ from edge.ctl.registry.lookup import RegistryAccessError
 from edge.ctl.registry.resolver import ImageResolver, Logins, ResolvedImages
 from edge.ctl.secrets import registry_logins
 from edge.errors import EdgeError, ImageError, ManifestError, WireError
-from edge.manifest import Manifest
+from edge.manifest import Manifest, drafts
 from edge.manifest.builds import LOCAL_PREFIX
 from edge.model import Image, Workload
 from edge.placement import platforms
@@ -93,6 +93,7 @@ class ManifestImages:
         self._resolver = image_resolver(fleet)
         names = {name: manifest.reference(name) for name in manifest.images(parsed)}
         built = {each.image for each in parsed.workloads if each.build}
+        built |= drafts.mounted_folders(parsed).keys()
         self._local_names = [
             name
             for name, reference in names.items()
@@ -127,6 +128,7 @@ class ManifestImages:
             resolved = self._resolver.resolve_images(self._names, lambda: wanted, logins).result()
         known = origins.manifest_images(self._fleet.snapshot.deployment(self._manifest.name))
         copied = {name for e in self._manifest.workloads if e.via_hub for name in (e.image, e.disk)}
+        copied |= {m.image for e in self._manifest.workloads if e.via_hub for m in e.image_mounts}
         backups = (each.backup for each in self._manifest.workloads if each.backup)
         copied |= {each.image for each in backups if each.via_hub}
         images: dict[str, Image] = {}
@@ -141,7 +143,7 @@ class ManifestImages:
         if self._local_names or copied or self._manifest.folder_layers:
             workloads = self._resolve_with_hub(images, logins, nodes, labels)
         else:
-            workloads = manifest.resolve(self._manifest, images)
+            workloads = self._resolve(images)
         self.declared_volumes = self._read_volumes(workloads, logins)
         return self._with_image_defaults(self._with_exposed(workloads, logins), logins)
 
@@ -162,6 +164,14 @@ class ManifestImages:
             self._fleet.ui.print_message(f"warning: {problem}: {error}")
             return workload
 
+    def _resolve(self, images: Mapping[str, Image]) -> tuple[Workload, ...]:
+        return tuple(
+            each.with_mounted_images(
+                {path: hub_images.for_mount(e.image) for path, e in each.image_mounts.items()}
+            )
+            for each in manifest.resolve(self._manifest, images)
+        )
+
     def _resolve_with_hub(
         self,
         images: Mapping[str, Image],
@@ -171,12 +181,14 @@ class ManifestImages:
     ) -> tuple[Workload, ...]:
         """Build the images that have no registry, and mark those that the hub is to store."""
         from edge.ctl.build import local_images, resolution, upload  # most deploys need none
+        from edge.ctl.deploy.loading import folder_images
 
         builder = resolution.ImageBuilder(self._fleet, self._manifest, nodes, labels)
+        builder.folder_images = folder_images.read_folders(self._manifest, folder_images.make_image)
         for image_id, (config, tar) in self._manifest.folder_layers.items():
             builder.local_images[image_id] = local_images.from_memory(config, tar)
         local = {name: builder.resolve(name) for name in self._local_names}
-        workloads = builder.apply_via_hub(manifest.resolve(self._manifest, {**images, **local}))
+        workloads = builder.apply_via_hub(self._resolve({**images, **local}))
         self.uploader = upload.ImageUploader(self._fleet, builder, self._resolver, logins)
         self.uploader.cache_configs(workloads, self._deployed)
         return workloads

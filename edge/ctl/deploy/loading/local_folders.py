@@ -6,6 +6,7 @@ from contextlib import suppress
 from errno import EFBIG, EINVAL
 from pathlib import Path
 from stat import S_ISDIR, S_ISREG
+from typing import NamedTuple
 
 from edge import folders
 from edge.ctl.home.protected_files import ProtectedFiles
@@ -27,6 +28,19 @@ WHITEOUT_PREFIX = ".wh."
 """In an image's layer, such a name marks a deleted file."""
 
 
+class LocalEntry(NamedTuple):
+    """A file or subfolder: its path in the folder, and where it is after following links."""
+
+    path: str
+    source: Path
+    status: os.stat_result
+
+
+def list_folder(top: Path, project: Path) -> Iterator[LocalEntry | str]:
+    """Yield a folder's entries, parents first, or the path of each one that cannot be sent."""
+    return _walk((top,), "", project, ProtectedFiles())
+
+
 def read_folder(top: Path, project: Path) -> FolderContents:
     """Return the contents of a folder; both paths must be resolved.
 
@@ -36,17 +50,18 @@ def read_folder(top: Path, project: Path) -> FolderContents:
     entries = []
     skipped = []
     size = 0
-    for item in _walk((top,), "", project, ProtectedFiles()):
+    for item in list_folder(top, project):
         if isinstance(item, str):
             skipped.append(item)
         else:
-            entries.append(item)
-            size += len(item.content)
+            entries.append(_read_entry(item))
+            size += len(entries[-1].content)
         if (
             size > folders.ARCHIVE_MAX_BYTES
             or len(entries) + len(skipped) > folders.ARCHIVE_MAX_ENTRIES
         ):
-            raise OSError(EFBIG, f"{TOO_LARGE_MESSAGE}; {_describe_size(top)}")
+            advice = f"for more, {folders.IMAGE_MOUNT_ADVICE}"
+            raise OSError(EFBIG, f"{TOO_LARGE_MESSAGE}; {_describe_size(top)}; {advice}")
     folder = Folder(entries=tuple(entries))
     reserved = next((e.path for e in entries if f"/{WHITEOUT_PREFIX}" in f"/{e.path}"), "")
     if reserved and folders.needs_archive(folder):
@@ -82,7 +97,7 @@ def write_entry(path: Path, entry: FolderEntry) -> None:
 
 def _walk(
     parents: tuple[Path, ...], prefix: str, project: Path, protected: ProtectedFiles
-) -> Iterator[FolderEntry | str]:
+) -> Iterator[LocalEntry | str]:
     """Yield the entries below the last of ``parents``, or the path of each one that is skipped."""
     if len(parents) > MAX_DEPTH:
         raise OSError(EFBIG, TOO_LARGE_MESSAGE)
@@ -95,15 +110,22 @@ def _walk(
         )
         if target is None or not is_inside or target in parents or name != child.name:
             yield path
-        elif S_ISDIR(mode := target.stat().st_mode):
-            yield FolderEntry(path=path, mode=mode & PERMISSION_BITS, is_folder=True)
+        elif S_ISDIR((status := target.stat()).st_mode):
+            yield LocalEntry(path, target, status)
             yield from _walk((*parents, target), f"{path}/", project, protected)
-        elif S_ISREG(mode):
-            with target.open("rb") as file:
-                content = file.read(min(target.stat().st_size, folders.ARCHIVE_MAX_BYTES) + 1)
-            yield folders.file_entry(path, mode & PERMISSION_BITS, content)
+        elif S_ISREG(status.st_mode):
+            yield LocalEntry(path, target, status)
         else:
             yield path
+
+
+def _read_entry(entry: LocalEntry) -> FolderEntry:
+    mode = entry.status.st_mode & PERMISSION_BITS
+    if S_ISDIR(entry.status.st_mode):
+        return FolderEntry(path=entry.path, mode=mode, is_folder=True)
+    with entry.source.open("rb") as file:
+        content = file.read(min(entry.status.st_size, folders.ARCHIVE_MAX_BYTES) + 1)
+    return folders.file_entry(entry.path, mode, content)
 
 
 def _describe_size(top: Path) -> str:

@@ -8,9 +8,11 @@ from stat import S_ISREG
 
 from edge import folders
 from edge.ctl.deploy.loading import local_folders
+from edge.ctl.deploy.loading.local_folders import LocalEntry
 from edge.ctl.home.protected_files import ProtectedFiles
 from edge.folders import FolderContents
 from edge.model.folders import FolderEntry
+from edge.util.text_utils import join_truncated
 from edge.util.units import MIB
 
 MAX_PROJECT_FILE_BYTES = MIB
@@ -43,7 +45,8 @@ class ProjectFolder:
         with path.open("rb") as file:
             content = file.read(MAX_PROJECT_FILE_BYTES + 1)
         if len(content) > MAX_PROJECT_FILE_BYTES:
-            raise OSError(EFBIG, f"{FILE_TOO_LARGE_MESSAGE}; shorten it, or put it into an image")
+            advice = f"shorten it, or {folders.IMAGE_MOUNT_ADVICE}"
+            raise OSError(EFBIG, f"{FILE_TOO_LARGE_MESSAGE}; {advice}")
         return content
 
     def read_outside(self, name: str, patterns: Iterable[str]) -> bytes:
@@ -88,6 +91,19 @@ class ProjectFolder:
         if isinstance(contents := self._contents[path], OSError):
             raise contents
         return contents
+
+    def list_image_folder(self, name: str) -> list[LocalEntry]:
+        """Return the entries of a folder that is sent as an image; raise `OSError`."""
+        items = list(local_folders.list_folder(self._resolve(name), self._folder.resolve()))
+        entries = [each for each in items if isinstance(each, LocalEntry)]
+        if skipped := join_truncated(each for each in items if isinstance(each, str)):
+            advice = "use only files, folders and links within the project"
+            raise OSError(EINVAL, f"{skipped} cannot be sent; {advice}")
+        for entry in (e for e in entries if f"/{local_folders.WHITEOUT_PREFIX}" in f"/{e.path}"):
+            raise OSError(EINVAL, f"an image cannot contain {entry.path!r}; rename that file")
+        if not entries:
+            raise OSError(EINVAL, "the folder is empty")
+        return entries
 
     def _resolve(self, name: str) -> Path:
         try:

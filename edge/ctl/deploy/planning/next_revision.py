@@ -30,7 +30,7 @@ def build_revision(fleet: Fleet, request: DeployRequest) -> Deployment:
     stream = f"deployment/{request.name}"
     head = fleet.ledger.head(stream)
     before = fleet.snapshot.deployments().get(request.name)
-    releasable = {each.name for each in request.workloads if each.deploy_keys}
+    releasable = {e.name for e in grants.release_targets(request.workloads) if e.deploy_keys}
     deployment = Deployment(
         fleet=fleet.context.fleet,
         name=request.name,

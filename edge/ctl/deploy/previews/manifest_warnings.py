@@ -8,7 +8,7 @@ from edge import placement
 from edge.api.nodes import NodeRow
 from edge.ctl.build import hub_images
 from edge.ctl.deploy.loading.request import DeployNotice, DeployRequest
-from edge.ctl.deploy.previews import job_timeouts, seed_plan, typos, value_plan
+from edge.ctl.deploy.previews import job_files, job_timeouts, seed_plan, typos, value_plan
 from edge.ctl.deploy.previews.layout_edits import overlaps
 from edge.ctl.deploy.previews.plan import DeployPlan, without_compose_defaults
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
@@ -48,7 +48,9 @@ def _warnings(
     yield from (each.text for each in notices if each.kind == "plan-warning")
     yield from overrides.replaced_override_warnings(draft.before, draft.deployment)
     yield from overlaps.unfinished_edit_warnings(fleet, draft)
-    yield from typos.find_likely_typos(replace(draft.impact_input, before=draft.running))
+    against_running = replace(draft.impact_input, before=draft.running)
+    yield from typos.find_likely_typos(against_running)
+    yield from job_files.unloaded_file_warnings(against_running)
     yield from value_plan.unknown_name_warnings(draft.deployment, draft.impact_input.nodes.values())
     labels = {key for each in draft.impact_input.nodes.values() for key in each.labels}
     yield from (str(warning) for key, warning in request.literal_placeholders if key in labels)

@@ -25,6 +25,7 @@ def _configuration(workload: Workload) -> tuple[object, ...]:
         workload.files,
         workload.value_tables,
         workload.mounts,
+        workload.image_mounts,
     )
 
 

@@ -16,6 +16,7 @@ from edge.documents import Deployment, ImageOrigin
 from edge.model import Workload
 from edge.rollout import replacement
 from edge.status import revision_diff
+from edge.trust import grants
 from edge.util.text_utils import join_truncated
 
 
@@ -43,7 +44,7 @@ def released_images_problem(
     running: Deployment, workloads: Sequence[Workload], written: Mapping[str, ImageOrigin]
 ) -> str:
     """Return why the user must choose the images, or "" if the deploy undoes no release."""
-    images = {each.name: each.image for each in workloads}
+    images = grants.target_images(workloads)
     unchanged = {  # the user may have removed `deploy_keys` together with the key
         name: origin
         for name, origin in running.origins.items()

@@ -111,7 +111,7 @@ def _with_spare_canary(
     """
     waves = list(rollout.waves)
     canary = next((each for each in fleet if waves[0].nodes == (each.name,)), None)
-    if canary is None or not any(each.deploy_keys for each in deployment.workloads):
+    if canary is None or not any(each.has_deploy_keys for each in deployment.workloads):
         return rollout
     wave_of = finder(deployment.name, rollout)
     later = [e for e in rank_canaries(deployment.name, fleet) if wave_of(e.name, e.site)]

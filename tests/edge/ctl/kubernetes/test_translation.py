@@ -567,3 +567,10 @@ def test_the_defaults_and_children_in_a_live_export_change_nothing():
     assert (
         translate(live | {"kind": "List"}).imported.manifest == translate(*source).imported.manifest
     )
+
+
+def test_an_image_volume_becomes_a_mounted_image_but_not_with_a_sub_path():
+    volume = {"image": {"reference": "me/model:2", "pullPolicy": "Always"}}
+    mounts = translate(mounting(volume))["web"]["mounts"]
+    assert mounts == {"/data": {"image": "docker.io/me/model:2"}}
+    translate(mounting(volume, mount={"subPath": "a"}), is_resolved=False)

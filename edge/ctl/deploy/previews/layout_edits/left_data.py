@@ -46,7 +46,7 @@ def replaced_volume_warnings(inputs: ImpactInput) -> Iterator[str]:
     """Warn if a workload replaces the named volume at a mount path, leaving the old data behind."""
     mounted = volumes.all_named_volumes(inputs.after.workloads)
     targets = {v.target for each in inputs.after.workloads for v in each.volumes}
-    targets |= {target for each in inputs.after.workloads for target in each.mounts}
+    targets |= {path for e in inputs.after.workloads for path in (*e.mounts, *e.image_mounts)}
     problems = (
         (workload.name, f"{volume.target} no longer has the data of volume {volume.source}")
         for workload in inputs.old_workloads.values()

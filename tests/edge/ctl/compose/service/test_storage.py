@@ -152,3 +152,14 @@ def test_rejects_a_volume_subpath():
 )
 def test_reports_mount_propagation_that_devices_do_not_apply(volume, mode, is_reported):
     assert (mode in conversion_notices(f"volumes: [{volume}]")) == is_reported
+
+
+def test_image_volume_becomes_a_mounted_image():
+    table = service("volumes: [{type: image, source: 'me/model:2', target: /model/}]")
+    assert table["mounts"] == {"/model": {"image": "docker.io/me/model:2"}}
+
+
+@pytest.mark.parametrize("keys", ["", ", target: /model, image: {subpath: ../..}"])
+def test_image_volume_needs_a_target_and_no_subpath(keys):
+    with pytest.raises(ManifestError, match="image"):
+        service(f"volumes: [{{type: image, source: model{keys}}}]")
