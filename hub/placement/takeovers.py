@@ -46,6 +46,10 @@ def find_new_failovers(
     taken = {slot: (node, place) for slot, (_, node, place) in best.items()}
     terms = {slot: replica.term for slot, replica in owners.items()}
     extended = _with_group_members(targets, taken, terms)
+    for slot in extended.keys() - taken.keys():
+        node, place = extended[slot]
+        version = max(place.version, _superseded_writer(slot, owners, reports, targets))
+        extended[slot] = (node, replace(place, version=version))
     # A group has one term on its device. Raising a member that has it already would never end.
     return {
         slot: (node, _at_reported_revision(place, claimants[node]))
@@ -60,9 +64,25 @@ def _at_reported_revision(place: ReplicaPlace, report: Report) -> ReplicaPlace:
     return replace(place, version=min(place.version, max(versions, default=0) or place.version))
 
 
+def _superseded_writer(
+    slot: Slot, owners: ReplicaOwners, reports: Sequence[Report], targets: DeploymentsToSchedule
+) -> int:
+    """Return the superseded revision at which a replica's owner has its replicated data, or 0.
+
+    The rest of its group may never have got that revision, and theirs must not open the data.
+    """
+    own = (each for each in reports if slot in owners and each.node == owners[slot].node)
+    for status in (each for report in own for each in report.replicas if each.slot == slot):
+        revision = targets.superseded.get((status.deployment, status.version))
+        workload = revision.workloads_by_name.get(status.workload) if revision else None
+        if workload and workload.replication:
+            return status.version
+    return 0
+
+
 def _with_group_members(
     targets: DeploymentsToSchedule, taken: TakenOverReplicas, terms: Mapping[Slot, int]
-) -> TakenOverReplicas:
+) -> dict[Slot, tuple[NodeName, ReplicaPlace]]:
     """Extend each failover to its group. One on a superseded revision has that one's members."""
     keys = {slot: (place.deployment, place.version) for slot, (_, place) in taken.items()}
     current = {slot: each for slot, each in taken.items() if keys[slot] not in targets.superseded}
