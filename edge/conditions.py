@@ -85,6 +85,14 @@ MAY_SERVE = "may-serve"
 
 The code is ``sick``, ``tunnels`` (they carry no traffic) or ``uplink``.
 """
+FAIL_ON = "fail-on"
+"""``rules`` lists rules of ``[rollout] fail_on`` as ``workload/rule``, separated by spaces."""
+RULES_AWAITED = "waiting"
+"""The code of the rules without whose readings the bake time cannot start or end."""
+RULES_IGNORED = "ignored"
+"""The code of the rules that were firing before the update, and so cannot fail it."""
+RULE_FIRED = "rule-fired"
+"""``updated``: an alert ``rule`` began to fire in this revision, with the ``value`` described."""
 ADVICE = "advice"
 """``run``: the ``command`` helps to diagnose or repair the replica."""
 
@@ -170,6 +178,12 @@ def unverified_code(replica: HasConditions) -> str:
     """Return the code of a replica's condition `UNVERIFIED`, or ""."""
     condition = find(replica, UNVERIFIED)
     return condition.code if condition else ""
+
+
+def fail_on_rules(replica: HasConditions, code: str) -> tuple[str, ...]:
+    """Return the rules in a replica's condition `FAIL_ON` with this code."""
+    condition = find(replica, FAIL_ON, code)
+    return tuple(condition.values.get("rules", "").split()) if condition else ()
 
 
 def is_paused(replica: HasConditions) -> bool:

@@ -121,6 +121,12 @@ class UnitRow(Struct, frozen=True, kw_only=True, gc=False):
     bad: Annotated[bool, doc("whether the new revision failed")] = False
     online: bool = True
     unverified: Annotated[str, doc("the code of its condition `unverified`, if it has that")] = ""
+    awaited_rules: Annotated[
+        tuple[str, ...], doc("the rules in `fail_on` whose readings it waits for")
+    ] = ()
+    ignored_rules: Annotated[
+        tuple[str, ...], doc("the rules in `fail_on` that were firing before its update")
+    ] = ()
     missing_need: Annotated[
         str, doc("a workload that it waits for, which is offline or unschedulable at its site")
     ] = ""

@@ -93,6 +93,7 @@ def _rollout() -> Schema:
         "healthy_for": Field(DURATION, 'The bake time on each device. Default: "10s".'),
         "progress_deadline": Field(DURATION, 'The time allowed for each device. Default: "10m".'),
         "on_failure": Field(choice(rollout.ON_FAILURE_CHOICES), "What happens if a device fails."),
+        "fail_on": Field(list_of(TEXT), 'The alert rules that fail a revision: "WORKLOAD/RULE".'),
         "order": Field(choice(rollout.ORDER_CHOICES), "Whether the new container starts first."),
         "keep_for": Field(DURATION, 'How long blue-green keeps the old replicas. Default: "10m".'),
         "window": Field(window, "The times at which updates can start. Default: always."),

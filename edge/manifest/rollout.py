@@ -18,9 +18,10 @@ from edge.manifest.fields import TomlTable, toml_keys_of_struct
 from edge.manifest.scalars import invalid_value_error
 from edge.model import Workload
 from edge.rollout import crontab, order, strategies, windows
-from edge.rollout.shapes import WHOLE, Limit, OnFailure, Order, Rollout, Wave, Window
+from edge.rollout.shapes import FAIL_ON_MAX, WHOLE, Limit, OnFailure, Order, Rollout, Wave, Window
 from edge.rollout.strategies import Strategy, StrategyName
-from edge.util.units import DAY
+from edge.util.text_utils import join_truncated
+from edge.util.units import DAY, format_exact_duration
 
 WAVES_MAX = 32  # `edge.rollout.shapes.Rollout.waves`
 MAX_ROLLOUT_COUNT = 10_000
@@ -91,6 +92,7 @@ def read_rollout(root: TomlTable, workloads: Sequence[Workload]) -> RolloutDraft
         keep_for=_keep_for(table, strategy),
     )
     _check_consistency(table, template)
+    template = structs.replace(template, fail_on=_fail_on(table, template, workloads))
     for workload in workloads:
         update_order.check_workload_order(root, workload, template)
     _check_side_by_side(table, template, workloads)
@@ -135,6 +137,31 @@ def _format_wave(wave: WaveDraft) -> str:
     if wave.label:
         return "=".join(wave.label)
     return f"{wave.share / 100:g}%" if wave.share else str(wave.count)
+
+
+def _fail_on(table: TomlTable, rollout: Rollout, workloads: Iterable[Workload]) -> tuple[str, ...]:
+    """Return the alert rules in ``fail_on``; each must be able to fire within the bake time."""
+    rules = {f"{e.name}/{name}": rule for e in workloads for name, rule in e.alerts.items()}
+    names = table.read_list(
+        "fail_on", lambda value: scalars.parse_text(value, scalars.MAX_SHORT_TEXT_CHARS)
+    )
+    if len(names) > FAIL_ON_MAX:
+        raise table.error("fail_on", f"cannot name {len(names)} rules: at most {FAIL_ON_MAX}")
+    for index, name in enumerate(names):
+        place = table.place.at("fail_on", index)
+        rule = rules.get(name)
+        if rule is None:
+            known = f"one of {join_truncated(sorted(rules))}"
+            advice = f"write {known}" if rules else "add it to a workload's `alerts` first"
+            raise place.error(f"cannot find the alert rule {name!r} (WORKLOAD/RULE): {advice}")
+        if rule.above is None and rule.below is None:
+            problem = f"cannot fail on {name}: missing readings never fail a revision"
+            raise place.error(f"{problem}; give the rule `above` or `below`")
+        if rule.duration > rollout.healthy_for:
+            duration, bake_time = map(format_exact_duration, (rule.duration, rollout.healthy_for))
+            problem = f"cannot fail on {name}: its `for` ({duration}) exceeds the bake time"
+            raise place.error(f"{problem} ({bake_time}); write a longer healthy_for")
+    return names
 
 
 def _keep_for(table: TomlTable, strategy: Strategy) -> float:

@@ -16,6 +16,7 @@ from edge.rollout.strategies import StrategyName
 OnFailure = Literal["rollback", "pause"]
 Order = Literal["auto", "start-first", "stop-first"]
 WHOLE = 10_000
+FAIL_ON_MAX = 16
 Share = Annotated[int, Meta(ge=0, le=WHOLE)]
 """A fraction in ten-thousandths: 2,500 is 25 %."""
 
@@ -28,6 +29,10 @@ class Wave(Value, frozen=True):
     """The fraction of all devices in 1/10,000, including earlier waves; chosen by name hash."""
     sites: Annotated[tuple[Name, ...], Meta(max_length=1024), Since(12, called="waves_by")] = ()
     """All devices of these sites are in the wave; only the health reports of `nodes` count."""
+    rule_reports: Annotated[
+        dict[Name, Counter], Meta(max_length=FAIL_ON_MAX), Since(14, called="fail_on")
+    ] = {}
+    """A workload in `Rollout.fail_on` → on how many of the wave's devices it must have passed."""
 
 
 class Limit(Value, frozen=True):
@@ -86,3 +91,5 @@ class Rollout(Value, frozen=True):
         tuple[Short, ...], Meta(max_length=32), Since(12, called="waves_by")
     ] = ()
     """The waves of sites in manifest syntax, from which later revisions choose their sites."""
+    fail_on: Annotated[tuple[Short, ...], Meta(max_length=FAIL_ON_MAX), Since(14)] = ()
+    """The alert rules that fail a revision during its bake time, as ``workload/rule``."""

@@ -2,13 +2,14 @@
 
 from collections.abc import Iterable
 
-from edge.api.deployments import RolloutRow
+from edge.api.deployments import RolloutRow, UnitRow
 from edge.api.nodes import ReplicaRow
 from edge.conditions import BUSY_HOLD, WINDOW_HOLD
 from edge.documents import Deployment
 from edge.names import workload_of
+from edge.rollout.shapes import Rollout
 from edge.runs import dependencies
-from edge.trust import evidence
+from edge.trust import evidence, rule_evidence
 from edge.util.text_utils import join_truncated
 
 MAX_SITES_IN_DETAIL = 5
@@ -47,6 +48,19 @@ def retry_command(name: str, version: int) -> str:
     return f"edgectl rollout undo {name} --to {version}"
 
 
+def replicas_awaiting_readings(rollout: RolloutRow) -> list[UnitRow]:
+    """Return the online replicas whose bake time waits for readings of a rule in ``fail_on``."""
+    if rollout.phase in ROLLBACK_PHASES:
+        return []
+    return [each for each in rollout.units if each.awaited_rules and each.online]
+
+
+def lacks_rule_reports(rollout: Rollout, wave: int, units: Iterable[UnitRow]) -> bool:
+    """Return whether ``fail_on`` would keep a wave closed even if all these replicas passed."""
+    passes = [rule_evidence.WorkloadPass(workload_of(e.slot), e.node, e.wave - 1) for e in units]
+    return bool(rule_evidence.untested_workloads(rollout, wave, passes))
+
+
 def has_empty_wave(newest: Deployment, status: RolloutRow | None) -> bool:
     """Return whether the current wave has too few devices or workloads left to pass."""
     if not (newest.rollout and status) or status.phase not in {"rolling", "paused"}:
@@ -61,6 +75,8 @@ def has_empty_wave(newest: Deployment, status: RolloutRow | None) -> bool:
         }
         if untested and all(each.proved for each in started):
             return True
+    if not is_last and lacks_rule_reports(newest.rollout, status.wave, started):
+        return True
     return not (is_last or evidence.is_enough(newest.name, newest.rollout, status.wave, hosts))
 
 

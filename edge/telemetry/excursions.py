@@ -244,6 +244,13 @@ def matching_limits(workload: Workload, key: SeriesKey) -> Iterator[MetricLimit]
             yield MetricLimit(name, "below", rule.below, rule.duration, workload.stale_after)
 
 
+def describe_excursion(key: SeriesKey, excursion: Excursion) -> str:
+    """Describe a value beyond its limit: ``freezer-1 temp_c reached -9, above -15``."""
+    series = " ".join(filter(None, (key.sensor, key.name)))
+    limit = excursion.limit
+    return f"{series} reached {excursion.peak:g}, {limit.side} {limit.value:g}"
+
+
 def format_series(key: SeriesKey) -> str:
     """Name a series in an alert or event: ``cold/mqtt~north freezer-1 temp_c``."""
     return " ".join(filter(None, key))

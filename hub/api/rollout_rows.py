@@ -216,6 +216,8 @@ def _replica_row(unit: RolloutReplica, step: RolloutStep, fleet: FleetView) -> U
         bad=unit.bad,
         online=unit.online,
         unverified=unit.unverified,
+        awaited_rules=unit.awaited_rules,
+        ignored_rules=unit.ignored_rules,
         missing_need=unit.missing_need,
         waits_for=delay.cause if delay else "",
         opens_at=delay.opens_at if delay else None,

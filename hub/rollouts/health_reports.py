@@ -22,12 +22,13 @@ from collections.abc import Container, Iterable, Iterator, Mapping
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from edge.documents import Assignment, PlanSlot, schemas
+from edge.documents import Assignment, PlanSlot, Report, codec, schemas
 from edge.model import ReplicaPlace, ReplicaStatus
-from edge.names import Slot, deployment_of
+from edge.names import Slot, deployment_of, workload_of
 from edge.rollout.waves import wave_of
-from edge.trust import Ledger, evidence
+from edge.trust import Ledger, evidence, rule_evidence
 from edge.trust.evidence import Seen
+from edge.trust.rule_evidence import WorkloadPass
 from edge.util.units import KIB
 from hub.fleet import devices
 from hub.fleet.devices import DeviceStatus, ReceivedReport
@@ -265,11 +266,13 @@ def _blocked_devices(
         waiting = () if scope.is_aborted else scope.nodes_on_new_revision
         blocked = {node for node in waiting if _device_schema(sources, node) not in informed}
         return tuple(sorted(blocked - {unit.node for unit in scope.units if unit.bad}))
+    waves = range(1, memory.wave + 1)
+    untested = {each for each in waves if _lacks_rule_reports(sources, state, selected, each)}
     closed = {
         (wave, schema)
-        for wave in range(1, memory.wave + 1)
+        for wave in waves
         for schema in schemas.supported_schemas()
-        if not _is_wave_justified(state, selected, wave, schema)
+        if wave in untested or not _is_wave_justified(state, selected, wave, schema)
     }
     behind = (u for u in scope.units if closed and u.running != scope.version and not u.bad)
     stuck = {u.node for u in behind if (u.wave, _device_schema(sources, u.node)) in closed}
@@ -290,6 +293,16 @@ def _is_wave_justified(
     """Return whether a wave's devices can read enough health reports to start updating."""
     proofs = devices.filter_readable(selected.waves.get(wave, ()), schema)
     return state.can_open_wave(wave, (each.node for each in proofs))
+
+
+def _lacks_rule_reports(
+    sources: HealthReportSources, state: RolloutState, selected: RolloutHealthReports, wave: int
+) -> bool:
+    control = state.scope.control
+    if not state.spec.rollout.fail_on or (control is not None and control.wave >= wave):
+        return False
+    passes = _find_passes(sources, state, selected.waves.get(wave, ()))
+    return bool(rule_evidence.untested_workloads(state.spec.rollout, wave, passes))
 
 
 def _failure_results(sources: HealthReportSources, scope: RolloutScope) -> list[Seen]:
@@ -329,7 +342,44 @@ def _wave_proofs(
         chosen = evidence.pick(name, rollout, wave, candidates)
         more = _current_proofs(sources, (node for node in chosen if node not in included))
         selected += more[: evidence.PROOFS_MAX - len(readable)]
+    return _with_rule_reports(sources, state, selected, wave)
+
+
+def _with_rule_reports(
+    sources: HealthReportSources,
+    state: RolloutState,
+    selected: tuple[SignedHealthReport, ...],
+    wave: int,
+) -> tuple[SignedHealthReport, ...]:
+    """Add the reports in which the workloads in ``fail_on`` have passed."""
+    rollout = state.spec.rollout
+    needed = rule_evidence.needed(rollout, wave)
+    if not needed:
+        return selected
+    passes = _find_passes(sources, state, selected)
+    for unit in (each for each in state.scope.units if each.proved):
+        workload = workload_of(unit.slot)
+        is_missing = workload in rule_evidence.untested_workloads(rollout, wave, passes)
+        if is_missing and unit.wave == needed[workload][0]:
+            current = _current_proofs(sources, [unit.node])
+            proofs = tuple(replace(each, node=unit.reports_for or each.node) for each in current)
+            if added := _find_passes(sources, state, proofs) - passes:
+                selected += proofs
+                passes |= added
     return selected
+
+
+def _find_passes(
+    sources: HealthReportSources, state: RolloutState, proofs: Iterable[SignedHealthReport]
+) -> set[WorkloadPass]:
+    """Return the passes of workloads in ``fail_on`` that a device would find in these reports."""
+    passes: set[WorkloadPass] = set()
+    for proof in proofs:
+        report = codec.parse_unverified(proof.report.envelope)  # it was verified on arrival
+        if isinstance(report, Report):
+            sites = dict.fromkeys((report.node, proof.node), sources.ledger.site_of(proof.device))
+            passes.update(rule_evidence.find_passes(report, state.spec.newest, sites))
+    return passes
 
 
 def _with_moved_canary(

@@ -83,6 +83,10 @@ class RolloutReplica(Struct, frozen=True, kw_only=True, gc=False):
     """Whether the replica is held or stopped. Its pass proves nothing, so it is updated late."""
     unverified: str = ""
     """Why the new revision is untested: the ``unverified`` condition's code, or ``stopped``."""
+    awaited_rules: tuple[str, ...] = ()
+    """The rules in ``fail_on`` whose readings the updated replica waits for."""
+    ignored_rules: tuple[str, ...] = ()
+    """The rules in ``fail_on`` that were firing before its update."""
     proved: bool = False
     """Whether this replica passed its health checks on the new revision."""
     bad: bool = False

@@ -6,7 +6,8 @@ earlier waves, and there are enough signed health reports for the next wave's de
 the operator promotes it.
 
 The progress deadline limits every wait, except those for offline devices, for the disruption budget
-that they use, for a maintenance window, for a busy application and for operating hours.
+that they use, for a maintenance window, for a busy application, for operating hours and for
+readings.
 """
 
 from collections.abc import Iterable
@@ -16,8 +17,9 @@ from msgspec.structs import replace
 from edge.conditions import UNVERIFIED_STOPPED
 from edge.names import workload_of
 from edge.rollout import strategies
-from edge.trust import evidence
+from edge.trust import evidence, rule_evidence
 from edge.trust.evidence import Seen
+from edge.trust.rule_evidence import WorkloadPass
 from edge.util.text_utils import join_truncated
 from hub.fleet.devices import RECONNECT_TIMEOUT
 from hub.rollouts.delays import Delays
@@ -49,14 +51,18 @@ def advance_waves(inputs: RolloutInput, *, is_halted: bool) -> RolloutProgress:
 
 
 def awaits_only_sites(inputs: RolloutInput, delays: Delays) -> bool:
-    """Return whether a rollout would be done, but for sites' own windows and busy applications."""
+    """Return whether a rollout would be done, but for sites' own windows and busy applications.
+
+    A site that updates while its line is idle then waits for readings, which counts too.
+    """
     memory = inputs.memory
     last = len(inputs.rollout.waves) - 1
-    if not (inputs.scope.lets_sites_wait and delays) or memory.wave < last or memory.verdict:
+    waiting = {*delays, *(e.slot for e in inputs.scope.units if e.awaited_rules and e.online)}
+    if not (inputs.scope.lets_sites_wait and waiting) or memory.wave < last or memory.verdict:
         return False
     if memory.doubted or awaits_manual_promotion(inputs):
         return False
-    return _is_tested(inputs) and all(unit.slot in delays for unit in _awaited(inputs, last))
+    return _is_tested(inputs) and all(unit.slot in waiting for unit in _awaited(inputs, last))
 
 
 def reconnect_deadline(inputs: RolloutInput) -> float:
@@ -237,6 +243,8 @@ def _current_wave(inputs: RolloutInput) -> int:
     while wave < limit and evidence.is_enough(scope.deployment, rollout, wave + 1, results):
         if rollout.waves_by == "site" and _untested_workloads(inputs, wave):
             break
+        if rule_evidence.untested_workloads(rollout, wave + 1, workload_passes(units)):
+            break
         wave += 1
     return wave
 
@@ -286,7 +294,7 @@ def _is_timed(inputs: RolloutInput, delays: Delays) -> bool:
     if replicas_awaiting_hours(inputs):
         return False
     active = active_units(inputs, delays)
-    if any(unit.is_restoring for unit in active):
+    if any(unit.is_restoring for unit in active) or _awaits_only_readings(inputs, active):
         return False
     return bool(active) or not (delays or offline_pending_replicas(inputs))
 
@@ -301,6 +309,26 @@ def replicas_awaiting_hours(inputs: RolloutInput) -> list[RolloutReplica]:
         return []
     waiting = scope.with_dependants(each.slot for each in closed)
     return closed if all(each.slot in waiting for each in updated) else []
+
+
+def _awaits_only_readings(inputs: RolloutInput, active: Iterable[RolloutReplica]) -> bool:
+    """Return whether an updated replica waits for readings, and no other is being tested."""
+    scope = inputs.scope
+    updated = [each for each in active if scope.has_new_revision(each)]
+    if not any(each.awaited_rules for each in updated):
+        return False
+    waiting = scope.with_dependants(
+        e.slot for e in updated if e.awaited_rules or e.is_outside_hours
+    )
+    return all(each.slot in waiting for each in updated)
+
+
+def workload_passes(units: Iterable[RolloutReplica]) -> list[WorkloadPass]:
+    """Return which workloads have passed on which devices, as their reports would show."""
+    units = [each for each in units if not each.is_canary_exempt]
+    failed = {each.node for each in units if each.bad}
+    passed = (each for each in units if each.proved and each.node not in failed)
+    return [WorkloadPass(workload_of(each.slot), each.node, each.wave) for each in passed]
 
 
 def active_units(inputs: RolloutInput, delays: Delays) -> list[RolloutReplica]:

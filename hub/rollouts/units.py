@@ -13,8 +13,11 @@ from msgspec.structs import replace
 from edge import substitution
 from edge.conditions import (
     FAILING_STATES,
+    RULES_AWAITED,
+    RULES_IGNORED,
     UNVERIFIED_STOPPED,
     delay_code,
+    fail_on_rules,
     has_passed,
     has_restarted_recently,
     is_broken_service,
@@ -155,6 +158,7 @@ def status_fields_used_by_rollouts(statuses: Iterable[ReplicaStatus]) -> set[tup
             is_restoring(s),
             unverified_code(s),
             delay_code(s),
+            fail_on_rules(s, RULES_AWAITED),
         )
         for s in statuses
     }
@@ -184,6 +188,7 @@ def _unit(
     last = snapshot.current.last.get(holder.device) if holder else None
     if last is not None and last.ahead and failure is None:
         assigned = running  # the offline bundle may never have been applied
+    updated = status if running == newest.version else None
     has_hours = newest.workloads_by_name[workload_of(slot)].hours is not None
     return RolloutReplica(
         slot=slot,
@@ -208,7 +213,9 @@ def _unit(
         has_passed_target=status is not None and running == newest.fallback and has_passed(status),
         has_failed_target=(slot, newest.fallback) in reported.failures,
         is_outside_hours=has_hours and status is not None and _is_paused(status),
-        unverified=unverified_code(status) if status and running == newest.version else "",
+        unverified=unverified_code(updated) if updated else "",
+        awaited_rules=fail_on_rules(updated, RULES_AWAITED) if updated else (),
+        ignored_rules=fail_on_rules(updated, RULES_IGNORED) if updated else (),
         proved=is_proved and failure is None,
         bad=failure is not None,
         online=device.is_working,

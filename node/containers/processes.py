@@ -183,6 +183,15 @@ def has_ended(descriptor: int, within: float = 0.0) -> bool:
     return bool(poll.poll(within * 1000))
 
 
+def find_container(pid: int, container_ids: Iterable[str]) -> str:
+    """Return which of these containers a process belongs to; "" if none, or if it has exited."""
+    try:
+        cgroup = Path(f"/proc/{pid}/cgroup").read_text(encoding="ascii", errors="replace")
+    except OSError:
+        return ""
+    return next((each for each in container_ids if each in cgroup), "")
+
+
 def _is_in_container(pid: int, container_id: str) -> bool:
     try:
         return container_id in Path(f"/proc/{pid}/cgroup").read_text(encoding="ascii")

@@ -110,6 +110,8 @@ class LocalAlerts:
     ) -> None:
         self._pipeline = pipeline
         self.emit_event = emit_event
+        self.on_fire: Callable[[SeriesKey, Excursion], None] = lambda *_: None
+        """Is called each time that a rule begins to fire, also if that emits no event."""
         self._workloads: Mapping[str, Workload] = {}
         self._series: dict[SeriesKey, _WatchedSeries] = {}
         self._watched_max = WATCHED_SERIES_FACTOR * pipeline.recorder.series_max
@@ -155,6 +157,16 @@ class LocalAlerts:
             if key.source == source and not each.ended_at
         ]
         return msgspec.json.encode(alerts)
+
+    def find_firing_rules(self, source: str, read_since: float) -> set[str]:
+        """Return a source's rules that fire for a series with a reading since that time."""
+        return {
+            each.limit.rule
+            for key, series in self._series.items()
+            if key.source == source and series.read_at >= read_since
+            for each in series.latest.values()
+            if not each.ended_at
+        }
 
     def _find_rule(self, key: SeriesKey) -> str:
         workload = self._workloads.get(key.source)
@@ -202,6 +214,8 @@ class LocalAlerts:
         series.latest = series.find_latest(now)
         for name, new in series.latest.items():
             old = before.get(name)
+            if not new.ended_at and (old is None or old.ended_at):
+                self.on_fire(key, new)
             if old is None or old.began_at != new.began_at:
                 limit = new.limit
                 text = f"{format_series(key)} is {limit.side} {limit.value:g} (rule {limit.rule})"

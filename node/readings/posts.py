@@ -18,14 +18,14 @@ class PostedReadings(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     at: float | None = None
 
 
-def parse_readings(body: bytes, source: str) -> list[Reading] | str:
+def parse_readings(body: bytes, source: str, sender: int = 0) -> list[Reading] | str:
     """Return the readings, or why the body is invalid."""
     try:
         entries = msgspec.json.decode(body, type=list[PostedReadings])
     except decoding.DECODE_ERRORS as error:
         return f"expected an array such as {EXAMPLE}: {error}"
     return [
-        Reading(SeriesKey(source, entry.sensor, name), value, entry.at)
+        Reading(SeriesKey(source, entry.sensor, name), value, entry.at, sender)
         for entry in entries
         for name, value in entry.values.items()
     ]

@@ -39,6 +39,10 @@ class Reading(NamedTuple):
     key: SeriesKey
     value: float
     at: float | None = None
+    sender: int = 0
+    """The PID of the process that has posted it, or 0."""
+    is_retained: bool = False
+    """For the recorder's listeners: whether it is a retained message, whose age is unknown."""
 
 
 class Recorder:
@@ -96,8 +100,12 @@ class Recorder:
         for window in added:
             crossings = self._store.buffer[window.id].crossings or {}
             self._series[window.key].crossings = sum(map(len, crossings.values()))
+        accepted = [
+            Reading(window.key, window.last, window.at, reading.sender, is_retained)
+            for reading, window in zip(readings, added, strict=True)
+        ]
         for listener in self.listeners:
-            listener([Reading(each.key, each.last, each.at) for each in added])
+            listener(accepted)
         return ""
 
     def update_schedule(self) -> None:

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Callable, Mapping
 from random import Random
 
+from edge.model import ReplicaStatus
 from edge.telemetry import keys, sources
 from edge.telemetry.series import SeriesKey
 from edge.util import files
@@ -16,6 +17,7 @@ from node.readings.last_values import LastValues
 from node.readings.local_alerts import LocalAlerts
 from node.readings.pipeline import ReadingPipeline
 from node.readings.recorder import TOO_MANY_BACKDATED, Reading
+from node.readings.rollout_readings import RolloutReadings
 from node.readings.schedule import SeriesBudget
 from node.readings.store import ReadingStore
 from node.runs import clock
@@ -55,6 +57,7 @@ class ReadingsService(OptionalService):
         self.collected = LastValues(self.recorder, settings)
         self.sender = self._pipeline.sender
         self._alerts = LocalAlerts(self._pipeline, agent.emit_event)
+        self._rollouts = RolloutReadings(agent, self.recorder, self._alerts)
         self._agent = agent
         self._send_due = asyncio.Event()
         self.sender.on_send_due = self._send_due.set
@@ -77,29 +80,33 @@ class ReadingsService(OptionalService):
         self._update_alerts()
         self._send_due.set()
 
+    def annotate(self, statuses: tuple[ReplicaStatus, ...]) -> tuple[ReplicaStatus, ...]:
+        return tuple(map(self._rollouts.annotate, statuses))
+
     def close(self) -> None:
         self._pipeline.store.close()
         self.collected.save()
 
-    def record_array(self, workload: str, body: bytes) -> ErrorResponse | None:
-        """Record a posted array; ``workload`` is ``deployment/workload``."""
+    def record_array(self, workload: str, body: bytes, sender: int = 0) -> ErrorResponse | None:
+        """Record a posted array; ``workload`` is ``deployment/workload``, and ``sender`` a PID."""
         source = self._find_source(workload)
         if not source:
             return ErrorResponse(f"{workload} is not assigned to this device", "409 Conflict")
-        readings = posts.parse_readings(body, source)
+        readings = posts.parse_readings(body, source, sender)
         problem = readings if isinstance(readings, str) else self.recorder.record(readings)
         if problem == TOO_MANY_BACKDATED:
             return ErrorResponse(problem, "429 Too Many Requests")
         return ErrorResponse(problem) if problem else None
 
-    def record_flat(self, workload: str, metrics: Mapping[str, float]) -> None:
+    def record_flat(self, workload: str, metrics: Mapping[str, float], sender: int = 0) -> None:
         """Record the metrics that fit. The others still reach the workload's own topic."""
         source = self._find_source(workload)
         if not source:
             return
         self._pipeline.budget.has_flat_posts = True
+        prefix = keys.CUSTOM_METRIC_PREFIX
         readings = [
-            Reading(SeriesKey(source, "", name.removeprefix(keys.CUSTOM_METRIC_PREFIX)), value)
+            Reading(SeriesKey(source, "", name.removeprefix(prefix)), value, sender=sender)
             for name, value in metrics.items()
         ]
         # Together with a series that has a rule, the others would share its precedence.

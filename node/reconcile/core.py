@@ -7,6 +7,7 @@ actions, runs the health checks and reads the logs of failing replicas.
 from collections.abc import Callable, Iterable, Mapping
 from collections.abc import Set as AbstractSet
 from contextlib import suppress
+from typing import TYPE_CHECKING
 
 from msgspec import Struct, field
 from msgspec.structs import replace
@@ -52,6 +53,9 @@ from node.reconcile.unverified import Verification
 from node.reconcile.update_tracker import UpdateTracker
 from node.rollout.bake_time import HealthSample
 from node.runs.scheduler import JobScheduler
+
+if TYPE_CHECKING:
+    from node.reconcile.alert_gate import AlertGate
 
 UPDATE_WINDOW_POLL_INTERVAL = 30.0
 """Seconds between checks whether a maintenance window has opened."""
@@ -113,6 +117,7 @@ class ReconcilerCore(Struct, kw_only=True):
     """The Unix time of this pass, if a replica has active hours and the clock is set."""
     _verifications: dict[str, Verification] | None = None
     _container_revisions: Mapping[str, Deployment] = {}
+    _alert_gate: "AlertGate | None" = None
 
     def desired_replicas(self, now: float) -> DesiredReplicas:
         """Apply the updates that are due, and return the replicas for the next pass."""
@@ -187,7 +192,10 @@ class ReconcilerCore(Struct, kw_only=True):
         self.history = plan.history
         self._readiness = plan.readiness
         plan = self._mark_unverified(current, plan)
+        self._track_alert_rules(current, now)
         failing = self._evaluate_bake(plan, now)
+        if gate := self._alert_gate:
+            plan = replace(plan, statuses=tuple(gate.annotate(e, now) for e in plan.statuses))
         looping = self._detect_crash_loops(plan)
         if self.secrets.advance(current, observed, plan, self.probes.states(), now):
             self.request_replan()
@@ -383,28 +391,43 @@ class ReconcilerCore(Struct, kw_only=True):
             is_baking=bool(self.agent.rollouts.bake.baking_revision(replica.slot)),
         )
 
+    def _track_alert_rules(self, replicas: tuple[Replica, ...], now: float) -> None:
+        """Follow the rules in ``fail_on``. Their code is loaded only if a revision has some."""
+        rollouts = (each.rollout for each in self.agent.revisions.values())
+        if self._alert_gate is None and any(each and each.fail_on for each in rollouts):
+            from node.reconcile.alert_gate import AlertGate  # noqa: PLC0415 - saves memory
+
+            self._alert_gate = AlertGate(
+                agent=self.agent, host=self.host, request_replan=self.request_replan
+            )
+        if self._alert_gate:
+            changing = self.in_flight.unsettled_replicas
+            self._alert_gate.track(replicas, self.snapshot.containers, changing, now)
+
     def _evaluate_bake(self, plan: ReconcilePlan, now: float) -> Mapping[str, str]:
         """Check newly updated replicas; return replica ID → why its revision has failed."""
         watched = self.agent.rollouts.bake.state.watched
         if not watched:
             return {}
-        samples = [self._bake_sample(e, plan) for e in plan.statuses if e.slot in watched]
+        samples = [self._bake_sample(e, plan, now) for e in plan.statuses if e.slot in watched]
         results = self.agent.evaluate_rollout_health(samples, now)
         if results.passed:
             self.request_replan()
         return results.failing
 
-    def _bake_sample(self, status: ReplicaStatus, plan: ReconcilePlan) -> HealthSample:
+    def _bake_sample(self, status: ReplicaStatus, plan: ReconcilePlan, now: float) -> HealthSample:
         """Let a paused replica pass if the revision has not changed it since it last worked."""
         sample = self._health_sample(status, plan)
         record = (self._verifications or {}).get(status.slot)
         if self.agent.sickness.can_break_replicas:  # the revision is not at fault
-            return replace(sample, is_healthy=False, is_unhealthy=False, failures=0, is_paused=True)
-        if conditions.is_stopped(status):  # it is tested when it starts, and is no canary
-            return replace(sample, is_healthy=False, is_paused=True)
-        if sample.is_paused and record and record.settings == record.verified:
+            sample = replace(
+                sample, is_healthy=False, is_unhealthy=False, failures=0, is_paused=True
+            )
+        elif conditions.is_stopped(status):  # it is tested when it starts, and is no canary
+            sample = replace(sample, is_healthy=False, is_paused=True)
+        elif sample.is_paused and record and record.settings == record.verified:
             return replace(sample, is_healthy=True, is_paused=False)
-        return sample
+        return self._alert_gate.judge(sample, now) if self._alert_gate else sample
 
     def _detect_crash_loops(self, plan: ReconcilePlan) -> Mapping[str, str]:
         """Return the new crash loops of the replicas that have no automatic rollback check."""
@@ -459,6 +482,8 @@ class ReconcilerCore(Struct, kw_only=True):
         """Yield the times at which a pass is due even without an event."""
         yield now + self.resync_every
         yield self._hours_at
+        if self._alert_gate:
+            yield self._alert_gate.next_evaluation_time(now)
         yield self.secrets.rotation.next_check_time()
         if plan.wake_at is not None:
             yield plan.wake_at

@@ -9,6 +9,8 @@ Rules (docs/adr/0011-rollouts.md):
   because the revision may be the cause.
 - The deadline counts from the revision's first start. Time spent pulling its image or waiting for a
   secret, lease or maintenance window does not count. It restarts with the operating hours.
+- It also fails if an alert rule in ``fail_on`` fires, and passes only once those rules have had
+  their readings (`node.rollout.rule_watch`). That wait uses up neither the deadline nor restarts.
 - A failed revision is rolled back if there is a rollback target. Otherwise it keeps
   being retried, and may still pass.
 - A failure is reported until a newer revision has passed for the same replica.
@@ -107,6 +109,10 @@ class HealthSample(Struct, frozen=True, kw_only=True):
     is_job: bool = False
     is_paused: bool = False
     """Whether the replica is outside its operating hours."""
+    rule_failure: str = ""
+    """Which alert rule in ``fail_on`` has fired, or ""."""
+    awaits_rules: bool = False
+    """Whether the rules in ``fail_on`` do not let the revision pass yet."""
 
 
 class BakeResults(Struct, frozen=True, kw_only=True):
@@ -121,6 +127,8 @@ class _Timer(Struct, frozen=True, kw_only=True):
     version: int
     begun_at: float | None = None
     health: HealthTimer = HealthTimer()
+    is_extended: bool = False
+    """Whether the revision has been healthy for long enough, and waits only for alert rules."""
 
 
 class BakeTracker(Struct):
@@ -228,14 +236,14 @@ class BakeTracker(Struct):
             if criteria is None or criteria.version != watch.version:
                 continue  # `set_watched_replicas` has not supplied its criteria yet
             timer = self._update_timer(slot, watch.version, sample, now)
-            if timer.health.is_running:
-                if timer.health.has_passed(criteria.healthy_for, now):
-                    passed.append(slot)
-                continue
-            has_failed = self.has_failed(slot, watch.version)
-            reason = "" if has_failed else _failure_reason(sample, timer, criteria, now)
-            if reason:
+            reason = _failure_reason(sample, timer, criteria, now)
+            if reason and not self.has_failed(slot, watch.version):
                 failing[slot] = reason
+            elif sample and timer.health.has_passed(criteria.healthy_for, now):
+                if sample.awaits_rules:
+                    self._extend_bake_time(slot)
+                else:
+                    passed.append(slot)
         for slot in passed:
             self._mark_passed(slot)
         return BakeResults(passed=tuple(passed), failing=failing)
@@ -264,7 +272,7 @@ class BakeTracker(Struct):
         times: list[float] = []
         for slot, timer in self._timers.items():
             criteria = self.criteria.get(slot, NO_BAKE_TIME)
-            if criteria.version != timer.version:
+            if criteria.version != timer.version or timer.is_extended:
                 continue
             if timer.health.is_running:
                 times.append(timer.health.since + criteria.healthy_for)
@@ -326,9 +334,16 @@ class BakeTracker(Struct):
         elif sample and sample.has_begun and timer.begun_at is None:
             timer = replace(timer, begun_at=now)
         is_healthy = sample is not None and sample.is_healthy
-        timer = replace(timer, health=timer.health.observe(now, is_healthy=is_healthy))
+        health = timer.health.observe(now, is_healthy=is_healthy)
+        timer = replace(timer, health=health, is_extended=False)
         self._timers[slot] = timer
         return timer
+
+    def _extend_bake_time(self, slot: str) -> None:
+        """Reset the deadline and the count of restarts, which an idle line would use up."""
+        self._timers[slot] = replace(self._timers[slot], begun_at=None, is_extended=True)
+        watched = {**self.state.watched, slot: replace(self.state.watched[slot], starts=0)}
+        self.state = replace(self.state, watched=watched)
 
     def _mark_passed(self, slot: str) -> None:
         watched = {**self.state.watched}
@@ -369,9 +384,9 @@ def bake_criteria(deployment: Deployment, *, can_roll_back: bool) -> BakeCriteri
 def _failure_reason(
     sample: HealthSample | None, timer: _Timer, criteria: BakeCriteria, now: float
 ) -> str:
-    """Return why an unhealthy revision has failed, or "" if it may still recover."""
-    if sample is None:
-        return ""
+    """Return why a revision has failed, or "" if it works or may still recover."""
+    if sample is None or sample.rule_failure or timer.health.is_running:
+        return sample.rule_failure if sample else ""
     why = f": {sample.reason}" if sample.reason else ""
     if sample.is_unhealthy:
         cause = "its run failed" if sample.is_job else "unhealthy"

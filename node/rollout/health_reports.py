@@ -12,19 +12,29 @@ from collections.abc import Iterable, Mapping
 from msgspec import Struct, field
 
 from edge.documents import Deployment, Report
-from edge.trust import evidence, moved_canaries
+from edge.trust import evidence, moved_canaries, rule_evidence
 from edge.trust.evidence import BAD_MAX, PROOFS_MAX, Seen
+from edge.trust.rule_evidence import WorkloadPass
 
 MAX_TRACKED_DEPLOYMENTS = 64
 MAX_TRACKED_DEVICES = 4 * (PROOFS_MAX + BAD_MAX)
 """The most devices whose health report is kept per revision: four batches from the hub."""
 SavedResults = list[tuple[str, int, list[Seen]]]
+SavedPasses = list[tuple[str, int, list[WorkloadPass]]]
 
 
 class PeerHealthReports(Struct):
     """Whether each device found a revision healthy or failed, by deployment."""
 
     results: dict[tuple[str, int], dict[str, Seen]] = field(default_factory=dict)
+    passes: dict[tuple[str, int], set[WorkloadPass]] = field(default_factory=dict)
+    """Where the workloads in ``fail_on`` have passed."""
+
+    def passes_to_rows(self) -> SavedPasses:
+        return [(*key, sorted(each)) for key, each in sorted(self.passes.items())]
+
+    def restore_passes(self, rows: SavedPasses) -> None:
+        self.passes = {(name, version): set(passes) for name, version, passes in rows}
 
     def to_rows(self) -> SavedResults:
         """Return the results for `restore`."""
@@ -48,9 +58,11 @@ class PeerHealthReports(Struct):
         tracked = [each for each in deployments.values() if each.rollout and each.fallback]
         keys = {(deployment.name, deployment.version) for deployment in tracked}
         self.results = {key: each for key, each in self.results.items() if key in keys}
+        self.passes = {key: each for key, each in self.passes.items() if key in keys}
         is_new = False
         for report in reports:
             for deployment in tracked:
+                is_new |= self._record_passes(report, deployment, sites or {})
                 for result in _results(report, deployment, sites or {}):
                     is_new |= self._record(
                         (deployment.name, deployment.version), result, max_devices
@@ -64,6 +76,19 @@ class PeerHealthReports(Struct):
     def any_device_reported_failure(self, deployment: str, version: int) -> bool:
         """Return whether any device reported the revision as failed."""
         return any(each.bad for each in self.results_for_revision(deployment, version))
+
+    def _record_passes(
+        self, report: Report, deployment: Deployment, sites: Mapping[str, str]
+    ) -> bool:
+        """Keep up to `PROOFS_MAX` passes for each workload and wave; return whether any is new."""
+        is_new = False
+        for new in rule_evidence.find_passes(report, deployment, sites):
+            known = self.passes.setdefault((deployment.name, deployment.version), set())
+            count = sum((each.workload, each.wave) == (new.workload, new.wave) for each in known)
+            if new not in known and count < PROOFS_MAX:
+                known.add(new)
+                is_new = True
+        return is_new
 
     def _record(self, key: tuple[str, int], result: Seen, max_devices: int) -> bool:
         if key not in self.results and len(self.results) >= MAX_TRACKED_DEPLOYMENTS:

@@ -5,8 +5,9 @@ write fails, because the failed revision may have filled the disk. At worst, tha
 once more after a restart.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from contextlib import suppress
+from typing import TYPE_CHECKING
 
 from msgspec import Struct, field
 from msgspec.structs import replace
@@ -27,10 +28,13 @@ from node.rollout.bake_time import BakeCriteria, BakeResults, BakeState, BakeTra
 from node.rollout.blue_green import BlueReplica, BlueReplicas
 from node.rollout.crash_loops import CrashLoopTracker
 from node.rollout.failures import FailureLog
-from node.rollout.health_reports import PeerHealthReports, SavedResults
+from node.rollout.health_reports import PeerHealthReports, SavedPasses, SavedResults
 from node.rollout.limits import AssignedReplicas, PlacementRules
 from node.rollout.revision_rules import DeploymentsByRevision, RolloutGates
 from node.rollout.rollback import RollbackPolicy
+
+if TYPE_CHECKING:
+    from edge.telemetry.series import SeriesKey
 
 EmitEvent = Callable[[str, str, str], None]
 """Records an event: kind, subject, text."""
@@ -62,6 +66,9 @@ PEER_HEALTH_FILE = StateFile(
     "peer-health.json", SavedResults, on_damage="ignore", max_bytes=MAX_STATE_FILE_BYTES
 )
 """If this file is damaged, the hub sends the results that are still needed."""
+PEER_PASSES_FILE = StateFile(
+    "peer-passes.json", SavedPasses, on_damage="ignore", max_bytes=MAX_STATE_FILE_BYTES
+)
 
 
 class RolloutManager(Struct, kw_only=True):
@@ -78,6 +85,10 @@ class RolloutManager(Struct, kw_only=True):
     """The replicas at the revisions that they will run once every wave is open."""
     removed: tuple[ReplicaPlace, ...] = ()
     """Replicas that ran here, and that the newest revision in an offline bundle no longer has."""
+    on_reading: "Callable[[SeriesKey, float, float, str], None] | None" = None
+    """`AlertGate.add_reading`, once a revision with ``fail_on`` has been assigned."""
+    find_firing_rules: Callable[[str, float], Container[str]] = lambda _source, _since: ()
+    """Returns a source's firing alert rules that have had a reading since a wall clock time."""
 
     def load(self) -> None:
         """Load the state of rollout health checks from disk, and count this daemon start."""
@@ -86,6 +97,7 @@ class RolloutManager(Struct, kw_only=True):
         for failure in self.bake.record_daemon_restart(self.device.clock()):
             self._emit_failed(failure)
         self.proofs.restore(folder.load(PEER_HEALTH_FILE) or [])
+        self.proofs.restore_passes(folder.load(PEER_PASSES_FILE) or [])
         if self.is_ahead and (saved := folder.load(OFFLINE_FILE)):
             self.removed = saved.removed
 
@@ -123,6 +135,9 @@ class RolloutManager(Struct, kw_only=True):
         if results := self.proofs.to_rows():
             with suppress(StoreError):  # a full disk must not prevent a rollback
                 self.device.store.state.save_if_changed(PEER_HEALTH_FILE, results)
+        if passes := self.proofs.passes_to_rows():
+            with suppress(StoreError):
+                self.device.store.state.save_if_changed(PEER_PASSES_FILE, passes)
 
     def revision_change_conditions(self) -> RolloutGates:
         """Return the current state that allows or blocks a change of revision."""
@@ -214,11 +229,12 @@ class RolloutManager(Struct, kw_only=True):
 
     def evaluate_health(self, samples: Iterable[HealthSample], now: float) -> BakeResults:
         """Check whether updated replicas stayed healthy long enough; ``now`` is CLOCK_BOOTTIME."""
+        before = self.bake.state
         results = self.bake.evaluate(samples, now)
         for slot in results.passed:
             version = self.bake.state.proved[slot]
             self.emit_event("proved", slot, f"revision {version} passed its health checks")
-        if results.passed:
+        if self.bake.state != before:
             self._try_to_save()  # if not saved, the revision bakes again after a restart
         return results
 

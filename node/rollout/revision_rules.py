@@ -27,8 +27,8 @@ from edge.names import deployment_of
 from edge.rollout import windows
 from edge.rollout.shapes import Rollout, Window
 from edge.rollout.waves import spread_key, wave_of
-from edge.trust import evidence, moved_canaries
-from edge.util.text_utils import pluralise
+from edge.trust import evidence, moved_canaries, rule_evidence
+from edge.util.text_utils import join_truncated, pluralise
 from node.rollout.health_reports import PeerHealthReports
 
 DeploymentsByRevision = Mapping[tuple[str, int], Deployment]
@@ -231,10 +231,12 @@ def _closed_wave(newest: Deployment, rollout: Rollout, gates: RolloutGates, node
     if control is not None and control.target == newest.version and control.wave >= wave:
         return ""
     results = gates.proofs.results_for_revision(newest.name, newest.version)
-    if evidence.is_enough(newest.name, rollout, wave, results):
-        return ""
-    needed = pluralise(evidence.needed(newest.name, rollout, wave), "device")
     turn = f"this device is in rollout wave {wave + 1} of {len(rollout.waves)}"
+    if evidence.is_enough(newest.name, rollout, wave, results):
+        passes = gates.proofs.passes.get((newest.name, newest.version), set())
+        untested = join_truncated(rule_evidence.untested_workloads(rollout, wave, passes))
+        return untested and f"{turn}; {untested} must first pass fail_on in an earlier wave"
+    needed = pluralise(evidence.needed(newest.name, rollout, wave), "device")
     return f"{turn}; revision {newest.version} must first be healthy on {needed} of wave {wave}"
 
 

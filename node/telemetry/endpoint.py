@@ -9,6 +9,7 @@ import asyncio
 import os
 import shutil
 import socket
+import sys
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -28,6 +29,7 @@ REQUEST_TIMEOUT = 5.0
 MIN_REQUEST_INTERVAL = 0.05
 """Minimum seconds between a workload's metrics requests, which allows 20 per second."""
 LISTEN_BACKLOG = 16  # connections the kernel queues; more are refused
+UCRED_BYTES = 12
 FOLDER_MODE, SOCKET_MODE = 0o755, 0o666
 """Open permissions, as a container may run as any user. Only its workload mounts the folder."""
 
@@ -35,9 +37,9 @@ FOLDER_MODE, SOCKET_MODE = 0o755, 0o666
 class PostRecorder(Protocol):
     """Records a workload's posts as time series; see `node.readings.service`."""
 
-    def record_array(self, workload: str, body: bytes) -> ErrorResponse | None: ...
+    def record_array(self, workload: str, body: bytes, sender: int) -> ErrorResponse | None: ...
     def encode_alerts(self, workload: str) -> bytes: ...
-    def record_flat(self, workload: str, metrics: Mapping[str, float]) -> None: ...
+    def record_flat(self, workload: str, metrics: Mapping[str, float], sender: int) -> None: ...
 
 
 class CustomMetricsServer(Struct):
@@ -112,22 +114,28 @@ class CustomMetricsServer(Struct):
         if isinstance(body, ErrorResponse):
             return body.to_http_bytes
         if self.load_recorder and body.lstrip().startswith(b"["):
-            error = self.load_recorder().record_array(name, body)
+            error = self.load_recorder().record_array(name, body, _peer_pid(connection))
             return error.to_http_bytes if error else custom_metrics.OK_RESPONSE
         metrics = custom_metrics.parse_metrics(body)
         if isinstance(metrics, ErrorResponse):
             return metrics.to_http_bytes
-        return self._record(name, metrics)
+        return self._record(name, metrics, _peer_pid(connection))
 
-    def _record(self, name: str, metrics: Mapping[str, float]) -> bytes:
+    def _record(self, name: str, metrics: Mapping[str, float], sender: int) -> bytes:
         before = self._published.get(name, {})
         if len(before.keys() | metrics.keys()) > MAX_CUSTOM_METRICS:
             problem = f"too many metric names: a workload may use at most {MAX_CUSTOM_METRICS}"
             return ErrorResponse(problem).to_http_bytes
         self._published[name] = aggregation.add_metrics_sample(before, metrics)
         if self.load_recorder:
-            self.load_recorder().record_flat(name, metrics)
+            self.load_recorder().record_flat(name, metrics, sender)
         return custom_metrics.OK_RESPONSE
+
+
+def _peer_pid(connection: socket.socket) -> int:
+    """Return the PID of the process that has connected: the first field of ``struct ucred``."""
+    credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, UCRED_BYTES)
+    return int.from_bytes(credentials[: UCRED_BYTES // 3], sys.byteorder)
 
 
 def _listen(folder: Path) -> socket.socket:

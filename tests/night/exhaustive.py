@@ -123,6 +123,12 @@ EXHAUSTIVE_PARTS = {
         ),
         (*ROLLOUTS, "edge/ctl/rollout"),
     ),
+    "fail-on": Part(
+        5,
+        "alert rules that judge a rollout",
+        integration("fail_on"),
+        (*ROLLOUTS, "node/readings", "node/reconcile"),
+    ),
     "rollout-failover": Part(
         5,
         "failovers during and after a rollout",

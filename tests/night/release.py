@@ -47,6 +47,7 @@ RELEASE_PARTS = {
             "rollout_failover::a_restarted_standby_takes_over_the_new_revision_without_the_hub",
             "update_order::update_with_a_rollout",
             "ctl_rollout",
+            "fail_on::idle_line_waits_and_rolls_back_without_the_hub",
             "pipelines::the_examples_release_an_image",
             "operator_succession::new_device_and_operator_recognise_the_old_devices",
             "secret_removal::value_leaves_hub_and_device_for_good_and_can_be_set_again",

@@ -15,6 +15,7 @@ OPTIONAL_PACKAGES = (
     "node.logs.forwarding.",
     "node.floating",
     "node.reboot.",
+    "node.reconcile.alert_gate",
     "node.remote.",
     "node.replication.",
     "node.upgrade.",

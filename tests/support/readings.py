@@ -171,7 +171,7 @@ class SensorDevice:
             values = (self._rng.randrange(-220, -150) / 10 for _ in range(series))
             if readings := [Reading(series_key(n), value) for n, value in enumerate(values)]:
                 assert self.record(readings) == ""
-            for key, value, _ in readings:
+            for key, value, *_ in readings:
                 merge_point(self.expected, key, int(self.now // window * window), [value] * 3)
             self.now += step
             self.pipeline.maintain()

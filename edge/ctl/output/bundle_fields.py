@@ -42,8 +42,9 @@ DEPLOYMENT_FIELDS = _fields(
     "type fleet name version issued_at parent scope fallback set together",
     workloads=WORKLOAD_FIELDS,
     rollout=_fields(
-        "strategy group_by healthy_for progress_deadline on_failure order keep_for waves_by",
-        waves=_fields("nodes share sites"),
+        "strategy group_by healthy_for progress_deadline on_failure order keep_for waves_by"
+        " fail_on",
+        waves=_fields("nodes share sites", rule_reports=PLAIN_MAPPING),
         max_unavailable=_fields("count share"),
         window=_fields("opens lasts zone spread"),
     ),

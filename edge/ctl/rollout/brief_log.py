@@ -29,4 +29,6 @@ class BriefLog(Struct):
                 lines.append(rollout_text.phase_reason(rollout))
         lines += rollout_text.blocked_devices_hint(rollout)
         lines += rollout_text.offline_devices_hint(rollout)
+        if elapsed >= FIRST_STATUS_AFTER:  # every replica waits for its first reading
+            lines += rollout_text.missing_readings_hint(rollout)
         return [line for line in (*lines, *self._statuses[-1:]) if line]

@@ -18,6 +18,8 @@ from edge.rollout import strategies
 from edge.status.rollout_status import (
     describe_delays,
     is_paused_by_operator,
+    lacks_rule_reports,
+    replicas_awaiting_readings,
 )
 from edge.trust import evidence
 from edge.trust.evidence import Seen
@@ -82,11 +84,14 @@ def too_few_healthy_devices(rollout: RolloutView, newest: Deployment) -> bool:
     if not failed and is_paused_by_operator(rollout):
         return False
     usable = (e.node for e in rollout.units if e.proved or e.online or not failed)
+    hosts = (e for e in rollout.units if e.node not in failed and (e.proved or e.online))
+    if failed and lacks_rule_reports(newest.rollout, rollout.wave, hosts):
+        return True
     remaining = [Seen(node=node, proved=True) for node in sorted({*usable} - failed)]
     return not evidence.is_enough(newest.name, newest.rollout, rollout.wave, remaining)
 
 
-def describe_planned_action(
+def describe_planned_action(  # noqa: PLR0911 - one for each case
     rollout: RolloutView, action: RolloutAction, *, is_unproved: bool = False
 ) -> str:
     """Describe what a pause, resume, promote or abort will do, for the confirmation prompt."""
@@ -102,6 +107,8 @@ def describe_planned_action(
         case "promote" if rollout.stranded:
             devices = join_truncated(rollout.stranded)
             return f"{subject} will reach {devices} without waiting for health checks"
+        case "promote" if _only_ends_wait(rollout):
+            return f"{subject} will {_format_end_of_wait(rollout)}"
         case "promote" if rollout.phase == "promotable":
             old = f"revision {rollout.fallback} is kept for a while, then removed"
             return f"{subject} will go live; {old}"
@@ -124,6 +131,8 @@ def describe_action_result(
             return f"{subject} resumed"
         case "promote" if rollout.stranded:
             return f"{subject} released to the blocked devices {join_truncated(rollout.stranded)}"
+        case "promote" if _only_ends_wait(rollout):
+            return f"{subject} will now {_format_end_of_wait(rollout)}"
         case "resume" | "promote":
             return f"{subject} continues {_next(rollout)}"
         case "abort":
@@ -142,19 +151,34 @@ def last_wave_to_force_start(
 
     A promote forces the next wave, or only the current wave if some of its devices are blocked. A
     resume with too few healthy devices also forces the next wave. Other commands keep the value of
-    the previous command ``before``, which they replace on the devices.
+    the previous command ``before``, which they replace on the devices. The waves before the result
+    no longer wait for readings, so it can exceed the last index.
     """
     carried = before.wave if before is not None and before.target == rollout.version else 0
     if action == "resume" and is_unproved:
         return max(carried, _next_wave(rollout) - 1)
     if action != "promote":
         return carried
+    if _only_ends_wait(rollout):
+        return rollout.waves
     stays_in_wave = bool(rollout.stranded and rollout.wave)
     return max(carried, (rollout.wave if stays_in_wave else _next_wave(rollout)) - 1)
 
 
+def _only_ends_wait(rollout: RolloutView) -> bool:
+    """Return whether a promote has no wave to start, but ends a wait for readings."""
+    return rollout.wave >= rollout.waves and bool(replicas_awaiting_readings(rollout))
+
+
+def _format_end_of_wait(rollout: RolloutView) -> str:
+    is_switch = strategies.get_strategy(rollout.strategy).has_two_sets
+    return f"{'go live' if is_switch else 'finish'} without waiting for readings"
+
+
 def _is_rescue(rollout: RolloutView, action: RolloutAction) -> bool:
-    """Return whether a promote or abort would unblock devices that wait for an earlier wave."""
+    """Return whether a promote or abort would unblock devices that wait for reports or readings."""
+    if action == "promote" and _only_ends_wait(rollout):
+        return True
     is_back = rollout.phase in {"going-back", "failed"}
     return bool(rollout.stranded) and action == ("abort" if is_back else "promote")
 

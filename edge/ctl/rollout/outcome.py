@@ -194,6 +194,14 @@ def unverified_warnings(rollout: RolloutView) -> Iterator[str]:
         yield f"warning: {join_truncated(names)}: not verified: {UNVERIFIED_CAUSES.get(code, code)}"
 
 
+def ignored_rule_warnings(rollout: RolloutView) -> Iterator[str]:
+    """Yield the rules in ``fail_on`` that were firing before the update."""
+    ignored = sorted({(each.node, rule) for each in rollout.units for rule in each.ignored_rules})
+    for rule, nodes in names_by_reason(ignored).items():
+        state = f"alert rule {rule} was firing before the update on {join_truncated(nodes)}"
+        yield f"warning: {state}, so it cannot fail revision {rollout.version} there"
+
+
 def describe_missing_needs(units: Iterable[RolloutReplicaView]) -> str:
     """Name the dependencies whose absence keeps a site from being updated; "" if there are none."""
     missing = sorted({f"{e.missing_need} at {e.site}" for e in units if e.missing_need})

@@ -16,7 +16,7 @@ from edge.api.deployments import Revision
 from edge.conditions import BUSY_HOLD
 from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
 from edge.ctl.output import tables
-from edge.ctl.rollout.outcome import failed_replicas, updating_replicas
+from edge.ctl.rollout.outcome import failed_replicas, ignored_rule_warnings, updating_replicas
 from edge.names import replica_of, site_and_number, workload_of
 from edge.rollout import strategies
 from edge.status.rollout_status import (
@@ -24,6 +24,7 @@ from edge.status.rollout_status import (
     ROLLBACK_PHASES,
     describe_delays,
     is_paused_by_operator,
+    replicas_awaiting_readings,
 )
 from edge.util import units
 from edge.util.text_utils import join_truncated, names_by_reason, pluralise
@@ -183,6 +184,15 @@ def _describe_delay(unit: RolloutReplicaView) -> str:
     return f"waits for its update window; if it is open, check the clock of {unit.node}"
 
 
+def missing_readings_hint(rollout: RolloutView) -> Iterator[str]:
+    """Yield a hint if rules in ``fail_on`` lack readings."""
+    idle = replicas_awaiting_readings(rollout)
+    if rules := join_truncated(sorted({rule for each in idle for rule in each.awaited_rules})):
+        devices = join_truncated(sorted({each.node for each in idle}))
+        step = f"`edgectl rollout promote {rollout.name}` continues without them"
+        yield f"waiting for readings of {rules} from the new container on {devices}: {step}"
+
+
 def format_waves(rollout: RolloutView) -> tuple[str, ...]:
     """Return a progress line for each rollout wave."""
     by_site = _has_many_sites(rollout.units)
@@ -268,6 +278,7 @@ def live_view_lines(rollout: RolloutView, now: float) -> tuple[str, ...]:
 
 def _details(rollout: RolloutView, *, is_log: bool = False) -> tuple[str, ...]:
     hints = (*blocked_devices_hint(rollout), *offline_devices_hint(rollout))
+    hints += (*missing_readings_hint(rollout), *ignored_rule_warnings(rollout))
     replicas = format_replicas(rollout, is_log=is_log)
     return (*hints, *format_waves(rollout), *replicas, *format_delays(rollout))
 
@@ -416,6 +427,7 @@ def _describe_state(rollout: RolloutView, unit: RolloutReplicaView) -> str:  # n
             return f"{state}{why}"
         case _ if unit.healthy and not (unit.unverified or (unit.state == "ready" and unit.reason)):
             baking = ", in bake time" if rollout.strategy else ""
+            baking = ", waiting for readings" if unit.awaited_rules else baking
             return f"{'completed' if unit.state == 'done' else 'healthy'}{baking}"
         case _:
             state = "not verified" if unit.healthy and unit.unverified else unit.state

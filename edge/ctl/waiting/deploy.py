@@ -1,7 +1,7 @@
 """The rules for the success of the commands that change a deployment."""
 
 import math
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 
 from msgspec import Struct, field
 from msgspec.structs import replace
@@ -93,6 +93,8 @@ class Update(RevisionStep, kw_only=True):
             case outcome.RolloutDone() | outcome.RolloutReadyToPromote() as result:
                 notices = list(outcome.unverified_warnings(view))
                 notices += _exclusivity_warnings(rows.status)
+                notices += outcome.ignored_rule_warnings(view)
+                notices += _fired_rule_warnings(self.deployment, rows.status)
                 if names := join_truncated(result.waiting):
                     notices.append(f"  offline devices will update on reconnecting: {names}")
                 notices += (f"  {line}" for line in rollout_text.format_delays(view))
@@ -102,18 +104,21 @@ class Update(RevisionStep, kw_only=True):
                 return end if end.state == "running" else replace(end, notices=notices)
         return self._check_unfinished(view, rows.status, elapsed)
 
-    def _leave_to_sites(self, view: RolloutView) -> Progress:
+    def _leave_to_sites(self, view: RolloutView, status: Status) -> Progress:
         """End the wait, because the remaining sites may take weeks."""
         if problem := outcome.stuck_replicas_problem(view):
             return Progress("failed", problem)
         passed = f"{sum(each.proved for each in view.units)}/{len(view.units)} replicas"
         summary = f"{view.name}: revision {view.version} deployed to {passed}; the others follow"
         notices = [f"  {line}" for line in rollout_text.format_delays(view)]
+        notices += outcome.ignored_rule_warnings(view)
+        notices += _fired_rule_warnings(self.deployment, status)
         return Progress("done", summary, notices=[*outcome.unverified_warnings(view), *notices])
 
     def _check_unfinished(self, view: RolloutView, status: Status, elapsed: float) -> Progress:
-        if self.tracker and view.awaits_only_sites and view.version == self.deployment.version:
-            return self._leave_to_sites(view)
+        is_left = view.awaits_only_sites and not rollout_status.replicas_awaiting_readings(view)
+        if self.tracker and is_left and view.version == self.deployment.version:
+            return self._leave_to_sites(view, status)
         if problem := self._sick_wait.find_problem(self.deployment, view, status, elapsed):
             if any(each.proved for each in view.units if each.slot == self.moved_slot):
                 return Progress("done", notices=[f"warning: {problem}; see `edgectl doctor`"])
@@ -262,6 +267,23 @@ def _exclusivity_warnings(status: Status) -> list[str]:
         for row in status.replicas
         if (problem := conditions.find_value(row, conditions.NOT_EXCLUSIVE, "problem"))
     ]
+
+
+def _fired_rule_warnings(deployment: Deployment, status: Status) -> Iterator[str]:
+    """Warn of each alert rule that began to fire after its workload was updated."""
+    fired: dict[str, dict[str, str]] = {}
+    for row in (each for each in status.replicas if each.revision == deployment.version):
+        for values in (e.values for e in row.conditions if e.kind == conditions.RULE_FIRED):
+            name = f"{row.workload}/{values.get('rule')}"
+            fired.setdefault(name, {})[row.node] = values.get("value", "")
+    for name, values in sorted(fired.items()):
+        devices = join_truncated(sorted(values))
+        text = f"alert rule {name} began to fire after the update on {devices}"
+        advice = f"`edgectl rollout undo {deployment.name}` returns to the previous revision"
+        if not (deployment.rollout and name in deployment.rollout.fail_on):
+            advice += f', and fail_on = ["{name}"] in [rollout] does that automatically'
+        advice = f"; {advice}" if deployment.version > 1 else ""
+        yield f"warning: {text}: {values[min(values)]}{advice}"
 
 
 def _requires_replica(workload: Workload, row: ReplicaRow) -> bool:

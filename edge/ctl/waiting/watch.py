@@ -95,7 +95,8 @@ class _RevisionWatch:
         if rollout is None:
             return None, etag
         # The status is large, and matters only once the rollout has finished.
-        status = self._hub.status(name)[0] if rollout.phase in {"done", "promotable"} else None
+        has_ended = rollout.phase in {"done", "promotable"} or rollout.awaits_only_sites
+        status = self._hub.status(name)[0] if has_ended else None
         return DeploymentRows(status or Status(name=name, version=0), rollout), etag
 
     def show(self, _rows: DeploymentRows, progress: Progress) -> None:

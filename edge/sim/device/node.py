@@ -8,6 +8,7 @@ import shutil
 from collections.abc import Callable
 from copy import deepcopy
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 from edge.bundles.reader import OfflineBundle
@@ -21,6 +22,7 @@ from edge.sim.device.disk import FAKE_PATH, DiskContent, SimDisk, SimJournal
 from edge.sim.device.failover import SimTmpfs
 from edge.sim.device.lan import SimInterface
 from edge.sim.device.oracle import DataOracle, SiteVolume
+from edge.sim.device.readings import READING_INTERVAL, READING_VARIABLE, post_readings
 from edge.sim.device.replication import SimDriver
 from edge.sim.device.restic import SimBackupServer
 from edge.sim.device.runtime import ContainerRun, SavedContainers, SimRuntime
@@ -379,6 +381,14 @@ class SimDevice:
         elif run.volumes:
             self.environment.check_start(run)
             self._write_rows(run)
+        if run.workload and READING_VARIABLE in run.workload.env:
+            self.environment.kernel.after(READING_INTERVAL, lambda: self._post_readings(run))
+
+    def _post_readings(self, run: ContainerRun) -> None:
+        if run.is_running:
+            if self.daemon and not self.is_asleep:
+                self.daemon.thread.run_when_ready(partial(post_readings, self.daemon))
+            self.environment.kernel.after(READING_INTERVAL, lambda: self._post_readings(run))
 
     def _write_rows(self, run: ContainerRun) -> None:
         """Let a container write rows to each of its volumes for as long as it runs."""

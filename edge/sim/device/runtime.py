@@ -150,6 +150,8 @@ class SimRuntime:
     woke_at: float = 0.0
     busy_until: float = 0.0
     """Until when the workloads' ``busy`` probes succeed, which delays a reboot."""
+    is_idle: bool = False
+    """Whether the containers post no readings (`edge.sim.device.readings`)."""
     epoch: int = 0
     """The number of power losses so far. Pending actions from before the last one are dropped."""
 

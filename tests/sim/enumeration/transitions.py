@@ -4,6 +4,7 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
+from edge.sim.device.readings import READING_VARIABLE
 from edge.sim.device.runtime import FAULT_VARIABLE
 from tests.sim.combined.manifests import Table
 from tests.sim.combined.operator import TIMEOUT, deploy_command
@@ -91,6 +92,15 @@ SITE_WINDOWS = {
     "rollout": QUICK | {"window": {"opens": "@{opens}", "lasts": "1h"}},
 }
 """A simulation starts at 08:00, so site a waits until site b has updated."""
+FAIL_ON = {"rollout": SITE_WAVES["rollout"] | {"fail_on": ["db/rejects"]}}
+
+
+def model(build: int, fault: str = "") -> Table:
+    """Return a service at each site that posts a reading, and has an alert rule for it."""
+    table = service(build=build, fault=fault) | PER_SITE
+    table["env"][READING_VARIABLE] = "rejects=1"
+    rule = {"metric": "rejects", "above": 40, "for": "2s"}
+    return table | {"telemetry": True, "alerts": {"rejects": rule}}
 
 
 def migrating_group(build: int) -> dict[str, Table]:
@@ -180,6 +190,8 @@ TRANSITIONS = {
     "delete": _change(deploy(db=DATABASE), _revise("delete shop")),
     "rollback-data": _change(deploy(db=OLD | DATA), deploy(ROLLING, db=BROKEN | DATA)),
     "rollback-rename": _change(deploy(db=OLD | STRICT), deploy(ROLLING, store=BROKEN | STRICT)),
+    "fail-on-passes": _at_sites((deploy(db=model(1)),), deploy(FAIL_ON, db=model(2))),
+    "fail-on-fires": _at_sites((deploy(db=model(1)),), deploy(FAIL_ON, db=model(2, "readings"))),
     "abort": _change(
         deploy(db=OLD), deploy(CANARY, db=NEW), Command(at=8.0, line="rollout abort shop")
     ),

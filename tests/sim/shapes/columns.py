@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from edge.ctl.output import toml
+from edge.sim.device.readings import READING_VARIABLE
 from edge.sim.device.runtime import FAULT_VARIABLE
 from tests.sim.combined.manifests import Table
 
@@ -18,6 +19,7 @@ BACKUP_SECRET = "backup-password"
 SECRET = "token"
 SECRET_FILE = Path("token.txt")
 ROLLOUT = {"healthy_for": "3s", "progress_deadline": "40s"}
+ALERT_RULE = {"telemetry": True, "alerts": {"rejects": {"metric": "rejects", "above": 40}}}
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -64,6 +66,8 @@ class App:
     """When site a's update window opens. That of the other site is always open."""
     model: str = ""
     """The tag of an image to mount at /model."""
+    rejects: int | None = None
+    """The reading of a metric whose alert rule is in ``fail_on``."""
 
     @property
     def image(self) -> str:
@@ -71,7 +75,8 @@ class App:
 
     @property
     def env(self) -> dict[str, str]:
-        return {"BUILD": str(self.build)} | ({FAULT_VARIABLE: self.fault} if self.fault else {})
+        env = {"BUILD": str(self.build)} | ({FAULT_VARIABLE: self.fault} if self.fault else {})
+        return env | ({} if self.rejects is None else {READING_VARIABLE: f"rejects={self.rejects}"})
 
 
 def write_manifest(shape: Shape, app: App) -> Path:
@@ -89,6 +94,8 @@ def write_manifest(shape: Shape, app: App) -> Path:
     workloads = {name: dict(workload) for name in shape.workloads}
     if app.has_backup:
         workloads["db"]["backup"] = _backup_table(shape)
+    if app.rejects is not None:
+        workloads["db"] |= ALERT_RULE
     path = Path("shop.toml")
     top = {"name": DEPLOYMENT, **_top_level_keys(shape, app)}
     path.write_text(toml.format_manifest({**top, "workload": workloads}))
@@ -114,6 +121,8 @@ def write_compose_file(shape: Shape, app: App) -> Path:
     services = {name: dict(service) for name in shape.workloads}
     if app.has_backup:
         services["db"]["x-edge"] = {"backup": _backup_table(shape)}
+    if app.rejects is not None:
+        services["db"]["x-edge"] = services["db"].get("x-edge", {}) | ALERT_RULE
     path = Path("compose.yaml")
     top = {"name": DEPLOYMENT, "x-edge": extension, "services": services, "volumes": {VOLUME: {}}}
     path.write_text(json.dumps(top, indent=2))  # JSON is YAML too
@@ -129,6 +138,8 @@ def _top_level_keys(shape: Shape, app: App) -> Table:
         values = {"opens": "0 * * * *", "site": {"a*": {"opens": app.opens_at_a}}}
         window = {"opens": "@{opens}", "lasts": "1h"}
         return keys | {"values": values, "rollout": ROLLOUT | {"window": window}}
+    if app.rejects is not None:
+        return keys | {"rollout": ROLLOUT | {"fail_on": ["db/rejects"], "waves": ["1", "100%"]}}
     return keys | ({"rollout": ROLLOUT} if app.has_rollout else {})
 
 

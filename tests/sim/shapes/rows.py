@@ -166,6 +166,21 @@ def site_waits_for_its_window(cell: Cell) -> None:
     cell.run("status")
 
 
+def firing_rule_rolls_back(cell: Cell) -> None:
+    cell.deploy(App(rejects=2))
+    cell.wait_for_all_containers()
+    rows = cell.rows()
+    builds = cell.builds()
+    cell.deploy(App(build=2, rejects=97), ExitCode.ROLLOUT_FAILED)
+    cell.wait_for_all_containers()
+    assert cell.builds() == builds
+    assert not cell.replicas_without(rows)
+    assert len({e.node for e in cell.world.container_runs if e.workload.env["BUILD"] == "2"}) == 1
+    cell.deploy(App(build=3, rejects=3))
+    assert cell.builds() == {(site, 3) for site, _ in builds}
+    cell.run("status")
+
+
 def secret_rotates(cell: Cell) -> None:
     app = App(has_secret=True, has_rollout=True)
     set_secret = f"secret set shop/{SECRET} --from-file {SECRET_FILE} --yes"
@@ -249,6 +264,10 @@ ROWS = {
     "image-mount": Row(
         mounted_image_updates,
         mutation=("node.containers.container_spec.mounted_image_ids", lambda *_: {}),
+    ),
+    "fail-on": Row(
+        firing_rule_rolls_back,
+        mutation=("node.rollout.rule_watch.RuleWatch.find_failure", lambda _: ""),
     ),
     "secret": Row(
         secret_rotates,

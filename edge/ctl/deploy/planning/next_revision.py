@@ -7,7 +7,13 @@ from msgspec.structs import replace
 from edge import documents
 from edge.ctl.deploy.loading.request import DeployRequest
 from edge.ctl.deploy.planning import permissions, site_exceptions
-from edge.ctl.deploy.revisions import port_conflicts, retries, unverified, wave_resolution
+from edge.ctl.deploy.revisions import (
+    port_conflicts,
+    retries,
+    rule_canaries,
+    unverified,
+    wave_resolution,
+)
 from edge.ctl.deploy.revisions.equivalence import is_revision_unchanged
 from edge.ctl.deploy.revisions.site_waves import RolloutDevice
 from edge.ctl.fleet import rejections
@@ -106,10 +112,13 @@ def _with_waves(
     fallback: int,
 ) -> Deployment:
     """Return the revision with its rollout, whose early waves leave out held and stopped sites."""
+    watched = rule_canaries.watched_workloads(deployment, request.rollout)
+    devices = [e._replace(watched_count=len(e.workloads & watched)) for e in devices]
 
     def resolve(candidates: Sequence[RolloutDevice]) -> Deployment:
         resolved = request.apply_rollout(deployment, candidates, fallback)
-        return wave_resolution.with_current_sites(resolved, candidates)
+        resolved = wave_resolution.with_current_sites(resolved, candidates)
+        return rule_canaries.with_rule_reports(resolved, candidates)
 
     with_all = resolve(devices)
     canaries = site_exceptions.choose_canaries(fleet, deployment, devices)
@@ -120,7 +129,8 @@ def _with_waves(
     if before and not (may_repeat or _needs_new_revision(fleet, before, with_all)):
         return with_all  # a stop alone must not make `apply` sign a revision, or fail
     try:
-        return wave_resolution.with_first_canary(resolve(canaries), canaries)
+        resolved = wave_resolution.with_first_canary(resolve(canaries), canaries)
+        return rule_canaries.with_rule_reports(resolved, canaries)
     except ManifestError as error:
         names = join_truncated(sorted({each.site for each in devices if each not in canaries}))
         problem = f"cannot begin this wave at a held or stopped site ({names}): name another site"

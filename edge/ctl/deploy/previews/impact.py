@@ -324,6 +324,8 @@ def _describe_limits(rollout: Rollout) -> str:
         kept = units.format_exact_duration(rollout.keep_for)
         count = f"old replicas run until {kept} after promotion"
     proof = f"replicas must stay healthy for {units.format_exact_duration(rollout.healthy_for)}"
+    if rollout.fail_on:
+        proof += f" from their first reading, without firing {', '.join(rollout.fail_on)}"
     if not (window := rollout.window):
         return f"{count}; {proof}"
     if window.templates:

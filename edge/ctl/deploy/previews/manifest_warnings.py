@@ -12,7 +12,7 @@ from edge.ctl.deploy.previews import job_files, job_timeouts, seed_plan, typos, 
 from edge.ctl.deploy.previews.layout_edits import overlaps
 from edge.ctl.deploy.previews.plan import DeployPlan, without_compose_defaults
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
-from edge.ctl.deploy.revisions import overrides, site_checks, unverified
+from edge.ctl.deploy.revisions import overrides, rule_canaries, site_checks, unverified
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.secrets import job_warnings, scope_change
@@ -51,6 +51,7 @@ def _warnings(
     against_running = replace(draft.impact_input, before=draft.running)
     yield from typos.find_likely_typos(against_running)
     yield from job_files.unloaded_file_warnings(against_running)
+    yield from rule_canaries.untested_warnings(draft.deployment)
     yield from value_plan.unknown_name_warnings(draft.deployment, draft.impact_input.nodes.values())
     labels = {key for each in draft.impact_input.nodes.values() for key in each.labels}
     yield from (str(warning) for key, warning in request.literal_placeholders if key in labels)

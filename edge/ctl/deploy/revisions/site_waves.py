@@ -26,6 +26,8 @@ class RolloutDevice(NamedTuple):
     is_online: bool = True
     is_failing: bool = False
     """Whether one of the deployment's replicas is failing on the device."""
+    watched_count: int = 0
+    """How many of its workloads have a rule in ``fail_on``."""
 
     def has_label(self, key: str, value: str) -> bool:
         """Return whether a wave's selector matches the device; the key ``site`` is its site."""

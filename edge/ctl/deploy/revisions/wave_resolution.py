@@ -73,7 +73,14 @@ def _is_failing(row: ReplicaRow) -> bool:
 def rank_canaries(deployment: str, fleet: Iterable[RolloutDevice]) -> list[RolloutDevice]:
     """Return the devices in the order in which they are chosen to test a revision."""
     return sorted(
-        fleet, key=lambda e: (not e.is_online, e.is_failing, lot(deployment, e.name), e.name)
+        fleet,
+        key=lambda e: (
+            not e.is_online,
+            e.is_failing,
+            -e.watched_count,
+            lot(deployment, e.name),
+            e.name,
+        ),
     )
 
 

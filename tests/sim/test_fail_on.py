@@ -1,0 +1,233 @@
+"""``[rollout] fail_on``: a workload's alert rule judges its new revision."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from edge.ctl.output import toml
+from edge.ctl.output.exits import ExitCode
+from edge.sim import network
+from edge.sim.device.readings import READING_VARIABLE
+from edge.sim.simulation import Simulation
+from edge.trust import rule_evidence
+from hub.rollouts import health_reports
+from tests.sim.combined import edgectl
+from tests.sim.combined.manifests import Table
+from tests.sim.sites import app, output_of
+from tests.sim.test_commands import run, world
+
+__all__ = ["world"]
+long = pytest.mark.long
+GOOD = 2
+BAD = 97
+BAKE_TIME = 20
+ROLLOUT = {"healthy_for": f"{BAKE_TIME}s", "progress_deadline": "40s", "fail_on": ["infer/rejects"]}
+BY_SITE = ROLLOUT | {"waves_by": "site", "waves": ["site=a", "100%"]}
+
+
+def fleet(**sites: int) -> pytest.MarkDecorator:
+    return pytest.mark.parametrize("world", [sites], indirect=True, ids=[""])
+
+
+def model(build: int, rejects: int) -> Table:
+    rule = {"metric": "reject_percent", "above": 40, "for": "10s"}
+    table = app(build) | {"telemetry": True, "alerts": {"rejects": rule}}
+    table["env"][READING_VARIABLE] = f"reject_percent={rejects}"
+    return table
+
+
+def start_deploy(world: Simulation, rollout: Table, **workloads: Table) -> edgectl.Process:
+    manifest = {"name": "shop", "workload": workloads, "rollout": rollout}
+    Path("shop.toml").write_text(toml.format_manifest(manifest))
+    process = edgectl.Process(world, "deploy shop.toml --yes --timeout 20m", lambda _: None)
+    process.start()
+    process.resume()
+    return process
+
+
+def finish(world: Simulation, process: edgectl.Process, code: ExitCode = ExitCode.OK) -> str:
+    while process.exit_code is None:
+        world.run_for(1.0)
+    assert process.exit_code == code, process.output + process.error
+    return process.output + process.error
+
+
+def deploy(world: Simulation, rollout: Table, **workloads: Table) -> str:
+    return finish(world, start_deploy(world, rollout, **workloads))
+
+
+def hosts(world: Simulation, build: int, *, ever: bool = False) -> set[str]:
+    """Return the devices that run a build of ``infer``, or have ever run it."""
+    runs = (e for e in world.container_runs if e.workload.name == "infer")
+    return {
+        e.node for e in runs if e.workload.env["BUILD"] == str(build) and (ever or e.is_running)
+    }
+
+
+def wait_for_canary(world: Simulation, build: int = 2) -> str:
+    while not hosts(world, build):
+        world.run_for(0.5)
+    (node,) = hosts(world, build)
+    return node
+
+
+def set_idle(world: Simulation, *, is_idle: bool) -> None:
+    for node in world.nodes.values():
+        node.containers.is_idle = is_idle
+
+
+def rollout_status(world: Simulation) -> dict:
+    return json.loads(output_of(world, "rollout status shop -o json"))
+
+
+@fleet(a=1, b=1)
+def test_bad_model_is_rolled_back_at_the_first_site(world) -> None:
+    deploy(world, BY_SITE, infer=model(1, GOOD))
+    process = start_deploy(world, BY_SITE, infer=model(2, BAD))
+    output = finish(world, process, ExitCode.ROLLOUT_FAILED)
+    assert "infer/rejects" in output
+    assert str(BAD) in output
+    assert hosts(world, 2, ever=True) == {"n1"}
+    assert hosts(world.run_for(5), 1) == {"n1", "n2"}
+
+
+@long
+@fleet(a=2, b=1)
+@pytest.mark.parametrize("fault", ["uplink", "restart", "failover", "clock"])
+def test_bad_model_fails_despite_a_fault_in_its_bake_time(world, fault) -> None:
+    deploy(world, BY_SITE, infer=model(1, GOOD))
+    start_deploy(world.run_for(20), BY_SITE, infer=model(2, BAD))
+    node = world.nodes[wait_for_canary(world)]
+    world.run_for(6)
+    match fault:
+        case "uplink":
+            world.network.cut_links(network.links_of_host(network.BROKER, ["n1", "n2"]))
+        case "restart":
+            node.restart_daemon()
+        case "failover":
+            node.cut_power()
+        case "clock":
+            node.clock_offset = 86_400.0
+    world.run_for(90)
+    assert "n3" not in hosts(world, 2, ever=True)
+    assert not hosts(world, 2)
+    assert len(hosts(world, 1)) == 2
+
+
+@long
+@fleet(a=2, b=1)
+@pytest.mark.parametrize("rollout", [BY_SITE, ROLLOUT | {"waves": ["1", "100%"]}])
+def test_good_model_finishes_its_test_on_the_standby(world, rollout) -> None:
+    deploy(world, rollout, infer=model(1, GOOD))
+    process = start_deploy(world.run_for(20), rollout, infer=model(2, GOOD))
+    canary = wait_for_canary(world)
+    assert canary != "n3"
+    world.run_for(12).nodes[canary].cut_power()
+    finish(world, process)
+    assert hosts(world, 2) == {"n1", "n2", "n3"} - {canary}
+
+
+@long
+@fleet(a=1, b=1)
+def test_idle_line_neither_passes_nor_fails(world) -> None:
+    deploy(world, BY_SITE, infer=model(1, GOOD))
+    set_idle(world, is_idle=True)
+    process = start_deploy(world, BY_SITE, infer=model(2, GOOD))
+    for _ in range(4):  # more than the restarts and the deadline that fail a revision
+        world.run_for(60).nodes["n1"].reboot()
+    status = rollout_status(world.run_for(60))
+    assert (status["phase"], hosts(world, 2)) == ("rolling", {"n1"})
+    assert [e["awaited_rules"] for e in status["units"]] == [["infer/rejects"], []]
+    assert "infer/rejects" in output_of(world, "rollout status shop")
+
+    set_idle(world, is_idle=False)
+    assert hosts(world.run_for(BAKE_TIME - 1), 2) == {"n1"}
+    finish(world, process)
+    assert hosts(world, 2) == {"n1", "n2"}
+
+
+@long
+@fleet(a=1, b=1)
+def test_promote_ends_the_wait_for_readings_in_each_wave(world) -> None:
+    deploy(world, BY_SITE, infer=model(1, GOOD))
+    set_idle(world, is_idle=True)
+    process = start_deploy(world, BY_SITE, infer=model(2, GOOD))
+    for updated in ({"n1"}, {"n1", "n2"}):
+        assert hosts(world.run_for(90), 2) == updated
+        assert process.exit_code is None
+        assert run(world, "rollout promote shop --yes") == ExitCode.OK
+    finish(world, process)
+
+
+@long
+@fleet(a=1, b=1)
+def test_rule_that_was_firing_is_named_and_outlasts_a_restart(world) -> None:
+    deploy(world, BY_SITE, infer=model(1, BAD))
+    process = start_deploy(world, BY_SITE, infer=model(2, BAD))
+    wait_for_canary(world)
+    world.run_for(5).nodes["n1"].restart_daemon()
+    finish(world, process)
+    assert hosts(world, 2) == {"n1", "n2"}
+    assert all(e["ignored_rules"] == ["infer/rejects"] for e in rollout_status(world)["units"])
+    assert "warning: alert rule infer/rejects" in process.output + process.error
+
+
+@long
+@fleet(a=1)
+def test_old_replica_of_blue_green_neither_passes_nor_fails_the_new_one(world) -> None:
+    rollout = ROLLOUT | {"strategy": "blue-green"}
+    deploy(world, rollout, infer=model(1, GOOD))
+    silent = model(2, GOOD)
+    del silent["env"][READING_VARIABLE]
+    process = start_deploy(world, rollout, infer=silent)
+    assert rollout_status(world.run_for(90))["phase"] == "rolling"
+    assert run(world, "rollout promote shop --yes") == ExitCode.OK
+    finish(world, process)
+    finish(world, start_deploy(world, rollout, infer=model(3, BAD)), ExitCode.ROLLOUT_FAILED)
+
+
+def deploy_line(world: Simulation, build: int, rejects: int, rollout: Table) -> edgectl.Process:
+    """Deploy the model on one device of each site, and a display on every device."""
+    infer = model(build, rejects) | {"every": "role=camera"}
+    return start_deploy(world, rollout, infer=infer, ui=app(build) | {"every": "*"})
+
+
+def label_cameras(world: Simulation, *nodes: str) -> None:
+    for node in nodes:
+        assert run(world, f"node label {node} role=camera") == ExitCode.OK
+
+
+@fleet(a=3, b=1)
+@pytest.mark.parametrize("checks_rules", [True, pytest.param(False, marks=long)])
+def test_lying_hub_cannot_open_the_next_wave(world, monkeypatch, checks_rules) -> None:
+    """The hub claims that the untested model has passed, and forwards all of its site's reports."""
+    rollout = BY_SITE | {"max_unavailable": "100%"}
+    label_cameras(world, "n1", "n4")
+    finish(world, deploy_line(world, 1, GOOD, rollout))
+    world.nodes["n1"].containers.is_idle = True
+    monkeypatch.setattr("hub.rollouts.units.has_passed", lambda status: status.healthy)
+    monkeypatch.setattr(
+        "hub.rollouts.health_reports._wave_proofs",
+        lambda sources, *_: health_reports._current_proofs(sources, ["n1", "n2", "n3"]),  # noqa: SLF001
+    )
+    if not checks_rules:  # shows that the lie would otherwise work
+        monkeypatch.setattr(rule_evidence, "untested_workloads", lambda *_: [])
+    deploy_line(world, 2, GOOD, rollout)
+    world.run_for(90)
+    world.hub.restart()  # it sends its newest reports
+    world.run_for(60)
+    device = world.nodes["n4"].daemon.agent
+    assert {each.version for each in device.ledger.assigned_replicas} == {2}
+    assert sum(e.proved for e in device.rollouts.proofs.results_for_revision("shop", 2)) == 3
+    assert hosts(world, 2, ever=True) == ({"n1"} if checks_rules else {"n1", "n4"})
+
+
+@long
+@fleet(a=3, b=1)
+@pytest.mark.parametrize("rollout", [BY_SITE, ROLLOUT | {"waves": ["1", "100%"]}])
+def test_honest_hub_forwards_the_report_of_the_camera(world, rollout) -> None:
+    label_cameras(world, "n3", "n4")
+    finish(world, deploy_line(world, 1, GOOD, rollout))
+    assert "no device of the first wave" not in finish(world, deploy_line(world, 2, GOOD, rollout))
+    assert hosts(world, 2) == {"n3", "n4"}
