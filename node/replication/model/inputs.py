@@ -180,6 +180,8 @@ class UnitInput(Struct, frozen=True, kw_only=True):
     """One entry for each neighbour that has a notice about the unit."""
     copies: tuple[PeerData, ...] = ()
     """The reachable neighbours' copies, including retired ones."""
+    has_renamed_copy: bool = False
+    """Whether a neighbour has a copy of the volumes under the unit's name in another revision."""
     request: MoveRequest | None = None
     receivers: tuple[str, ...] = ()
     """The neighbours that may get the data, in order of preference."""

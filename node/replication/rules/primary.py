@@ -502,6 +502,8 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         is_awaited = inputs.exists and _is_needed_by_neighbour(inputs, record)
         is_awaited |= local.is_assigned and record.history.marks.is_unverified
         is_awaited |= local.is_assigned and self._awaits_absent_holder(inputs)
+        # If a rollback restores `replicate`, that copy would look like the only version.
+        is_awaited |= local.is_assigned and inputs.has_renamed_copy
         # After a move, the jobs' own records have yet to take over these marks.
         is_awaited |= local.is_assigned and any(
             revision == local.revision and slot not in local.finished_jobs
