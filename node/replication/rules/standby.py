@@ -255,11 +255,27 @@ def step_without_data(inputs: UnitInput, original: OriginalTracker) -> RecordCha
     if not local.is_assigned:
         return UnitDecision(wait="its data is on another device", is_timed=False)
     is_known = any(each.notice.has_data for each in inputs.peers)
+    if local.is_running and (source := _more_complete_original(inputs)):
+        return UnitDecision(stop=f"{inputs.name(source.device)} has the data of its group")
     if local.is_running and not (is_known and (inputs.is_part or not local.has_volumes)):
         return RecordChange(new_primary(inputs))
     if not inputs.has_awaited_site or local.has_volumes is None:
         return UnitDecision(wait=CHECKING)
     return _step_first_start(inputs, original, is_known=is_known)
+
+
+def _more_complete_original(inputs: UnitInput) -> PeerData | None:
+    """Return a reachable original with all of a unit's volumes, if this device has only some.
+
+    A replica from before its group was formed can win a conflict, and so bring the whole group
+    here. The other members would then start empty.
+    """
+    source = inputs.primary
+    unit = inputs.unit
+    if source is None or inputs.is_part or not inputs.local.has_volumes:
+        return None
+    has_all = source.details.select(unit.deployment, unit.volumes) == {*unit.volumes}
+    return source if has_all and inputs.local.missing_volumes else None
 
 
 def _step_first_start(
