@@ -7,7 +7,16 @@ from msgspec import Struct, json
 from edge.documents import Deployment
 from edge.model import VolumeStatus, Workload
 from edge.model.replication import DataStatus
-from edge.names import NodeName, Slot, SlotName, deployment_of, parts_of, slot_order, workload_of
+from edge.names import (
+    NodeName,
+    Slot,
+    SlotName,
+    deployment_of,
+    parts_of,
+    site_and_number,
+    slot_order,
+    workload_of,
+)
 from edge.placement import replicated, slot_kinds, volumes
 from edge.placement.views import NodeView
 from edge.util import decoding
@@ -109,12 +118,12 @@ def find_left_behind_volumes(
             owners = [workload.name for workload in owning]
             if any((name, owner, node.name) in present for owner in owners):
                 continue
-            is_removed = all(each.name != workload_of(slot) for each in deployment.workloads)
+            is_removed = not any(slot_kinds.is_id_of(slot, e) for e in deployment.workloads)
             awaits_rename = is_removed and places.get(slot) == node.name
-            if workload_of(slot) not in owners and not awaits_rename:
+            if not (awaits_rename or any(slot_kinds.is_id_of(slot, each) for each in owning)):
                 replicas = [slots.get((name, owner), ()) for owner in owners]
                 waiting = _unassigned_successor(volume, owning, places)
-                slot = waiting or _likely_user(volume, node, owners, replicas)
+                slot = waiting or _likely_user(volume, node, owning, replicas)
         runs_on = places.get(slot)
         if not runs_on or runs_on == node.name or deployment_of(slot) != deployment.name:
             continue
@@ -205,16 +214,23 @@ def _unassigned_successor(
 
 
 def _likely_user(
-    volume: VolumeStatus, node: NodeView, owners: Sequence[str], replicas: Iterable[Sequence[Slot]]
+    volume: VolumeStatus,
+    node: NodeView,
+    owners: Sequence[Workload],
+    replicas: Iterable[Sequence[Slot]],
 ) -> Slot:
     """Guess which replica a volume belongs to, if its last user is unknown or was renamed.
 
     Returns "" if the replica was only scaled down, or belongs to another device.
     """
-    if any(
-        deployment_of(slot) == volume.deployment and workload_of(slot) in owners
+    movable = [slot for slots in replicas for slot in slots if "@" not in slot]
+    former = {
+        slot
         for slot in node.former_slots
-    ):
-        return Slot("")
-    movable = (slot for slots in replicas for slot in slots if "@" not in slot)
-    return min(movable, key=slot_order, default=Slot(""))
+        if deployment_of(slot) == volume.deployment
+        if any(slot_kinds.is_id_of(slot, owner) for owner in owners)
+    }
+    if former:
+        movable = [slot for slot in movable if slot in former]
+    nearby = [slot for slot in movable if site_and_number(slot)[0] == node.site]
+    return min(nearby or movable, key=slot_order, default=Slot(""))

@@ -9,19 +9,21 @@ wins:
 4. the device that the replica ran on last, or the one to which that device handed its data,
    unless the replica went there while its named volumes were not mounted;
 5. a device with a volume that this replica used earlier;
-6. a device with a volume of that name that no replica of this workload used.
+6. a device with a volume of that name that no replica of this workload used, or only one from
+   before an edit of ``every``.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
+from itertools import product
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from edge import control_labels
 from edge.model import VolumeStatus, Workload
-from edge.names import NodeName, Slot, deployment_of, parts_of, workload_of
-from edge.placement import colocation, data_moves, filters, replicated, volumes
+from edge.names import NodeName, Slot, deployment_of, parts_of, site_and_number, workload_of
+from edge.placement import colocation, data_moves, filters, replicated, slot_kinds, volumes
 from edge.placement.filters import Ask
 from edge.placement.replicated import Holder
 from edge.placement.views import Held, NodesByName, NodeView
@@ -95,6 +97,16 @@ class VolumeIndex:
                 versions.setdefault(key, []).append((name, volume))
         return versions
 
+    @cached_property
+    def _by_user(self) -> dict[tuple[str, ...], list[tuple[NodeName, VolumeStatus]]]:
+        """Index the volumes by deployment, last workload and site. The site "" has them all."""
+        index: dict[tuple[str, ...], list[tuple[NodeName, VolumeStatus]]] = {}
+        for (name, deployment), stored in self._named.items():
+            for volume, site in product(stored, {"", self._nodes[name].site}):
+                key = (deployment, workload_of(volume.slot), site)
+                index.setdefault(key, []).append((name, volume))
+        return index
+
     def locate_replica_data(
         self,
         ask: Ask,
@@ -145,7 +157,25 @@ class VolumeIndex:
         """Return the device with a replica's newest data, even if it cannot run there."""
         if deployment_of(slot) not in self._known_deployments:
             return None
-        return next((each.node for each in self._history([(slot, workload)])), None)
+        known = (each.node for each in self._history([(slot, workload)]))
+        return next(known, None) or self._before_edit_of_every(slot, workload)
+
+    def _before_edit_of_every(self, slot: Slot, workload: Workload) -> NodeName | None:
+        """Return the only device with volumes from before an edit of ``every``, if there is one.
+
+        They belong to the first replica, of the fleet or of that device's site.
+        """
+        _, separator, suffix = parts_of(slot)
+        site, number = site_and_number(slot)
+        if separator == "@" or number != 1 or not (site or suffix == "1"):
+            return None
+        names = {
+            name
+            for name, volume in self._by_user.get((deployment_of(slot), workload.name, site), ())
+            if volume.volume in volumes.named_volumes(workload)
+            if not slot_kinds.is_id_of(volume.slot, workload)
+        }
+        return names.pop() if len(names) == 1 else None
 
     def replicated_data_location(self, ask: Ask, slot: Slot) -> NodeName | None:
         """Return the device with a replica's newest replicated data, if any reports some."""
@@ -293,7 +323,7 @@ class VolumeIndex:
     def _has_free(self, name: NodeName, deployment: str, workloads: Iterable[Workload]) -> bool:
         return any(
             volume.volume in volumes.named_volumes(workload)
-            and workload_of(volume.slot) != workload.name
+            and not slot_kinds.is_id_of(volume.slot, workload)
             for workload in workloads
             for volume in self._named.get((name, deployment), ())
         )

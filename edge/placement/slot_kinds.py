@@ -21,6 +21,11 @@ def replica_id_separator(workload: Workload) -> str:
     return "~" if workload.every == ONE_REPLICA_PER_SITE else "@"
 
 
+def is_id_of(slot: str, workload: Workload) -> bool:
+    """Return whether an ID has a workload's name, and the kind that its ``every`` gives."""
+    return parts_of(slot)[:2] == (workload.name, replica_id_separator(workload))
+
+
 def describe_replicas(workload: Workload) -> str:
     """Describe how many replicas a workload has, for messages."""
     match replica_id_separator(workload):

@@ -68,7 +68,7 @@ def overlap_warnings(
     ]
     moving = [row for row in _unfinished_moves(progress) if row.site in sites]
     change = f"this changes the layout of {join_truncated(sorted(edited))}"
-    risk = "so replicas may stay down or run twice"
+    risk = "so replicas may stay down, run twice or start without their data"
     if editing:
         advice = _advice(progress, editing, _edit_condition(progress))
         problem = f"an earlier layout edit is unfinished {_at(editing)}"
