@@ -197,6 +197,7 @@ def test_the_router_serves_a_device_that_can_reach_only_its_port(
     adopt = f"edgectl hub adopt https://{HUB}:8443 --fingerprint {fingerprint}"
     wait(lambda: "adopted" in shell(device, f"{adopt} 2>&1 || :"), "the port is signed")
     assert_fleet_continues(device, replica, "Signed")
+    replica = running_replica(device)
     shell(device, f"nft '{CLOSE_BROKER_PORT}'")
     server.run("docker compose restart hub")
     assert_fleet_continues(device, replica, "Routed")
