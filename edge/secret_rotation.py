@@ -40,6 +40,11 @@ def reported_state(replica: HasConditions) -> RotationState | None:
     return next(states, None)
 
 
+def is_delayed_by_busy(replica: HasConditions) -> bool:
+    """Return whether a replica keeps its old values, because an application is busy."""
+    return conditions.find(replica, conditions.ROTATION, conditions.ROTATION_BUSY) is not None
+
+
 def failed_secrets(replica: HasConditions) -> list[str]:
     """Return the full names of the secrets with whose new values a replica fails."""
     return conditions.find_value(replica, conditions.ROTATION, "secrets").split()

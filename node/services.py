@@ -40,6 +40,7 @@ from node.uplink.hub_proxy import HubProxy
 if TYPE_CHECKING:
     from node.backup.manager import BackupManager
     from node.bundles.service import BundleService
+    from node.busy.service import BusyService
     from node.floating.service import FloatingAddressService
     from node.images.sharing.service import SharingService
     from node.logs.forwarding.service import LogForwarder
@@ -150,6 +151,7 @@ class ServiceRegistry:
             wakes_on=("status", "timer"),
         )
         self._declare_proxy_services(daemon)
+        self.busy = self._declare_busy()
         self.sharing = LazyService(self._create_sharing, wakes_on=("neighbours",))
         self.backups = LazyService(self._create_backups)
         self.calls = LazyService(self._create_call_dispatcher)
@@ -229,6 +231,25 @@ class ServiceRegistry:
     def allows_network_fallback(self) -> bool:
         """Return whether a new container may use Podman's network."""
         return not self.upgrades.loaded or self.upgrades.loaded.allows_network_fallback()
+
+    def _declare_busy(self) -> LazyService["BusyService"]:
+        def is_needed() -> bool:
+            revisions = self._daemon.agent.revisions.values()
+            return any(e.can_delay_updates for each in revisions for e in each.workloads)
+
+        return LazyService(self._create_busy, is_needed=is_needed, wakes_on=("startup", "failover"))
+
+    def _create_busy(self) -> "BusyService":
+        from node.busy.service import BusyService
+
+        daemon = self._daemon
+        return BusyService(
+            daemon.agent,
+            daemon.failover.mesh,
+            lambda: daemon.reconciler.health_checks.prober,
+            daemon.clock,
+            daemon.handle_desired_change,
+        )
 
     def _has_lan_symptom(self) -> bool:
         daemon = self._daemon

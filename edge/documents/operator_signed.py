@@ -113,7 +113,7 @@ class Deployment(Document, frozen=True, tag="deployment"):
     def lets_sites_wait(self) -> bool:
         """Return whether each site chooses when it updates, so that sites may be weeks apart."""
         window = self.rollout.window if self.rollout else None
-        return bool(window and window.templates)
+        return bool(window and window.templates) or any(e.can_delay_updates for e in self.workloads)
 
     @property
     def held_sites(self) -> dict[str, int]:

@@ -53,6 +53,9 @@ EVENT_KINDS: Mapping[str, EventKind] = {
     "called": EventKind(
         "device", "The device ran an operator's request, such as opening a shell or copying a file."
     ),
+    "busy expired": EventKind(
+        "device", "A replica was still busy after `busy.at_most`, so a restart goes ahead."
+    ),
     "clock": EventKind("device", "The device's system clock was adjusted."),
     "connected": EventKind(
         "hub", "The hub connected to the MQTT broker and republishes all retained MQTT messages."

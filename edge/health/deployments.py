@@ -94,6 +94,8 @@ def _outage(rows: FleetRows, group: Sequence[ReplicaRow], at_site: str) -> Itera
     wanted = tuple(row for row in group if row.wanted and not rows.is_to_stop(row))
     if not wanted or any(_is_available(rows, row) for row in group):
         return
+    if all(replicas.awaits_delayed_update(rows, row) for row in wanted):
+        return
     first = wanted[0]
     name = first.full_workload_name
     place = f" on {first.node}" if first.node else ""

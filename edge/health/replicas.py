@@ -7,7 +7,7 @@ from msgspec import structs
 
 from edge import conditions
 from edge.api.nodes import ReplicaRow
-from edge.health import jobs
+from edge.health import jobs, recovery
 from edge.health.problems import Kind, Problem, Subject, replica_subject
 from edge.health.rows import FleetRows
 from edge.util.text_utils import join_truncated
@@ -43,7 +43,7 @@ def check_states(rows: FleetRows) -> Iterator[Problem]:
                 )
             continue
         is_tolerated = row.state == "failed" and jobs.is_tolerated_failure(row, rows)
-        if is_tolerated or jobs.is_starting_run(row, rows.now):
+        if is_tolerated or jobs.is_starting_run(row, rows.now) or awaits_delayed_update(rows, row):
             continue
         kind = (
             Kind.REPLICA_UNSCHEDULABLE if not row.node and row.slot in unplaced else _classify(row)
@@ -60,6 +60,15 @@ def check_states(rows: FleetRows) -> Iterator[Problem]:
             conditions.suggested_command(row) or advice,
             replicas=(row,),
         )
+
+
+def awaits_delayed_update(rows: FleetRows, row: ReplicaRow) -> bool:
+    """Return whether a job or a new replica waits for a dependency whose update is delayed."""
+    if row.state != "waiting" or not conditions.find(row, conditions.HOLD, "needs"):
+        return False
+    needed = [each for group in recovery.needed_replicas(rows, row) for each in group]
+    is_delayed = any(map(conditions.delay_code, needed))
+    return is_delayed and all(each.healthy or each.state == "waiting" for each in needed)
 
 
 def _classify(row: ReplicaRow) -> Kind:

@@ -104,7 +104,8 @@ def notes(workload: Workload, *, is_replicated: bool = False) -> tuple[str, ...]
         texts.append(f"scales up to {workload.scale.max} replicas while {load}")
     if workload.busy:
         limit = format_exact_duration(workload.busy.at_most)
-        texts.append(f"can delay a reboot of its device by up to {limit}")
+        updates = "updates, secret rotations and " if workload.busy.updates else ""
+        texts.append(f"can delay {updates}a reboot of its device by up to {limit}")
     if _probes_device(workload):
         advice = 'omit "localhost": "http://:80/", ":80"'
         texts.append(f"its health check asks the device, not the container; {advice}")

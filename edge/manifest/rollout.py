@@ -313,6 +313,9 @@ def _check_side_by_side(table: TomlTable, template: Rollout, workloads: Iterable
             problem = f"cannot reload files of {workload.name} in two sets of replicas (blue-green)"
             advice = 'old replicas would get the new files too; remove `reload`, or write "canary"'
             raise table.error("strategy", f"{problem}: {advice}")
+        if workload.can_delay_updates and is_blue_green:
+            problem = f"cannot let {workload.name} delay a blue-green rollout: you time its switch"
+            raise table.error("strategy", f'{problem}; remove `busy.updates`, or write "canary"')
         inherits_start_first = template.order == "start-first" and not workload.order
         if workload.disk and workload.volumes and inherits_start_first:
             problem = f"cannot start a new VM of {workload.name} beside the old one"

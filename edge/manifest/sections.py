@@ -166,7 +166,7 @@ def read_health_check(table: TomlTable) -> Health | None:
 
 
 def read_busy_probe(table: TomlTable) -> Busy | None:
-    """Return the probe with which a workload delays a reboot, None if it has none."""
+    """Return the probe with which a workload delays reboots and updates, None if it has none."""
     if "busy" not in table:
         return None
     inner = table.subtable("busy", toml_keys_of_struct(Busy))
@@ -180,6 +180,7 @@ def read_busy_probe(table: TomlTable) -> Busy | None:
         command=read_command(inner, "command"),
         timeout=inner.read_seconds("timeout", BUSY_TIMEOUT_RANGE, default.timeout),
         at_most=inner.read_seconds("at_most", BUSY_LIMIT_RANGE, default.at_most),
+        updates=inner.read("updates", scalars.parse_bool, default=False),
     )
 
 

@@ -190,7 +190,8 @@ BUSY = {
     "timeout": Field(
         DURATION, 'A probe that takes longer counts as busy. Default: "2s".', bundle="value"
     ),
-    "at_most": Field(DURATION, 'The longest delay of one reboot. Default: "1h".', bundle="value"),
+    "at_most": Field(DURATION, 'The longest delay. Default: "1h".', bundle="value"),
+    "updates": Field(BOOLEAN, "Also delay updates and secret rotations.", bundle="value"),
 }
 RUN = {
     "at": Field(TEXT, 'A cron schedule, such as "0 2 * * mon-fri" or "@daily".', bundle="value"),

@@ -197,7 +197,7 @@ WORKLOAD_FIELDS = {
     ),
     "busy": Field(
         {**table_of(subtables.BUSY), "oneOf": subtables.ANY_PROBE},
-        "A probe that delays a planned reboot for as long as it succeeds.",
+        "A probe that delays a planned reboot, and optionally updates, for as long as it succeeds.",
         read=sections.read_busy_probe,
         bundle=disclosures(subtables.BUSY),
     ),

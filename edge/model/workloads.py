@@ -231,14 +231,16 @@ class Health(Value, frozen=True):
 
 
 class Busy(Value, frozen=True):
-    """A probe that delays a planned reboot of the device for as long as it succeeds."""
+    """A probe that delays a planned reboot, and optionally updates, for as long as it succeeds."""
 
     http: Text = ""
     tcp: Short = ""
     command: Words = ()
     timeout: Annotated[float, Meta(ge=0.1, le=60)] = 2.0
     at_most: Annotated[float, Meta(ge=1, le=7 * 86400)] = 3600.0
-    """Seconds after which the device reboots anyway."""
+    """Seconds after which the device goes ahead anyway."""
+    updates: Annotated[bool, Since(14, called="busy.updates")] = False
+    """Whether the probe also delays the restarts for an update or a secret's rotation."""
 
     @property
     def probe(self) -> Health:
@@ -654,6 +656,11 @@ class Workload(Value, frozen=True):
         """Return the workload without holds, and with a held program instead of its own."""
         fields = {name: getattr(program, name) for name in PROGRAM_FIELDS} if program else {}
         return structs.replace(self, held=(), **fields)
+
+    @property
+    def can_delay_updates(self) -> bool:
+        """Return whether the workload's ``busy`` probe is asked before an update restarts it."""
+        return self.busy is not None and self.busy.updates
 
     @property
     def replication(self) -> Replicate | None:

@@ -6,6 +6,7 @@ from msgspec import Struct
 
 from edge import secret_rotation as rules
 from edge.api.nodes import ReplicaRow
+from edge.busy import is_protected
 from edge.documents import Deployment
 from edge.secrets import secret_values
 from edge.util.text_utils import join_truncated, pluralise
@@ -112,7 +113,10 @@ def describe_effects(deployment: Deployment, users: Iterable[ReplicaRow]) -> Ite
         turns = " in turn" if users[1:] else ""
         listed = join_truncated(replicas)
         pace = turns if is_staged else " now"
-        if rules.recreates_container(workload) and not is_staged:
+        if rules.recreates_container(workload) and is_protected(deployment, name):
+            when = f"{turns if is_staged else ''} once the application is not busy"
+            yield f"restarting {listed}{when}; --now does not wait"
+        elif rules.recreates_container(workload) and not is_staged:
             advice = "; with a [rollout] table they restart in turn" if replicas[1:] else ""
             yield f"warning: restarting {listed} now{'' if deployment.rollout else advice}"
         elif rules.recreates_container(workload):

@@ -7,6 +7,7 @@
 - With values or waves per site, the turns go site by site, and the whole first site is the canary.
 - After a failure no turn begins, but if a single site fails with its own values, the others go on.
 - A device in its turn gets any later value at once.
+- A device whose application is busy keeps its turn, but only its own site waits for it.
 - An offline device has its turn when it reconnects. Devices without replicas get the values last.
 - A device that has no value yet is never kept waiting.
 
@@ -99,6 +100,12 @@ class _Device(Struct, frozen=True, kw_only=True):
     def states(self) -> set[RotationState]:
         statuses = (self.reported[e.slot] for e in self.users if e.slot in self.reported)
         return {state for status in statuses if (state := rules.reported_state(status))}
+
+    @property
+    def is_delayed(self) -> bool:
+        """Return whether a ``busy`` probe delays the device's turn, with no replica under test."""
+        is_busy = any(map(rules.is_delayed_by_busy, self.reported.values()))
+        return is_busy and self.states == {"waiting"}
 
     @property
     def is_starting_up(self) -> bool:
@@ -361,11 +368,11 @@ class _Step:
         return None if health.has_passed(rules.bake_time(self.deployment), self.now) else turn
 
     def _counted_turns(self) -> list[_Device]:
-        """Return the devices in their turn, except those that have not responded in time."""
+        """Return the devices in their turn, except those that are busy or do not respond."""
         return [
             device
             for name, turn in self.turns.items()
-            if name not in self.stopped
+            if name not in self.stopped and not self.devices[name].is_delayed
             if ((device := self.devices[name]).is_online and not device.outdated)
             or self.now < turn.started_at + self.deadline
         ]
@@ -395,12 +402,15 @@ class _Step:
             site_rank = site_ranks.get(device.status.site, (0, ""))
             return site_rank, needs, not device.down, wave, waves.lot(name, node), node
 
+        delayed = (self.devices[name] for name in self.turns)
+        busy_sites = {each.status.site for each in delayed if each.is_online and each.is_delayed}
         for device in sorted(waiting, key=order):
             node = device.status.name
             site = device.status.site
             cost = 1 - down.count(node)  # a device in its turn counts once
             has_room = admission.has_room(cost) and not admission.site_blocker(site, node)
-            if (has_room and len(rotating) < max_turns) or self._is_being_replaced(device):
+            is_due = has_room and len(rotating) < max_turns and site not in busy_sites
+            if is_due or self._is_being_replaced(device):
                 self.turns[node] = Turn(started_at=self.now)
                 rotating.append(device)
                 admission.admit(site, node, cost)

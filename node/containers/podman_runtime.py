@@ -349,9 +349,11 @@ class PodmanRuntime:
         details = await run_in_thread(self._api.get, f"/containers/{container}/json")
         return str(details["Id"]), Path(details["PidFile"])
 
-    async def execute(self, container: str, command: Iterable[str], *, within: float) -> int:
+    async def execute(
+        self, container: str, command: Iterable[str], *, within: float, env: Iterable[str] = ()
+    ) -> int:
         """Run a command in a container and return its exit code; kill it on a timeout."""
-        return await self._probe_commands.run(container, command, within=within)
+        return await self._probe_commands.run(container, command, within=within, env=env)
 
     async def log(self, container: str, *, lines: int) -> bytes:
         """Return the last lines a container wrote, running or not."""

@@ -37,7 +37,9 @@ class ProbeCommands:
         self._overdue: dict[Event, str] = {}
         """For each command that is being killed, the event of its end and its container."""
 
-    async def run(self, container: str, command: Iterable[str], *, within: float) -> int:
+    async def run(
+        self, container: str, command: Iterable[str], *, within: float, env: Iterable[str] = ()
+    ) -> int:
         """Return a command's exit code; kill it once it has run ``within`` seconds, or on cancel.
 
         Times out while an earlier command survives being killed, for example on a dead network
@@ -48,6 +50,8 @@ class ProbeCommands:
             if name == container and not await run_in_thread(ended.wait, within):
                 raise RuntimeFailure("an earlier health command timed out and is still running")
         body = {"Cmd": list(command), "AttachStdout": True, "AttachStderr": True}
+        if env:
+            body["Env"] = list(env)
         create = PodmanRequest("POST", f"/containers/{container}/exec", body=body)
         for _ in range(ATTEMPTS):
             session = str((await run_in_thread(self._api.send_request, create)).json()["Id"])

@@ -8,9 +8,11 @@ failure.
 
 import asyncio
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from contextlib import suppress
 from urllib.parse import urlsplit
 
+from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.errors import TemporaryError, TrustError
@@ -22,13 +24,27 @@ from edge.services.egress import HTTP_PORT, LOOPBACK, EgressPolicy
 from edge.util.text_utils import format_host_for_url
 from node.containers import secret_mounts
 from node.containers.probe_commands import PODMAN_DELAY_MAX
-from node.containers.replica import Container
+from node.containers.replica import Container, Replica
 from node.containers.runtime import Runtime
 
 MAX_STATUS_LINE_BYTES = 1024  # bytes of a status line; RFC 9112 suggests far more for requests only
 STATUS_CODE_SLICE = slice(9, 12)  # of "HTTP/1.1 200 OK"
 PolicyGetter = Callable[[], EgressPolicy]
 TcpStreamPair = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+
+
+class ProbeContext(Struct, frozen=True):
+    """What a ``busy`` probe learns about the restart that waits for it."""
+
+    reason: str
+    revision: int = 0
+    """The waiting revision, or 0 for a reboot."""
+
+    @property
+    def variables(self) -> dict[str, str]:
+        """Return a command's environment variables. HTTP has the same names, with hyphens."""
+        revision = {"EDGE_BUSY_REVISION": str(self.revision)} if self.revision else {}
+        return {"EDGE_BUSY_REASON": self.reason, **revision}
 
 
 class Prober:
@@ -42,7 +58,11 @@ class Prober:
         """Replica ID → IP address of each container process (two during a blue-green rollout)."""
 
     async def probe(
-        self, container: Container, workload: Workload, policy: PolicyGetter = EgressPolicy
+        self,
+        container: Container,
+        workload: Workload,
+        policy: PolicyGetter = EgressPolicy,
+        context: ProbeContext | None = None,
     ) -> str:
         """Return why the health check failed, or "" if it passed or there is none.
 
@@ -55,10 +75,15 @@ class Prober:
         began = clock()
         # The runtime applies the timeout to the command itself.
         limit = health.timeout + (PODMAN_DELAY_MAX if health.command else 0.0)
+        variables = context.variables if context else {}
         try:
             async with asyncio.timeout(limit):
-                problem = await self._run_probe(container, workload, health, policy)
-            self.latencies[container.slot] = clock() - began
+                if health.command:
+                    problem = await self._probe_command(container, workload, health, variables)
+                else:
+                    problem = await self._probe_port(container, workload, health, policy, variables)
+            if context is None:
+                self.latencies[container.slot] = clock() - began
             return problem
         except TimeoutError:
             return f"no answer within {limit:g} s"
@@ -67,11 +92,14 @@ class Prober:
         except OSError as error:
             return f"cannot connect to {_target(health)}: {_error_text(error)}"
 
-    async def _run_probe(
-        self, container: Container, workload: Workload, health: Health, policy: PolicyGetter
+    async def _probe_port(
+        self,
+        container: Container,
+        workload: Workload,
+        health: Health,
+        policy: PolicyGetter,
+        variables: Mapping[str, str],
     ) -> str:
-        if health.command:
-            return await self._probe_command(container, workload, health)
         address = await self._address(container, workload)
         host, port = egress.probe_endpoint(health)
         if host:
@@ -86,7 +114,7 @@ class Prober:
             return "cannot connect: the replica has no address"
         streams = await _connect(target, health.timeout)
         if health.http:
-            return await _probe_http(health.http, target, streams)
+            return await _probe_http(health.http, target, streams, variables)
         streams[1].close()
         return ""
 
@@ -101,13 +129,34 @@ class Prober:
             self._addresses[container.slot] = dict([*newest, (container.process_key, address)])
         return address
 
-    async def _probe_command(self, container: Container, workload: Workload, health: Health) -> str:
+    async def _probe_command(
+        self, container: Container, workload: Workload, health: Health, variables: Mapping[str, str]
+    ) -> str:
         # The command may need the same secret variables as the main process.
         command = secret_mounts.wrap_command_with_secret_env(
             workload.secrets.values(), health.command, has_device_shell=container.has_device_shell
         )
-        code = await self._runtime.execute(container.id, command, within=health.timeout)
+        env = [f"{name}={value}" for name, value in variables.items()]
+        code = await self._runtime.execute(container.id, command, within=health.timeout, env=env)
         return "" if code == 0 else f"health check {health.command[0]} ended with exit code {code}"
+
+
+async def ask_if_busy(
+    prober: Prober,
+    container: Container,
+    replica: Replica,
+    policy: PolicyGetter,
+    context: ProbeContext,
+) -> bool | None:
+    """Return whether a replica's ``busy`` probe succeeds, or None if it times out."""
+    busy = replica.workload.busy
+    if busy is None:
+        return False
+    workload = replace(replica.workload, health=replace(busy.probe, timeout=busy.timeout + 1))
+    with suppress(TimeoutError):
+        async with asyncio.timeout(busy.timeout):
+            return not await prober.probe(container, workload, policy, context)
+    return None
 
 
 async def _connect(target: DialTarget, within: float) -> TcpStreamPair:
@@ -123,11 +172,15 @@ async def _connect(target: DialTarget, within: float) -> TcpStreamPair:
     raise failure
 
 
-async def _probe_http(url: str, target: DialTarget, streams: TcpStreamPair) -> str:
+async def _probe_http(
+    url: str, target: DialTarget, streams: TcpStreamPair, variables: Mapping[str, str]
+) -> str:
     parts = urlsplit(url)
     path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
     host = format_host_for_url(target.host)
     request = f"GET {path} HTTP/1.1\r\nHost: {host}:{target.port}\r\n"
+    for name, value in variables.items():
+        request += f"{name.replace('_', '-').title()}: {value}\r\n"
     request += "User-Agent: tutti\r\nAccept: */*\r\nConnection: close\r\n\r\n"
     reader, writer = streams
     try:

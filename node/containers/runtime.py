@@ -64,10 +64,13 @@ class Runtime(Protocol):
     async def address(self, container: str) -> str:
         """Return the IP address a running container is reached at, "" for none."""
 
-    async def execute(self, container: str, command: Iterable[str], *, within: float) -> int:
+    async def execute(
+        self, container: str, command: Iterable[str], *, within: float, env: Iterable[str] = ()
+    ) -> int:
         """Run a command in a container and return its exit code.
 
-        Kills it and raises `Unreachable` once it has run for ``within`` seconds.
+        Kills it and raises `Unreachable` once it has run for ``within`` seconds. ``env`` has
+        additional variables, as ``NAME=value``.
         """
 
     async def log(self, container: str, *, lines: int) -> bytes:

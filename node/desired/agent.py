@@ -14,7 +14,7 @@ from typing import Unpack
 
 from msgspec.structs import replace
 
-from edge import documents
+from edge import conditions, documents
 from edge.errors import StoreError
 from edge.events.details import DeviceEventFields
 from edge.model import Facts, ReplicaPlace
@@ -32,6 +32,7 @@ from node.desired.inputs import DesiredStateInput
 from node.desired.observed import ObservedState
 from node.desired.receiver import DocumentReceiver
 from node.desired.resolved import ReplicaRevision, resolve_revision
+from node.desired.restart_requests import RestartHolds, RestartRequest
 from node.desired.site_decision import FailoverDecision
 from node.desired.stages import resolve
 from node.desired.stages.update_holds import HeldUpdate
@@ -78,6 +79,10 @@ class Agent:
     held_updates: Mapping[str, HeldUpdate] = field(default_factory=dict)
     disruptive_updates: AssignedReplicas = field(default_factory=dict)
     """Updates that stop a replica, and so must fit into the site's disruption budget."""
+    update_requests: frozenset[RestartRequest] = frozenset()
+    rotation_requests: frozenset[RestartRequest] = frozenset()
+    restart_holds: RestartHolds = field(default_factory=dict)
+    """The answers of `node.busy` to both kinds of request."""
     upgrade_reports: tuple[documents.Report, ...] = ()
     """Other devices' reports that open this device's wave of an upgrade, or justify a revert."""
     paused_until: dict[str, float] = field(default_factory=dict)
@@ -185,6 +190,7 @@ class Agent:
             observed=self.observed,
             secret_versions=self.device.secret_versions(),
             stops=self.site_stops(),
+            restart_holds=self.restart_holds,
         )
         decision = decide.compute_desired_state(inputs)
         self._record_decision(decision)
@@ -209,8 +215,10 @@ class Agent:
             self.intake.count_rejection(refused)
             self.emit_event("refused", "assignment", refused.problem)
         self._offered = frozenset(decision.offered)
+        held = decision.held_updates
         self.disruptive_updates = decision.disruptive_updates
-        self.held_updates = decision.held_updates
+        self.held_updates = held
+        self.update_requests = frozenset(e for e in decision.restart_requests if e.slot in held)
         if decision.given_up:  # drop them until the site's next decision
             self.given_up |= decision.given_up
             ownership = self.site_decision.ownership.without_local_replicas(decision.given_up)
@@ -449,10 +457,15 @@ class Agent:
         Returns whether the desired state was recomputed.
         """
         is_open = self.rollouts.has_update_in_open_window(self.updates_held_by("window"))
-        if not (is_open or self._have_dependencies_changed()):
+        if not (is_open or self._has_window_closed() or self._have_dependencies_changed()):
             return False
         self.recompute_desired_state()
         return True
+
+    def _has_window_closed(self) -> bool:
+        """Return whether a busy application is still asked about an update that cannot begin."""
+        delayed = self.updates_held_by(conditions.BUSY_HOLD).items()
+        return not all(self.rollouts.has_update_in_open_window({s: e}) for s, e in delayed)
 
     def _have_dependencies_changed(self) -> bool:
         blocked = self.updates_held_by("needs")

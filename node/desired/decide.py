@@ -13,6 +13,7 @@ from msgspec import Struct
 from edge.model import ReplicaPlace
 from edge.trust import Refused
 from node.desired.inputs import DesiredStateInput
+from node.desired.restart_requests import RestartRequest
 from node.desired.stages import interim, ownership, resolve, update_holds
 from node.desired.stages.update_holds import HeldUpdate
 
@@ -28,6 +29,8 @@ class DesiredState(Struct, kw_only=True):
     held_updates: dict[str, HeldUpdate] = {}
     disruptive_updates: dict[str, ReplicaPlace] = {}
     """Updates that stop a replica, and so must fit into the site's disruption budget."""
+    restart_requests: set[RestartRequest] = set()
+    """Updates that a busy application may delay."""
     refused: tuple[Refused, ...] = ()
 
 
@@ -43,5 +46,6 @@ def compute_desired_state(inputs: DesiredStateInput) -> DesiredState:
         given_up=owned.given_up,
         held_updates=decision.held_updates,
         disruptive_updates=decision.disruptive_updates,
+        restart_requests=decision.restart_requests,
         refused=owned.refused,
     )

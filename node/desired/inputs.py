@@ -7,6 +7,7 @@ from msgspec import Struct, field
 from edge.documents import Assignment, SiteStop
 from edge.model import ReplicaPlace
 from node.desired.observed import ObservedState
+from node.desired.restart_requests import RestartHolds
 from node.desired.site_decision import FailoverDecision
 from node.rollout.limits import AssignedReplicas
 from node.rollout.rollback import RollbackPolicy
@@ -30,3 +31,4 @@ class DesiredStateInput(Struct, frozen=True, kw_only=True):
     """The secrets that this device can decrypt, by full name."""
     stops: tuple[SiteStop, ...] = ()
     """The stops at this device's site."""
+    restart_holds: RestartHolds = {}

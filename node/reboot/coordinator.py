@@ -7,14 +7,14 @@ from contextlib import suppress
 from functools import partial
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from edge import sickness
 from edge.disk_space import NO_RESERVE_PROBLEM
 from edge.errors import StoreError
-from edge.model import Busy, DeviceProblem
+from edge.model import DeviceProblem
 from edge.sickness import DISK_CAUSES, Cause
-from node.containers.probes import Prober
+from node.containers import probes
+from node.containers.probes import ProbeContext, Prober
 from node.containers.replica import Container, Replica
 from node.device.state_files import RunFolder, StateFile
 from node.failover import conflicts, downtime
@@ -280,7 +280,7 @@ class Coordinator(Struct, kw_only=True):
         for container in self._running():
             replica = replicas.get(container.slot)
             busy = replica.workload.busy if replica else None
-            if replica and busy and await self._is_busy(container, replica, busy):
+            if replica and busy and await self._is_busy(container, replica):
                 limits[container.slot] = busy.at_most
         folder = RunFolder(self.failover.settings.run)
         file = StateFile(f"busy-{self.purpose}.json", BusyWait, on_damage="ignore")
@@ -294,18 +294,15 @@ class Coordinator(Struct, kw_only=True):
             folder.save(file, wait)
         return rules.busy_blocker(limits, wait.waited)
 
-    async def _is_busy(self, container: Container, replica: Replica, busy: Busy) -> bool:
+    async def _is_busy(self, container: Container, replica: Replica) -> bool:
         """Return whether the probe succeeds, or times out: a hard-working process may be slow.
 
         Without a working Podman, a timeout says nothing about the process.
         """
-        probe = replace(busy.probe, timeout=busy.probe.timeout + 1)
         policy = partial(permissions.egress_policy, self.failover.agent, replica)
-        with suppress(TimeoutError):
-            async with asyncio.timeout(busy.probe.timeout):
-                workload = replace(replica.workload, health=probe)
-                return not await self.prober.probe(container, workload, policy)
-        return not self._is_podman_unusable
+        context = ProbeContext("reboot")
+        is_busy = await probes.ask_if_busy(self.prober, container, replica, policy, context)
+        return not self._is_podman_unusable if is_busy is None else is_busy
 
     async def _wait_for(self, find_blocker: Callable[[], str], within: float) -> str:
         """Wait until there is no blocker; return the last one after the timeout."""

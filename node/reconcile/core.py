@@ -58,7 +58,7 @@ if TYPE_CHECKING:
     from node.reconcile.alert_gate import AlertGate
 
 UPDATE_WINDOW_POLL_INTERVAL = 30.0
-"""Seconds between checks whether a maintenance window has opened."""
+"""Seconds between checks whether a maintenance window has opened or closed."""
 VERIFICATIONS_FILE = StateFile("verified.json", dict[str, Verification], on_damage="ignore")
 
 
@@ -492,7 +492,7 @@ class ReconcilerCore(Struct, kw_only=True):
             yield verdict_at
         if (expires_at := self.agent.rollouts.next_old_replica_expiry()) is not None:
             yield expires_at
-        if self.agent.updates_held_by("window"):
+        if any(map(self.agent.updates_held_by, conditions.DELAY_HOLDS)):
             yield now + UPDATE_WINDOW_POLL_INTERVAL
 
 

@@ -51,6 +51,7 @@ PULL_KEY_PREFIX = "pull "
 WIPE_KEY_PREFIX = "wipe "
 STANDBY_KEY_PREFIX = "spare "
 UNWANTED_CONTAINER_SUBJECT = "unwanted"
+EXPLAINED_HOLDS = frozenset({"needs", "secret", "busy-probe", conditions.BUSY_HOLD})
 TRANSITIONAL_STATES = frozenset({"pulling", "starting", "stopping"})
 """Replica states during which no containers are pre-created for a possible failover."""
 
@@ -568,9 +569,9 @@ class _Planner:
 
 
 def _update_note(replica: Replica) -> str:
-    """Return the dependency or secret that an update waits for. The hub explains other holds."""
+    """Return what an update waits for, unless the hub explains that hold."""
     hold = replica.hold("blocks update")
-    return hold.reason if hold and hold.code in {"needs", "secret"} else ""
+    return hold.reason if hold and hold.code in EXPLAINED_HOLDS else ""
 
 
 def _is_run(container: Container) -> bool:

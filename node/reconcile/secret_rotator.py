@@ -15,8 +15,9 @@ from edge.model import ReplicaStatus
 from node.containers import container_spec
 from node.containers.container_spec import HostSettings
 from node.containers.replica import Container, Replica
-from node.desired import desired_replicas
+from node.desired import desired_replicas, restart_requests
 from node.desired.agent import Agent
+from node.desired.restart_requests import PROBE_HOLD, RestartRequest
 from node.device import pinned_secrets
 from node.device.state_files import StateFile
 from node.device.store import MAX_STATE_FILE_BYTES
@@ -59,12 +60,14 @@ class SecretRotator(Struct, kw_only=True):
         services = {e.slot: e for e in replicas if e.workload.secrets and not e.workload.run}
         others = {each.slot for each in replicas} - services.keys()
         self.rotation.keep_only(self.agent.assigned.keys() - others)
+        stored = self.agent.device.secret_versions() if services else {}
+        newest = [_with_versions(each, stored) for each in services.values()]
+        self._request_restarts(newest)
         if not services:
             return blues, replicas
-        stored = self.agent.device.secret_versions()
-        for replica in services.values():
-            if (newest := _with_versions(replica, stored)).secret_versions:
-                self._select_versions(newest, containers, digests)
+        for replica in newest:
+            if replica.secret_versions:
+                self._select_versions(replica, containers, digests)
 
         def pinned(replica: Replica) -> Replica:
             pin = self.rotation.pins.get(replica.slot)
@@ -103,6 +106,29 @@ class SecretRotator(Struct, kw_only=True):
         """Return the statuses with each replica's rotation state in its reason."""
         newest = self.agent.device.secret_versions()
         return tuple(self.rotation.annotate(each, newest) for each in statuses)
+
+    def _request_restarts(self, replicas: Iterable[Replica]) -> None:
+        """Ask `node.busy` about the replicas that new values restart, and note which must wait."""
+        agent = self.agent
+        agent.rotation_requests = frozenset(
+            RestartRequest(e.slot, "secret", e.version) for e in replicas if self._must_ask(e)
+        )
+        holds = {e.slot: agent.restart_holds.get(e, PROBE_HOLD) for e in agent.rotation_requests}
+        self.rotation.delays = {slot: hold for slot, hold in holds.items() if hold}
+
+    def _must_ask(self, newest: Replica) -> bool:
+        """Return whether a ``busy`` probe can delay new values. A correction never waits."""
+        pin = self.rotation.pins.get(newest.slot)
+        if pin is None or pin.problem:
+            return False
+        versions = newest.secret_versions.items()
+        changed = [(name, e) for name, e in versions if pin.in_use.get(name, e) != e]
+        if not changed or not rules.recreates_container(newest.workload):
+            return False
+        if any(self.agent.ledger.is_emergency_secret(*each) for each in changed):
+            return False
+        revisions = self.agent.revisions.values()
+        return restart_requests.is_protected(newest.deployment, newest.workload.name, revisions)
 
     def _select_versions(
         self, newest: Replica, containers: Iterable[Container], digests: Mapping[str, str]

@@ -5,6 +5,7 @@
 - A replica that fails with a new value keeps it, and blocks the others until it recovers. A replica
   whose turn has begun gets any later value at once, so a corrected value never waits.
 - A replica that was already failing, or does not run, switches without a test.
+- A replica whose restart a ``busy`` probe delays keeps its values, and its place in the order.
 
 The hub limits how many devices rotate at once (`hub.rollouts.secret_rotation`).
 """
@@ -22,6 +23,7 @@ from edge.model import ReplicaStatus
 from edge.names import deployment_of
 from edge.rollout.health_timer import HealthTimer
 from edge.runs import dependencies
+from node.containers.replica import Hold
 from node.rollout.failures import MAX_REASON_LENGTH
 
 SecretVersions = Mapping[str, int]
@@ -82,6 +84,8 @@ class SecretRotation(Struct, kw_only=True):
     """The rotation state of this device's service replicas; times are CLOCK_BOOTTIME."""
 
     pins: dict[str, SecretPin] = field(default_factory=dict)
+    delays: dict[str, Hold] = field(default_factory=dict)
+    """The replicas that must not restart for new values yet."""
     _timers: dict[str, _BakeTimer] = field(default_factory=dict)
 
     def select_versions(
@@ -102,7 +106,9 @@ class SecretRotation(Struct, kw_only=True):
         old = {name: pin.versions.get(name, version) for name, version in newest.items()}
         spec = spec_with(old)
         is_kept = can_wait and (spec == pin.spec or self._has_failed(deployment_of(slot)))
-        if not pin.target and (old == newest or is_kept):
+        if slot in self.delays and pin.spec in {"", spec}:
+            self.pins[slot] = replace(pin, spec=spec)
+        elif not pin.target and (old == newest or is_kept):
             self.pins[slot] = SecretPin(versions=old, spec=spec)
         elif pin.target != newest:
             self._begin(slot, newest)
@@ -145,7 +151,12 @@ class SecretRotation(Struct, kw_only=True):
             return status
         if outdated := _changed_names(pin.in_use, newest):
             text = f"still has the old value of {', '.join(outdated)}"
-            return _with_state(status, "waiting", text, status.reason)
+            delay = self.delays.get(status.slot)
+            status = _with_state(status, "waiting", text, delay.reason if delay else status.reason)
+            if delay and delay.code == conditions.BUSY_HOLD:
+                busy = conditions.create(conditions.ROTATION, conditions.ROTATION_BUSY)
+                return conditions.add(status, busy)
+            return status
         if not pin.target:
             return status
         changed = _changed_names(pin.versions, pin.target)
@@ -175,7 +186,7 @@ class SecretRotation(Struct, kw_only=True):
             if not _changed_names(pinned, newest):
                 continue
             target = {name: newest.get(name, version) for name, version in pinned.items()}
-            if sample.is_active:
+            if sample.is_active or slot in self.delays:
                 candidates[slot] = target
             else:
                 self.pins[slot] = SecretPin(versions=target)
@@ -188,7 +199,8 @@ class SecretRotation(Struct, kw_only=True):
                 (dependencies.count_dependencies(workloads, each.workload), each.slot)
                 for each in statuses
             )
-            self._begin(first, candidates[first])
+            if first not in self.delays:
+                self._begin(first, candidates[first])
 
     def _bake(self, sample: RotationSample, deployment: Deployment | None, now: float) -> None:
         status = sample.status

@@ -223,6 +223,18 @@ def test_a_busy_probe_needs_a_new_device_and_replaces_no_container() -> None:
     assert downgrade.downgrade_workloads([busy])[0] == (plain,)
 
 
+def test_busy_updates_needs_schema_14_and_is_never_dropped_for_an_older_device() -> None:
+    busy = workload('busy = { tcp = ":80", updates = true }')
+    assert replacement.can_keep_container(workload(""), busy)
+    assert schemas.required_schema(busy)[0] == 14
+    assert downgrade.downgrade_workloads([busy])[0] == (busy,)
+
+
+def test_busy_updates_is_refused_in_a_blue_green_rollout() -> None:
+    with pytest.raises(ManifestError, match=r"busy\.updates"):
+        workload('busy = { tcp = ":80", updates = true }\n[rollout]\nstrategy = "blue-green"')
+
+
 @pytest.mark.parametrize(
     ("fields", "path"),
     [

@@ -120,6 +120,7 @@ EXHAUSTIVE_PARTS = {
         "canary and blue-green rollouts under faults",
         integration(
             "staged_deploy rollouts bake_time blue_green blue_green_site ctl_rollout deploy_output"
+            " busy_updates"
         ),
         (*ROLLOUTS, "edge/ctl/rollout"),
     ),

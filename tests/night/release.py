@@ -46,6 +46,7 @@ RELEASE_PARTS = {
             "rollouts",
             "rollout_failover::a_restarted_standby_takes_over_the_new_revision_without_the_hub",
             "update_order::update_with_a_rollout",
+            "busy_updates",
             "ctl_rollout",
             "fail_on::idle_line_waits_and_rolls_back_without_the_hub",
             "pipelines::the_examples_release_an_image",

@@ -8,6 +8,7 @@ OPTIONAL_PACKAGES = (
     "edge.services.floating_address",
     "node.backup",
     "node.bundles.",
+    "node.busy",
     "node.desired.site_needs",
     "node.diagnosis",
     "node.failover.readiness",

@@ -45,7 +45,8 @@ class FakeRuntime:
         self.asked.append(("address", container))
         return self.ip
 
-    async def execute(self, container, command, *, within):
+    async def execute(self, container, command, *, within, env):
+        self.env = env
         self.asked.append(("execute", container, command, within))
         if self.exit_code < 0:
             raise RuntimeFailure("cannot run the health command")

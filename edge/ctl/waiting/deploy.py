@@ -131,9 +131,7 @@ class Update(RevisionStep, kw_only=True):
             "running",
             lines=rollout_text.progress_log_lines(view),
             recheck_in=interval,
-            is_active=any(
-                e.state == "waiting" and conditions.is_restoring(e) for e in status.replicas
-            ),
+            is_active=any(map(_has_no_deadline, status.replicas)),
         )
 
     def _record_starts(self, view: RolloutView, status: Status) -> None:
@@ -259,6 +257,13 @@ class Update(RevisionStep, kw_only=True):
         """Leave the limit to the hub, which has a deadline until a rollout in waves is done."""
         is_done = self.view and self.view.phase in outcome.FINISHED_PHASES
         return math.inf if self.is_staged and not is_done else self._start_timeout(self._started)
+
+
+def _has_no_deadline(row: ReplicaRow) -> bool:
+    """Return whether an online replica waits for its backup, or for a busy application."""
+    if row.state == "waiting" and conditions.is_restoring(row):
+        return True
+    return conditions.delay_code(row) == conditions.BUSY_HOLD and row.state != "unknown"
 
 
 def _exclusivity_warnings(status: Status) -> list[str]:
@@ -391,7 +396,8 @@ class Rotation(RevisionStep, kw_only=True):
         if replicas.failed:
             return Progress("failed", f"{name}: {replicas.summary}; run {replicas.advice}", lines)
         if replicas.pending or awaited:
-            return Progress("running", lines=lines)
+            is_delayed = any(map(secret_rotation.is_delayed_by_busy, replicas.pending))
+            return Progress("running", lines=lines, is_active=is_delayed)
         offline = join_truncated(map(rotation_status.label, replicas.offline))
         if offline and not confirmed:
             problem = f"cannot confirm the new value: {offline} will get it on reconnecting"

@@ -92,6 +92,10 @@ class SimMesh:
         """Stop gossiping the value that was announced under ``key``."""
         self._submit(lambda mesh, now: mesh.withdraw(key, now))
 
+    def withdraw_deferred(self) -> None:
+        """Withdraw the entries from before the restart that were not announced again."""
+        self._submit(lambda mesh, now: mesh.withdraw_deferred(now))
+
     def send_message(self, device: str, body: bytes) -> None:
         """Send one message to another device, without a delivery guarantee."""
         self._submit(lambda mesh, now: mesh.send_message(device, body, now))

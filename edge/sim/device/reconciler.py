@@ -15,6 +15,8 @@ from edge.sim.device.disk import FAKE_PATH
 from edge.sim.device.main_thread import SimMainThread
 from edge.sim.device.runtime import SimRuntime
 from node.containers.actions import Action, ProvideSecrets, Start
+from node.containers.probes import ProbeContext
+from node.containers.replica import Container
 from node.desired.wakeup import Wakeup
 from node.failover.loop import FailoverLoop
 from node.failover.update_permits import GossipPublisher
@@ -42,10 +44,10 @@ class SimReconciler:
 
     @property
     def health_checks(self) -> SimpleNamespace:
-        """Return the prober for the ``busy`` probes before a reboot."""
+        """Return the prober for the ``busy`` probes."""
 
-        async def probe(*_: object) -> str:
-            return "" if self.runtime.kernel.now < self.runtime.busy_until else "idle"
+        async def probe(container: Container, _w: object, _p: object, context: ProbeContext) -> str:
+            return "" if self.runtime.ask_if_busy(container.id, context) else "idle"
 
         return SimpleNamespace(prober=SimpleNamespace(probe=probe))
 

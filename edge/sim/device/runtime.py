@@ -8,7 +8,7 @@ before the watchdog kills it.
 
 A container has a fault if ``SIM_FAULT`` in its environment, the value of one of its secrets, or
 `SimRuntime.find_fault` names one. With ``crash`` it exits before its first response, and with
-``unhealthy`` it fails its health check.
+``unhealthy`` it fails its health check. With ``SIM_BUSY``, its ``busy`` probe always succeeds.
 """
 
 from collections.abc import Callable, Collection, Mapping
@@ -30,6 +30,7 @@ from node.containers import actions, container_spec
 from node.containers.actions import Action
 from node.containers.config import config_mounts
 from node.containers.container_spec import PODMAN_RESTART_TRIES, HostSettings
+from node.containers.probes import ProbeContext
 from node.containers.processes import Conmon
 from node.containers.replica import Container, JobAttempt, RuntimeSnapshot
 
@@ -53,6 +54,7 @@ JOB_DURATION_SECONDS = (0.5, 20.0)
 SIGTERM_EXIT_CODE = 143
 SIGKILL_EXIT_CODE = 137
 FAULT_VARIABLE = "SIM_FAULT"
+BUSY_VARIABLE = "SIM_BUSY"
 NEVER = float("inf")
 IMAGE_PULL_SECONDS = (1.0, 6.0)
 """Range of seconds for pulling an image from a registry on the LAN."""
@@ -92,6 +94,10 @@ class ContainerRun:
     """The values that the process has read at its start or at its last reload."""
     is_hung: bool = False
     """Whether the process fails its health check until it is restarted."""
+    is_busy: bool = False
+    """Whether the process passes its ``busy`` probe."""
+    busy_questions: set[tuple[str, int]] = field(default_factory=set)
+    """Each reason and waiting revision that its ``busy`` probe has learned."""
 
     @property
     def is_running(self) -> bool:
@@ -149,7 +155,7 @@ class SimRuntime:
     slept_at: float | None = None
     woke_at: float = 0.0
     busy_until: float = 0.0
-    """Until when the workloads' ``busy`` probes succeed, which delays a reboot."""
+    """Until when the ``busy`` probes of all containers succeed."""
     is_idle: bool = False
     """Whether the containers post no readings (`edge.sim.device.readings`)."""
     epoch: int = 0
@@ -230,6 +236,15 @@ class SimRuntime:
             return "cannot run the command"
         is_failing = health and health.http and not self.can_store(run)
         return "HTTP status 500" if is_failing or self._has_fault(run, "unhealthy") else ""
+
+    def ask_if_busy(self, container: str, context: ProbeContext) -> bool:
+        """Return whether a container passes its ``busy`` probe."""
+        run = self.running.get(container)
+        if run is None:
+            return False
+        run.busy_questions.add((context.reason, context.revision))
+        is_always_busy = run.workload is not None and BUSY_VARIABLE in run.workload.env
+        return run.is_busy or is_always_busy or self.kernel.now < self.busy_until
 
     def can_store(self, run: ContainerRun) -> bool:
         """Return whether a container can write to all of its volumes, if it has any."""

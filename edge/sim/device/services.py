@@ -16,6 +16,7 @@ from edge.sim.device.restic import SimResticHost
 from edge.sim.device.updater import SimDownloader
 from edge.sim.network import BROKER
 from node.backup.manager import BackupManager
+from node.busy.service import BusyService
 from node.failover.service import FailoverService
 from node.failover.state_store import FailoverStore
 from node.floating.lan import Lan
@@ -29,6 +30,7 @@ from node.upgrade import triggers
 from node.uplink.hub_connection import HubConnection
 from node.uplink.neighbours.exchange import DocumentSync
 
+NETWORK_SETUP_SECONDS = 3.0
 SICKNESS_CHECK_INTERVAL = 2.0
 """The most seconds between two evaluations of the symptoms by the real mesh thread."""
 
@@ -105,7 +107,7 @@ class SimFailoverService(FailoverService):
 
 
 class SimServices(ServiceRegistry):
-    """Runs replication and the floating address; with a real folder, also bundles and upgrades."""
+    """Runs the services that need no files; with a real folder, also bundles and upgrades."""
 
     def __init__(self, daemon: DaemonParts, context: DaemonContext, thread: SimMainThread) -> None:
         super().__init__(daemon, context.exchange)
@@ -113,7 +115,7 @@ class SimServices(ServiceRegistry):
         self._thread = thread
         self._has_folder = not context.settings.state.is_relative_to(FAKE_PATH)
         if not self._has_folder:
-            self._all = [self.replication, self.floating_address]
+            self._all = [self.replication, self.floating_address, self.busy]
 
     def start(self) -> None:
         self.wake("startup")
@@ -144,6 +146,13 @@ class SimServices(ServiceRegistry):
         )
         loop.wakeup.set()
         return driver
+
+    def _create_busy(self) -> BusyService:
+        service = super()._create_busy()
+        self._thread.spawn(partial(service.serve, self._thread.start_task))
+        # The real daemon does this when it has set up the container network.
+        self._thread.after(NETWORK_SETUP_SECONDS, self._daemon.failover.mesh.withdraw_deferred)
+        return service
 
     def _create_backups(self) -> BackupManager:
         context = self._context

@@ -15,6 +15,7 @@ DEDUPLICATION_WINDOW = 60.0
 NAME_PATTERN = re.compile(r"[a-z0-9-]+")
 EVENT_BADGES: Mapping[str, Badge] = {
     "accepted": "busy",
+    "busy expired": "warning",
     "alarm": "warning",
     "alert": "warning",
     "bad": "warning",

@@ -1,7 +1,8 @@
 """Stage 4: decides which updates must wait, and keeps those replicas at their interim revision.
 
-An update waits for its maintenance window, its dependencies, a secret, a move of its data, or the
-site's disruption budget. These holds are found here because they decide which revision is saved.
+An update waits for its maintenance window, its dependencies, a secret, a move of its data, a busy
+application, or the site's disruption budget. These holds are found here because they decide which
+revision is saved.
 `node.reconcile.holds` has the holds that block a start or stop a replica.
 """
 
@@ -11,10 +12,13 @@ from msgspec import Struct, structs
 
 from edge import conditions
 from edge.model import ReplicaPlace
+from edge.rollout import replacement
+from edge.runs import dependencies
 from node.containers.replica import Hold
-from node.desired import desired_replicas, update_order
+from node.desired import desired_replicas, restart_requests, update_order
 from node.desired.inputs import DesiredStateInput
 from node.desired.resolved import ReplicaRevision, ResolvedReplica
+from node.desired.restart_requests import PROBE_HOLD, RestartRequest
 from node.desired.stages.interim import ProposedUpdate
 from node.rollout.bake_time import BakeState
 from node.rollout.limits import AssignedReplicas
@@ -44,6 +48,7 @@ class UpdateDecision(Struct, kw_only=True):
     places: dict[str, ReplicaPlace] = {}
     held_updates: dict[str, HeldUpdate] = {}
     disruptive_updates: dict[str, ReplicaPlace] = {}
+    restart_requests: set[RestartRequest] = set()
 
 
 def hold_updates(
@@ -55,6 +60,10 @@ def hold_updates(
     for slot, update in updates.items():
         place = chosen[slot]
         hold = _find_hold(update, chosen, inputs)
+        if hold is None and _must_ask_if_busy(update, inputs):
+            request = RestartRequest(slot, "update", place.version)
+            hold = inputs.restart_holds.get(request, PROBE_HOLD)
+            decision.restart_requests.add(request)
         if hold is None and _needs_permit(update.replica, inputs):
             decision.disruptive_updates[slot] = place
             hold = None if (slot, place.version) in inputs.site.permits else PERMIT_HOLD
@@ -109,6 +118,30 @@ def _secret_hold(
     if missing := desired_replicas.missing_secret_hold(signed.name, new, stored):
         return Hold("secret", "blocks update", f"revision {after.version} is {missing.reason}")
     return None
+
+
+def _must_ask_if_busy(update: ProposedUpdate, inputs: DesiredStateInput) -> bool:
+    """Return whether an update restarts a replica that a ``busy`` probe protects.
+
+    A takeover, a rollback, a stopped replica and an emergency never wait.
+    """
+    before = update.replica.present
+    after = update.replica.chosen
+    if before is None or before.version >= after.version or update.is_stopped:
+        return False
+    signed = after.deployment
+    if signed is None or before.workload is None or after.workload is None:
+        return False
+    rules = inputs.rollback_policy.limits
+    name = after.workload.name
+    if not restart_requests.is_protected(signed.name, name, rules.revisions.values()):
+        return False
+    is_job = bool(before.workload.run and after.workload.run)
+    if is_job and not dependencies.is_run_once_job(name, signed.workloads_by_name):
+        return False  # a running attempt finishes in its old revision
+    if rules.device.rollout_gates.is_emergency(signed):
+        return False
+    return not replacement.can_keep_container(before.workload, after.workload, rules.device)
 
 
 def _needs_permit(replica: ResolvedReplica, inputs: DesiredStateInput) -> bool:

@@ -8,7 +8,7 @@ import pytest
 
 from edge.model import Health, Port
 from edge.services.egress import EgressPolicy
-from node.containers.probes import Prober
+from node.containers.probes import ProbeContext, Prober
 from tests.support.fake_runtime import FakeRuntime
 from tests.support.replicas import a_container, a_replica, a_workload
 
@@ -151,3 +151,14 @@ async def test_probe_of_its_own_published_port_needs_no_host_access():
     ):
         ports = (Port(host=host_port, container=container_port),)
         assert await probe_once(Health(http=f"http://localhost:{host_port}/"), ports=ports) == ""
+
+
+async def test_busy_probe_learns_the_reason_and_the_revision():
+    requests: list[bytes] = []
+    runtime = FakeRuntime()
+    context = ProbeContext("update", 7)
+    async with server(b"HTTP/1.1 200 OK\r\n\r\n", requests) as port:
+        for health in (Health(http=f"http://:{port}/busy"), Health(command=("busy",))):
+            await Prober(runtime).probe(CONTAINER, a_workload(health=health), context=context)
+    assert b"\r\nEdge-Busy-Reason: update\r\nEdge-Busy-Revision: 7\r\n" in requests[0]
+    assert runtime.env == ["EDGE_BUSY_REASON=update", "EDGE_BUSY_REVISION=7"]

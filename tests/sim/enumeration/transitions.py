@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from edge.sim.device.readings import READING_VARIABLE
-from edge.sim.device.runtime import FAULT_VARIABLE
+from edge.sim.device.runtime import BUSY_VARIABLE, FAULT_VARIABLE
 from tests.sim.combined.manifests import Table
 from tests.sim.combined.operator import TIMEOUT, deploy_command
 from tests.sim.combined.script import Command
@@ -114,6 +114,14 @@ def migrating_group(build: int) -> dict[str, Table]:
     }
 
 
+def busy_line(build: int) -> dict[str, Table]:
+    """Return a service that is always busy, so that ``at_most`` ends the wait, and its database."""
+    web = service("web", build) | PER_SITE | {"needs": ["db"]}
+    web["env"] |= {BUSY_VARIABLE: "1"}
+    web["busy"] = {"tcp": ":81", "at_most": "10s", "updates": True}
+    return {"db": service(build=build) | PER_SITE, "web": web}
+
+
 TRANSITIONS = {
     "update": _change(deploy(db=OLD), deploy(ROLLING, db=NEW)),
     "update-canary-data": _change(deploy(db=DATABASE), deploy(CANARY, db=DATABASE | NEW)),
@@ -124,6 +132,7 @@ TRANSITIONS = {
         deploy(db=OLD | PER_SITE, web=WEB | {"needs": ["db"]}),
         deploy(ROLLING, db=NEW | PER_SITE, web=service("web", 2) | {"needs": ["db"]}),
     ),
+    "update-busy": _change(deploy(**busy_line(1)), deploy(ROLLING, **busy_line(2))),
     "update-group": _at_sites(
         (deploy(GROUP, **migrating_group(1)),), deploy(SITE_WAVES, GROUP, **migrating_group(2))
     ),

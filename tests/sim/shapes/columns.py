@@ -18,6 +18,7 @@ MODEL = "registry.example/model"
 BACKUP_SECRET = "backup-password"
 SECRET = "token"
 SECRET_FILE = Path("token.txt")
+BUSY = {"http": "http://:80/busy", "updates": True}
 ROLLOUT = {"healthy_for": "3s", "progress_deadline": "40s"}
 ALERT_RULE = {"telemetry": True, "alerts": {"rejects": {"metric": "rejects", "above": 40}}}
 
@@ -68,6 +69,7 @@ class App:
     """The tag of an image to mount at /model."""
     rejects: int | None = None
     """The reading of a metric whose alert rule is in ``fail_on``."""
+    has_busy: bool = False
 
     @property
     def image(self) -> str:
@@ -96,6 +98,8 @@ def write_manifest(shape: Shape, app: App) -> Path:
         workloads["db"]["backup"] = _backup_table(shape)
     if app.rejects is not None:
         workloads["db"] |= ALERT_RULE
+    if app.has_busy:
+        workloads["db"]["busy"] = BUSY
     path = Path("shop.toml")
     top = {"name": DEPLOYMENT, **_top_level_keys(shape, app)}
     path.write_text(toml.format_manifest({**top, "workload": workloads}))
@@ -123,6 +127,8 @@ def write_compose_file(shape: Shape, app: App) -> Path:
         services["db"]["x-edge"] = {"backup": _backup_table(shape)}
     if app.rejects is not None:
         services["db"]["x-edge"] = services["db"].get("x-edge", {}) | ALERT_RULE
+    if app.has_busy:
+        services["db"]["x-edge"] = {"busy": BUSY}
     path = Path("compose.yaml")
     top = {"name": DEPLOYMENT, "x-edge": extension, "services": services, "volumes": {VOLUME: {}}}
     path.write_text(json.dumps(top, indent=2))  # JSON is YAML too

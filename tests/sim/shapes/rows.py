@@ -220,6 +220,26 @@ def mounted_image_updates(cell: Cell) -> None:
     for each in cell.containers():
         (platform, *_) = each.workload.image_mounts["/model"].image.platforms
         assert platform.image_id in cell.world.nodes[each.node].containers.images
+    cell.run("status")
+
+
+def busy_delays_an_update(cell: Cell) -> None:
+    """The wait outlasts the progress deadline."""
+    cell.deploy(App(has_busy=True, has_rollout=True))
+    cell.wait_for_all_containers()
+    rows = cell.rows()
+    before = cell.containers()
+    for container in before:
+        container.is_busy = True
+    cell.deploy(App(build=2, has_busy=True, has_rollout=True), ExitCode.TIMED_OUT)
+    assert cell.containers() == before
+    cell.run("status")
+    for container in before:
+        container.is_busy = False
+    cell.run("rollout watch shop --timeout 2m")
+    assert cell.builds() == {(site, 2) for site, _ in cell.builds(before)}
+    assert not cell.replicas_without(rows)
+    cell.run("status")
 
 
 NUMBERED_SHAPES = [name for name, shape in SHAPES.items() if not shape.every]
@@ -268,6 +288,10 @@ ROWS = {
     "fail-on": Row(
         firing_rule_rolls_back,
         mutation=("node.rollout.rule_watch.RuleWatch.find_failure", lambda _: ""),
+    ),
+    "busy": Row(
+        busy_delays_an_update,
+        mutation=("node.busy.rules.Guard.protects", lambda *_: False),
     ),
     "secret": Row(
         secret_rotates,

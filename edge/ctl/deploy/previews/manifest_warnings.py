@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from edge import placement
+from edge import busy, placement
 from edge.api.nodes import NodeRow
 from edge.ctl.build import hub_images
 from edge.ctl.deploy.loading.request import DeployNotice, DeployRequest
@@ -48,6 +48,7 @@ def _warnings(
     yield from (each.text for each in notices if each.kind == "plan-warning")
     yield from overrides.replaced_override_warnings(draft.before, draft.deployment)
     yield from overlaps.unfinished_edit_warnings(fleet, draft)
+    yield from _unasked_busy_probes(draft)
     against_running = replace(draft.impact_input, before=draft.running)
     yield from typos.find_likely_typos(against_running)
     yield from job_files.unloaded_file_warnings(against_running)
@@ -105,3 +106,17 @@ def _with_undeliverable(draft: PreparedDeploy, nodes: Sequence[NodeRow]) -> Depl
         unplaced=plan.unplaced + distinct,
         unplaced_summary=plan.unplaced_summary + distinct,
     )
+
+
+def _unasked_busy_probes(draft: PreparedDeploy) -> Iterator[str]:
+    """Warn of the replicas that stop although a ``busy`` probe protects them from updates."""
+    running = draft.running
+    leaving = [
+        each.slot
+        for each in draft.plan.changes
+        if each.before and each.node != each.before
+        if running and busy.is_protected(running, each.workload)
+    ]
+    if leaving:
+        replicas = join_truncated(leaving)
+        yield f"the revision removes or moves {replicas}, even if the application is busy"

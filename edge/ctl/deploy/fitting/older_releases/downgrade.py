@@ -42,7 +42,9 @@ def _without_new_health_settings(workload: Workload) -> tuple[Workload, str]:
 
 
 def _without_busy_probe(workload: Workload) -> tuple[Workload, str]:
-    return replace(workload, busy=None), "cannot delay a reboot" if workload.busy else ""
+    if workload.busy is None or workload.busy.updates:  # the latter is refused, and not dropped
+        return workload, ""
+    return replace(workload, busy=None), "cannot delay a reboot"
 
 
 def _without_deploy_keys(workload: Workload) -> tuple[Workload, str]:

@@ -1,0 +1,140 @@
+"""Decides which restarts wait for a busy application.
+
+A *guard* is a replica whose running revision has ``busy.updates``. It protects itself, its
+``together`` group, and the replicas at its site that it needs, even indirectly.
+
+- A device gossips its requests to restart a protected workload, and the devices with guards gossip
+  their answers. Nothing restarts before each of its guards has answered.
+- A guard's ``at_most`` counts from its first busy answer, until its device has completed the
+  update. So an update that restarts several replicas in turn has one limit.
+"""
+
+from collections.abc import Iterable, Mapping
+from typing import Annotated
+
+from msgspec import Meta, Struct
+
+from edge import conditions
+from edge.documents import Deployment
+from edge.model import Busy
+from edge.names import Short, deployment_of, workload_of
+from edge.placement.colocation import colocation_group_key
+from edge.runs import dependencies
+from edge.util.units import DAY, format_exact_duration
+from netmesh.gossip import DEFERRED_KEY_PREFIX
+from node.containers.replica import Hold, Replica
+from node.desired.restart_requests import PROBE_HOLD, RestartReason, RestartRequest
+from node.failover.models import replica_hash
+
+Question = tuple[RestartReason, int]
+"""What a probe learns: the reason for the restart, and the waiting revision."""
+QUESTIONS_MAX = 3
+"""For one workload, so that a gossip entry fits. The others are asked when these are done."""
+TIMER_SAVE_INTERVAL = 300.0
+"""The most seconds of a wait that a power cut loses. Saving more often would wear the flash."""
+
+
+class Guard(Struct, frozen=True, kw_only=True):
+    """A local replica that can delay restarts."""
+
+    replica: Replica
+    busy: Busy
+    is_together: bool
+    local_needs: frozenset[str]
+    site_needs: frozenset[str]
+    """The workloads that it needs on any device of the site."""
+
+    def protects(self, slot: str) -> bool:
+        """Return whether the guard can delay the restart of a replica on its own device."""
+        own = self.replica.slot
+        if deployment_of(slot) != self.replica.deployment:
+            return False
+        if slot == own or workload_of(slot) in self.site_needs:
+            return True
+        if self.is_together:
+            return colocation_group_key(slot) == colocation_group_key(own)
+        return workload_of(slot) in self.local_needs
+
+
+class BusyAnswer(Struct, frozen=True, array_like=True):
+    """What some guards say about restarting one workload. It is gossiped."""
+
+    guard: Short
+    """The workload of a busy guard, or else of any guard."""
+    at_most: Annotated[float, Meta(ge=0, le=7 * DAY)]
+    idle: tuple[Question, ...] = ()
+    busy: tuple[Question, ...] = ()
+
+
+class BusyTimer(Struct, frozen=True, kw_only=True):
+    """How long a guard has delayed updates, or rotations. It is stored on disk."""
+
+    revision: int
+    """The newest revision that the guard was asked about."""
+    waited: float = 0.0
+    counted_at: float
+    """The seconds since boot at which `waited` was exact."""
+
+    def elapsed(self, now: float) -> float:
+        """Return the seconds of waiting. After a boot, this may be too low, but never too high."""
+        return self.waited + max(0.0, now - self.counted_at)
+
+    def advance(self, revision: int, now: float) -> "BusyTimer":
+        """Return the timer to save, which mostly is this one."""
+        if revision <= self.revision and 0 <= now - self.counted_at < TIMER_SAVE_INTERVAL:
+            return self
+        revision = max(revision, self.revision)
+        return BusyTimer(revision=revision, waited=self.elapsed(now), counted_at=now)
+
+
+def find_guard(replica: Replica, revision: Deployment) -> Guard | None:
+    """Return a replica as a guard, or None if it cannot delay updates."""
+    busy = replica.workload.busy
+    if busy is None or not busy.updates:
+        return None
+    workloads = revision.workloads_by_name
+    needs = dependencies.all_dependencies(workloads, replica.workload.name)
+    chain = (workloads[name] for name in {replica.workload.name, *needs} & workloads.keys())
+    return Guard(
+        replica=replica,
+        busy=busy,
+        is_together=revision.together,
+        local_needs=frozenset(needs),
+        site_needs=frozenset(dependencies.needed_at_site(chain)),
+    )
+
+
+def combine_answers(answers: Iterable[BusyAnswer]) -> BusyAnswer:
+    """Return a device's answer, which is idle only if that of each guard is."""
+    ordered = sorted(answers, key=lambda each: (not each.busy, -each.at_most, each.guard))
+    first = ordered[0]
+    idle = tuple(e for e in first.idle if all(e in other.idle for other in ordered))
+    busy = sorted({question for each in ordered for question in each.busy})
+    at_most = max(each.at_most for each in ordered)
+    return BusyAnswer(first.guard, at_most, idle, tuple(busy[: QUESTIONS_MAX - len(idle)]))
+
+
+def restart_hold(request: RestartRequest, answers: Mapping[str, BusyAnswer]) -> Hold | None:
+    """Return why a restart must wait, given the answers of its guards by device name."""
+    question = (request.reason, request.revision)
+    for node, answer in sorted(answers.items()):
+        if question in answer.busy:
+            limit = format_exact_duration(answer.at_most)
+            cause = f"{answer.guard} on {node} is busy, for at most {limit}"
+            if request.reason == "secret":
+                reason = f"{cause}; `edgectl secret set --now` does not wait"
+            else:
+                advice = "`edgectl deploy --now` does not wait"
+                reason = f"revision {request.revision} waits while {cause}; {advice}"
+            return Hold(conditions.BUSY_HOLD, "blocks update", reason)
+    return None if all(question in each.idle for each in answers.values()) else PROBE_HOLD
+
+
+def request_key(deployment: str, workload: str) -> str:
+    """Return the gossip key of a device's questions. The entry outlasts a restart of the daemon."""
+    return f"{DEFERRED_KEY_PREFIX}restart:{replica_hash(f'{deployment}/{workload}'):x}"
+
+
+def answer_key(deployment: str, workload: str) -> str:
+    """Return the gossip key of a `BusyAnswer`, which exists even while nobody asks."""
+    return f"{DEFERRED_KEY_PREFIX}busy:{replica_hash(f'{deployment}/{workload}'):x}"
