@@ -177,7 +177,7 @@ EXHAUSTIVE_PARTS = {
         "replaced operators, devices, canaries and voters",
         integration(
             "operator_succession unverified_revisions replaced_canaries_and_voters approvals"
-            " node_replace wipe held_sites"
+            " node_replace wipe held_sites site_windows"
         ),
         ("edge/trust", "edge/ctl/fleet", "edge/ctl/failover"),
     ),

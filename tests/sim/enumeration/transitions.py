@@ -84,14 +84,13 @@ DRAIN = Command(line=f"node drain {{owner}} --wait {TIMEOUT}")
 MOVE = Command(line=f"move shop/db.1 --to {{standby}} {TIMEOUT}")
 SITE_DATABASE = DATABASE | PER_SITE
 STOP_SITE = _revise("stop shop --site a")
-AWAIT_ROLLOUT = Command(at=15.0, line=f"rollout watch shop {TIMEOUT}")
 HOLD_SITE = _revise("rollout hold shop --site a")
 SITE_WAVES = {"rollout": QUICK | {"waves_by": "site", "waves": ["site=a", "100%"]}}
 SITE_WINDOWS = {
     "values": {"opens": "0 * * * *", "site": {"a": {"opens": "1 8 * * *"}}},
-    "rollout": QUICK | {"window": {"opens": "@{opens}", "lasts": "1h"}},
+    "rollout": SITE_WAVES["rollout"] | {"window": {"opens": "@{opens}", "lasts": "1h"}},
 }
-"""A simulation starts at 08:00, so site a waits until site b has updated."""
+"""A simulation starts at 08:00, so the first wave waits for about half a minute."""
 FAIL_ON = {"rollout": SITE_WAVES["rollout"] | {"fail_on": ["db/rejects"]}}
 
 
@@ -224,7 +223,7 @@ TRANSITIONS = {
         _revise("start shop --site a"),
     ),
     "site-window": _at_sites(
-        (deploy(db=SITE_DATABASE),), deploy(SITE_WINDOWS, db=SITE_DATABASE | NEW), AWAIT_ROLLOUT
+        (deploy(db=SITE_DATABASE),), deploy(SITE_WINDOWS, db=SITE_DATABASE | NEW)
     ),
     "site-hold": _at_sites((deploy(db=SITE_DATABASE),), HOLD_SITE),
     "site-hold-update": _at_sites(
