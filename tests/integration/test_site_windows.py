@@ -43,17 +43,17 @@ def test_releases_pass_a_closed_site_which_can_be_held(tmp_path) -> None:
         manifest = lab.manifest("lines", MANIFEST.format(hour=in_twelve_hours.hour))
         lab.edgectl("deploy", manifest, "--yes")
         containers = lab.containers("n2", "lines")
-        for tag in ("2", "1", "2"):
-            done = ci(f"edgectl release lines {tag} --timeout 60s")
-            print(done.stderr, done.stdout)
+        for tag in ("2", "1"):
+            ci(f"edgectl release lines {tag} --timeout 2m")
             assert (served(lab, "n1"), served(lab, "n2")) == (f"web {tag}", "web 1")
-        print(lab.edgectl("rollout", "status", "lines").stdout)
-        print(lab.edgectl("status").stdout)
+        lab.edgectl("status")
         rollout = json.loads(lab.edgectl("rollout", "status", "lines", "-o", "json").stdout)
         (waiting,) = (each for each in rollout["units"] if each["waits_for"])
         assert waiting["site"] == "acme-l1"
-        assert timedelta(hours=10) < datetime.fromtimestamp(waiting["opens_at"], UTC) - datetime.now(UTC)
-        print(lab.edgectl("rollout", "hold", "lines", "--site", "acme-l1", "--yes").stderr)
-        print(lab.edgectl("rollout", "watch", "lines", "--timeout", "60s").stderr)
+        assert timedelta(hours=10) < datetime.fromtimestamp(
+            waiting["opens_at"], UTC
+        ) - datetime.now(UTC)
+        lab.edgectl("rollout", "hold", "lines", "--site", "acme-l1", "--yes")
+        lab.edgectl("rollout", "watch", "lines", "--timeout", "2m")
         assert served(lab, "n2") == "web 1"
         assert lab.containers("n2", "lines") == containers

@@ -300,3 +300,19 @@ def test_application_on_two_devices_waits_as_a_whole(world) -> None:
     assert run(world, "status") == ExitCode.OK
     running = [each for each in world.run_for(60).container_runs if each.is_running]
     assert [each.workload.env["BUILD"] for each in running] == ["3"] * 6
+
+
+@long
+@three_sites
+def test_hold_makes_no_passed_site_bake_or_wait_again(world) -> None:
+    """Site c passes in its window, which then closes. Site b has taken only the unchanged db."""
+    values = VALUES | {"site": VALUES["site"] | {"b": {"opens": "0 20 * * *"}}}
+    rollout = ROLLOUT | {"healthy_for": "20s"}
+    for build in (1, 2):
+        workloads = {"db": app(1), "web": app(build) | {"needs": ["db"]}}
+        assert deploy(world, workloads, rollout=rollout, values=values) == ExitCode.OK
+    starts = len(world.run(OPENING + 70).container_runs)
+    assert hold(world, "b") == ExitCode.OK
+    assert newest(world).held_sites == {"b": 1}
+    assert status(world.run_for(15))["phase"] == "done"
+    assert len(world.container_runs) == starts

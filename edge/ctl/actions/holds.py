@@ -1,6 +1,6 @@
 """`edgectl rollout hold`: signs the current revision again, with one site's hold changed."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 
 from msgspec.structs import replace
@@ -126,13 +126,30 @@ def _running_revision(fleet: Fleet, current: CurrentRevision, site: str) -> int:
     base = current.effective
     local = held_sites.site_workloads(base.workloads, site)
     rows = sites.replicas_at(fleet.snapshot.replicas(base.name), site)
-    numbers = sorted({each.revision for each in rows if each.workload in local} - {0})
+    running = {(e.revision, e.workload) for e in rows if e.workload in local and e.revision}
+    numbers = sorted({number for number, _ in running})
+    if numbers[1:] and _runs_oldest_programs(fleet, current, running, site):
+        numbers = numbers[:1]
     if numbers[1:] or (current.is_rolled_back and current.newest.version in numbers):
         state = f"runs revisions {join_truncated(map(str, numbers))}"
         if not numbers[1:]:
             state = f"last ran revision {numbers[0]}, which was rolled back"
         raise ConfigError(f"cannot hold {base.name}: site {site} {state}; choose one with --to")
     return numbers[0] if numbers else base.version
+
+
+def _runs_oldest_programs(
+    fleet: Fleet, current: CurrentRevision, running: Collection[tuple[int, str]], site: str
+) -> bool:
+    """Return whether only unchanged workloads have left the oldest revision that a site runs.
+
+    ``running`` has each replica's revision and workload.
+    """
+    numbers = sorted({number for number, _ in running})
+    sources = (_fetch_source(fleet, current, number, site) for number in numbers)
+    programs = {n: held_sites.site_programs(e, site) for n, e in zip(numbers, sources, strict=True)}
+    oldest = programs[numbers[0]]
+    return all(programs[number].get(name) == oldest.get(name) for number, name in running)
 
 
 def _fetch_source(fleet: Fleet, current: CurrentRevision, number: int, site: str) -> Deployment:

@@ -71,12 +71,13 @@ def hold_site(workloads: Sequence[Workload], source: Deployment, site: str) -> t
 
 def has_same_programs(first: Deployment, second: Deployment, site: str) -> bool:
     """Return whether a site runs the same images and configuration in two revisions."""
+    return site_programs(first, site) == site_programs(second, site)
 
-    def programs(revision: Deployment) -> dict[str, HeldProgram]:
-        local = site_workloads(revision.workloads, site)
-        return {name: _site_program(each, site, 0) for name, each in local.items()}
 
-    return programs(first) == programs(second)
+def site_programs(revision: Deployment, site: str) -> dict[str, HeldProgram]:
+    """Return the image and configuration of each of a site's workloads."""
+    local = site_workloads(revision.workloads, site)
+    return {name: _site_program(each, site, 0) for name, each in local.items()}
 
 
 def _site_program(workload: Workload, site: str, revision: int) -> HeldProgram:
