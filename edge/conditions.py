@@ -40,6 +40,20 @@ HELD_PROGRAM = "held-program"
 The code is ``passed`` after the bake time, and ``running`` before. The status never has ``proved``,
 which would vouch for a program that the replica has not run.
 """
+UNCHANGED = "unchanged"
+"""The rollback target has the same settings for the replica, so its pass opens no wave.
+
+The code says how much else is unchanged. Each of these includes those before it.
+"""
+UNCHANGED_REPLICA = "replica"
+UNCHANGED_DEVICE = "device"
+"""All replicas on the device."""
+UNCHANGED_ELIGIBLE = "eligible"
+"""All workloads with ``every`` that the device may run."""
+UNCHANGED_SITE = "site"
+"""All workloads that may run at the site."""
+HARDWARE = "hardware"
+"""``missing``: the replica cannot start until ``path`` is connected."""
 PORT_IN_USE = "port-in-use"
 """``replica``: the replica cannot start, because another one on its device keeps its host port."""
 EXIT = "exit"
@@ -78,6 +92,8 @@ The code is ``hours``, ``clock`` (it cannot tell when its hours begin), ``reload
 """
 UNVERIFIED_STOPPED = "stopped"
 """What a rollout shows in the place of that code for a replica that is stopped at its site."""
+UNVERIFIED_HARDWARE = "hardware"
+"""The same for a replica that waits for hardware, or for a dependency that does."""
 NOT_EXCLUSIVE = "not-exclusive"
 """``unconfirmed``: a change to ``strict`` is incomplete, because of ``problem``. Set by the hub."""
 SICK = "sick"

@@ -120,7 +120,9 @@ class UnitRow(Struct, frozen=True, kw_only=True, gc=False):
     proved: Annotated[bool, doc("whether the new revision stayed healthy long enough")] = False
     bad: Annotated[bool, doc("whether the new revision failed")] = False
     online: bool = True
-    unverified: Annotated[str, doc("the code of its condition `unverified`, if it has that")] = ""
+    unverified: Annotated[
+        str, doc("the code of its condition `unverified`, or `stopped` or `hardware`")
+    ] = ""
     awaited_rules: Annotated[
         tuple[str, ...], doc("the rules in `fail_on` whose readings it waits for")
     ] = ()

@@ -26,7 +26,11 @@ EXAMPLES = {
     "restart": {"shop/web": "each replica in turn", "shop/web.2 --recreate": "a new container"},
     "scale": {"shop/web 3": "until the next deploy"},
     "run": {"shop/report": "on one device", "shop/report --all": "every replica"},
-    "rollout undo": {"shop": "the previous revision", "shop --to 4": "a particular one"},
+    "rollout undo": {
+        "shop": "the previous revision",
+        "shop --to 4": "a particular one",
+        "shop --now": "everywhere at once",
+    },
     "import": {
         "k8s/ --site berlin": "a folder",
         "- --site berlin --secrets-into ../secrets": "from a pipe",

@@ -146,7 +146,7 @@ class Emergency(model.Value, frozen=True):
     Its number is not enough: a hub could withhold the revision, and accept a release in its place.
     """
     is_undo: bool = False
-    """Whether the revision is an undo, in which no replica waits for another's bake time."""
+    """Whether the revision is an undo. Once freed, no replica waits for another's bake time."""
     secrets: Annotated[dict[SecretName, Counter], Meta(max_length=EMERGENCY_SECRETS_MAX)] = {}
     """The freed version of each secret value, by its full name."""
 

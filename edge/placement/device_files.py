@@ -98,3 +98,8 @@ def available_device_paths(
 def _hash(name: str) -> str:
     digest = hashlib.sha256(name.encode()).digest()
     return base64.urlsafe_b64encode(digest)[:NAME_HASH_LENGTH].decode()
+
+
+def is_requested(path: str, entries: Iterable[str]) -> bool:
+    """Return whether one of a workload's ``devices`` names this path on the host."""
+    return any(parse_mapping(each).source == path for each in entries)

@@ -113,7 +113,7 @@ def reason(ask: Ask, node: NodeView, load: Load) -> str | None:
         or _runs_image(ask, node)
         or _has_cpus(ask, node)
         or (node.unlimited and _has_limits(ask, node))
-        or (workload.devices and (_has_cdi_devices(ask, node) or _has_devices(ask, node)))
+        or (workload.devices and _has_hardware(ask, node))
         or _has_values(ask, node)
         or _holds_secrets(ask, node)
         or (workload.ports and _has_ports(ask, load))
@@ -252,6 +252,14 @@ def _has_limits(ask: Ask, node: NodeView) -> str | None:
     }
     lacking = (each for each in node.unlimited if is_limited.get(each))
     return next((UNSUPPORTED_LIMIT_MESSAGES[each] for each in lacking), None)
+
+
+def _has_hardware(ask: Ask, node: NodeView) -> str | None:
+    """A replica that belongs to its device stays while hardware that it had is unplugged."""
+    workload = ask.workload
+    if ask.was and ask.was.devices == workload.devices and slot_kinds.is_per_device(workload):
+        return None
+    return _has_cdi_devices(ask, node) or _has_devices(ask, node)
 
 
 def _has_cdi_devices(ask: Ask, node: NodeView) -> str | None:

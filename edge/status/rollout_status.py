@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 from edge.api.deployments import RolloutRow, UnitRow
 from edge.api.nodes import ReplicaRow
-from edge.conditions import BUSY_HOLD, WINDOW_HOLD
+from edge.conditions import BUSY_HOLD, UNVERIFIED_HARDWARE, WINDOW_HOLD
 from edge.documents import Deployment
 from edge.names import workload_of
 from edge.rollout.shapes import Rollout
@@ -89,8 +89,9 @@ def needs_other_waves(newest: Deployment, status: RolloutRow | None) -> bool:
     if status.wave >= status.waves or is_paused_by_operator(status):
         return False
     pending = [each for each in status.units if each.wave <= status.wave and not each.proved]
+    untestable = {"clock", UNVERIFIED_HARDWARE}
     faulty = [
-        e for e in pending if e.bad or e.missing_need or e.unverified == "clock" or not e.online
+        e for e in pending if e.bad or e.missing_need or e.unverified in untestable or not e.online
     ]
     if newest.rollout.waves_by != "site":
         return bool(pending) and len(faulty) == len(pending)

@@ -3,17 +3,31 @@
 A hub can hide a report, but cannot forge one. So a device in a later wave trusts a
 revision once enough devices have reported it healthy themselves: half of the devices
 that the previous wave names, at most `PROOFS_MAX`, or one if that wave is a percentage.
+
+A device that has nothing to test *abstains*: the revision changes none of its replicas, or they
+wait for hardware. That is no proof, but it leaves fewer devices to take the half of. A wave needs
+no proof at all only if its own reports show that nothing in it can change.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
+from types import MappingProxyType
 from typing import NamedTuple
 
+from edge import conditions
+from edge.conditions import UNCHANGED_DEVICE, UNCHANGED_ELIGIBLE, UNCHANGED_SITE
 from edge.documents.voices import Report
+from edge.model import ReplicaStatus
 from edge.rollout.shapes import Rollout
 from edge.rollout.waves import finder, lot
 
 PROOFS_MAX = 5
 BAD_MAX = 2
+ABSTENTIONS_MAX = 2 * PROOFS_MAX
+"""A larger wave counts as one of this size, so that a device never needs more reports."""
+ABSTENTION_CODES = ("", UNCHANGED_DEVICE, UNCHANGED_ELIGIBLE, UNCHANGED_SITE)
+Abstentions = Mapping[str, str]
+"""Device name → how far around it nothing changes, as one of `ABSTENTION_CODES`."""
+NO_ABSTENTIONS: Abstentions = MappingProxyType({})
 
 
 class Seen(NamedTuple):
@@ -31,7 +45,7 @@ def seen(report: Report, deployment: str, version: int) -> Seen | None:
     """
     bad = any(e.deployment == deployment and e.version == version for e in report.failures)
     proved = any(
-        status.proved and status.deployment == deployment and status.version == version
+        is_proof(status) and status.deployment == deployment and status.version == version
         for status in report.replicas
     )
     if not (bad or proved):
@@ -39,20 +53,83 @@ def seen(report: Report, deployment: str, version: int) -> Seen | None:
     return Seen(node=report.node, proved=proved and not bad, bad=bad)
 
 
-def needed(deployment: str, rollout: Rollout, wave: int) -> int:
+def is_proof(status: ReplicaStatus) -> bool:
+    """Return whether a replica has passed with settings that its revision changes."""
+    return status.proved and not conditions.find(status, conditions.UNCHANGED)
+
+
+def abstention(report: Report, deployment: str, version: int) -> str:
+    """Return the code with which a device abstains from testing a revision, or ""."""
+    own = (e for e in report.replicas if (e.deployment, e.version) == (deployment, version))
+    return widest(map(replica_abstention, own))
+
+
+def replica_abstention(status: ReplicaStatus) -> str:
+    """Return what one replica's status contributes to `abstention`."""
+    unchanged = conditions.find(status, conditions.UNCHANGED)
+    code = widest([unchanged.code]) if unchanged else ""
+    if conditions.find(status, conditions.HARDWARE):
+        return code or UNCHANGED_DEVICE
+    return code if status.proved else ""
+
+
+def widest(codes: Iterable[str]) -> str:
+    """Return the abstention code that says the most; "" if there is none."""
+    known = (each for each in codes if each in ABSTENTION_CODES)
+    return max(known, key=ABSTENTION_CODES.index, default="")
+
+
+def needed(
+    deployment: str, rollout: Rollout, wave: int, abstentions: Abstentions = NO_ABSTENTIONS
+) -> int:
     """Return how many devices must report a revision healthy before a rollout wave starts."""
     if wave <= 0:
         return 0
     named = _named(deployment, rollout, wave - 1)
-    return min(PROOFS_MAX, (len(named) + 1) // 2) or 1
+    testers = min(len(named), ABSTENTIONS_MAX) - len(named.intersection(abstentions))
+    return max(1, (testers + 1) // 2)
 
 
-def is_enough(deployment: str, rollout: Rollout, wave: int, seen: Iterable[Seen]) -> bool:
+def is_enough(
+    deployment: str,
+    rollout: Rollout,
+    wave: int,
+    seen: Iterable[Seen],
+    abstentions: Abstentions = NO_ABSTENTIONS,
+) -> bool:
     """Return whether enough earlier devices are healthy for a rollout wave to start."""
     counts_from = _counting(deployment, rollout, wave)
     proved = {each.node for each in seen if each.proved}
     counted = [node for node in proved if counts_from(node) >= 0]
-    return len(counted) >= needed(deployment, rollout, wave)
+    if len(counted) >= needed(deployment, rollout, wave, abstentions):
+        return True
+    codes = [code for node, code in abstentions.items() if counts_from(node) >= 0]
+    return _has_nothing_to_test(deployment, rollout, wave, codes)
+
+
+def _has_nothing_to_test(deployment: str, rollout: Rollout, wave: int, codes: list[str]) -> bool:
+    """Return whether the abstentions of the previous wave show that nothing in it changes.
+
+    Those devices took the revision only after they had verified that their own wave was open. If
+    a wave has one site, or too many devices to ask them all, its usual number of reports decides.
+    """
+    named = _named(deployment, rollout, wave - 1)
+    unchanged_sites = codes.count(UNCHANGED_SITE)
+    if named and unchanged_sites + codes.count(UNCHANGED_ELIGIBLE) == len(named):
+        return True
+    if 0 < len(named) <= ABSTENTIONS_MAX and len(rollout.waves[wave - 1].sites) != 1:
+        return False
+    return unchanged_sites >= needed(deployment, rollout, wave)
+
+
+def pick_abstentions(
+    deployment: str, rollout: Rollout, wave: int, abstentions: Abstentions
+) -> list[str]:
+    """Choose the abstaining devices whose reports the hub forwards to a device in a wave."""
+    counts_from = _counting(deployment, rollout, wave)
+    counted = sorted(node for node in abstentions if counts_from(node) >= 0)
+    counted.sort(key=lambda node: -ABSTENTION_CODES.index(abstentions[node]))
+    return counted[:ABSTENTIONS_MAX]
 
 
 def pick(deployment: str, rollout: Rollout, wave: int, seen: Iterable[Seen]) -> tuple[str, ...]:

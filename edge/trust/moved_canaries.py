@@ -2,7 +2,7 @@
 
 - A pass of a moved replica counts as the report of a first-wave device at the same site, if one
   report is all that the second wave needs. So a device has always tested the revision, and the
-  signed sites limit which one. With waves of sites, the same holds for each later wave.
+  signed sites limit which one. With waves of sites, it counts as one report of its site's wave.
 - A deployment with a single replica or group is its own canary wherever it has moved, because no
   other replica waits for its result.
 """
@@ -19,16 +19,23 @@ def canaries_by_site(deployment: Deployment, sites: Mapping[str, str]) -> dict[s
     rollout = deployment.rollout
     if rollout is None or not rollout.waves[1:]:
         return {}
-    tested = range(len(rollout.waves) - 1 if rollout.waves_by == "site" else 1)
-    waves = {each for each in tested if evidence.needed(deployment.name, rollout, each + 1) == 1}
+    waves = range(len(rollout.waves) - 1)
+    if rollout.waves_by != "site":
+        waves = range(1 if evidence.needed(deployment.name, rollout, 1) == 1 else 0)
     wave_of = finder(deployment.name, rollout)
     return {site: node for node, site in sorted(sites.items()) if site and wave_of(node) in waves}
+
+
+def reports_itself(deployment: Deployment, node: str, canary: str) -> bool:
+    """Return whether a wave names both devices, so that one report must not count for the two."""
+    waves = deployment.rollout.waves if deployment.rollout else ()
+    return any(node in each.nodes and canary in each.nodes for each in waves)
 
 
 def has_passed_after_move(report: Report, deployment: Deployment) -> bool:
     revision = (deployment.name, deployment.version)
     moved = (each for each in report.replicas if each.term > 1 and "@" not in each.slot)
-    return any(each.proved and (each.deployment, each.version) == revision for each in moved)
+    return any(evidence.is_proof(e) and (e.deployment, e.version) == revision for e in moved)
 
 
 def is_single_unit(deployment: Deployment) -> bool:

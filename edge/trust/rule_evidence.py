@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from edge import conditions
 from edge.documents import Deployment, Report
+from edge.model import ReplicaStatus
 from edge.rollout.shapes import Rollout
 from edge.rollout.waves import wave_of
 from edge.trust import moved_canaries
@@ -33,7 +34,7 @@ def find_passes(
         return
     site = sites.get(report.node, "")
     for status in report.replicas:
-        if (status.deployment, status.version) != revision or not conditions.has_passed(status):
+        if (status.deployment, status.version) != revision or not _needs_no_test(status):
             continue
         is_needed = any(status.workload in each.rule_reports for each in rollout.waves)
         if not is_needed or conditions.find(status, conditions.HELD_PROGRAM):
@@ -45,6 +46,12 @@ def find_passes(
         waves = [wave_of(deployment.name, rollout, report.node, site)]
         waves += (wave_of(deployment.name, rollout, each) for each in nodes)
         yield WorkloadPass(status.workload, report.node, min(waves))
+
+
+def _needs_no_test(status: ReplicaStatus) -> bool:
+    """Return whether a replica has passed, or is unchanged and only lacks its hardware."""
+    kinds = {each.kind for each in status.conditions}
+    return conditions.has_passed(status) or kinds >= {conditions.UNCHANGED, conditions.HARDWARE}
 
 
 def needed(rollout: Rollout, wave: int) -> dict[str, tuple[int, int]]:

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from msgspec import Struct, structs
 
 from edge.api.deployments import ControlRow, Revision, RolloutRow, UnitRow, sealed_log_row
-from edge.conditions import UNVERIFIED_STOPPED
+from edge.conditions import UNVERIFIED_HARDWARE, UNVERIFIED_STOPPED
 from edge.documents import Deployment
 from edge.names import NodeName, Slot
 from edge.rollout.shapes import Rollout, Wave
@@ -215,7 +215,7 @@ def _replica_row(unit: RolloutReplica, step: RolloutStep, fleet: FleetView) -> U
         proved=unit.proved,
         bad=unit.bad,
         online=unit.online,
-        unverified=unit.unverified,
+        unverified=UNVERIFIED_HARDWARE if unit.lacks_hardware else unit.unverified,
         awaited_rules=unit.awaited_rules,
         ignored_rules=unit.ignored_rules,
         missing_need=unit.missing_need,

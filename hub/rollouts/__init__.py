@@ -7,6 +7,7 @@ a device, belong in `edge.rollout`. Start reading at `manager.advance_all_rollou
 - `manager`: which revisions the scheduler places, and one step of every rollout.
 - `units`: which replicas take part in a rollout, and which keep their revision. `needs` adds their
   dependencies.
+- `unchanged`: which replicas the revision leaves as they are, or lack their hardware.
 - `state_machine`: the revision of each replica, and whether to pause or roll back.
 - `progress`: when the next wave starts, and when the progress deadline has passed.
 - `budget`: which replicas may be updated now, within the disruption budget.

@@ -5,6 +5,8 @@
   too.
 - New replicas, and replicas that were failing before the rollout, do not count and are updated at
   once.
+- So are replicas that the update leaves as they run, and those that lack their hardware.
+- In `rollout undo --now`, a replica counts only until it is healthy, as in a rollback.
 - A replica is not updated before its dependencies (``needs``). If one of them was failing before
   the rollout, the replica does not count until its own update starts.
 - A replica that is down never blocks the update of its own dependencies or co-located replicas,
@@ -81,7 +83,8 @@ def select_replicas_to_update(
         unit.slot: memory.changing.get(unit.slot, inputs.now)
         for unit in scope.units
         if scope.has_new_revision(unit)
-        and not (unit.proved or unit.bad or unit.slot in blocked)
+        and not (unit.proved or unit.bad or unit.is_unaffected or unit.slot in blocked)
+        and not (scope.is_emergency_undo and unit.running == scope.version and unit.healthy)
         and (not is_over or unit.slot in memory.changing)
     }
     withdrawn = frozenset(
@@ -282,7 +285,7 @@ def _admission(inputs: RolloutInput, usage: _BudgetUsage, down: set[str]) -> Adm
 
 def _is_exempt(unit: RolloutReplica, ignored: Collection[str]) -> bool:
     stops_nothing = unit.is_first_start_on_device or unit.unverified == UNVERIFIED_STOPPED
-    return stops_nothing or unit.slot in ignored
+    return stops_nothing or unit.is_unaffected or unit.lacks_hardware or unit.slot in ignored
 
 
 def _order(scope: RolloutScope, unit: RolloutReplica) -> tuple[int, bool, int, str, int, str]:

@@ -27,7 +27,7 @@ class WindowTimes(Struct, kw_only=True):
 
     def earliest_update_time(self, unit: RolloutReplica) -> float | None:
         """Return the earliest time, from now on, to update a replica; None for never."""
-        if self.rollout.window is None or unit.is_first_start_on_device:
+        if self.rollout.window is None or unit.is_first_start_on_device or unit.is_unaffected:
             return self.now
         if unit.site not in self._by_site:
             window = windows.at_site(self.rollout.window, unit.site)

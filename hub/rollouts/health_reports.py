@@ -6,8 +6,8 @@
   the previous revision. For a new replica, it also gets those that open the owner's wave.
 - A device that must roll back gets reports from devices on which the revision failed. So does one
   with a copy of the data, which the old revision may open only in a rollback.
-- It also gets the operator's latest rollout command, if that promotes or aborts. Other commands
-  concern only the hub.
+- It also gets the operator's latest rollout command, if that promotes, aborts or has ``--now``.
+  Other commands concern only the hub.
 
 Reports change constantly, so the ones selected when a wave started are kept and stored. Otherwise
 each new report would be sent to a thousand devices, and its author may be drained by then. A report
@@ -22,6 +22,7 @@ from collections.abc import Container, Iterable, Iterator, Mapping
 from msgspec import Struct, field
 from msgspec.structs import replace
 
+from edge.conditions import UNCHANGED_REPLICA
 from edge.documents import Assignment, PlanSlot, Report, codec, schemas
 from edge.model import ReplicaPlace, ReplicaStatus
 from edge.names import Slot, deployment_of, workload_of
@@ -51,6 +52,8 @@ class SignedHealthReport(Struct, frozen=True, kw_only=True):
     member: str
     """Digest of the reporting device's enrolment record."""
     report: CachedDocument
+    abstention: str = ""
+    """If the report is no proof, the code of its condition ``unchanged``, or of its abstention."""
 
     @property
     def schema(self) -> int:
@@ -128,10 +131,11 @@ def health_reports_for_device(
     """Return the signed health reports that a device needs to accept an update or rollback."""
     names = _relevant_rollouts(sources, status, assignment)
     standby = _standby_rollouts(sources, status)
-    if not (standby or names or (assignment and upgrade_proof)):
+    urgent = _emergencies(sources.ledger, status)
+    if not (standby or names or urgent or (assignment and upgrade_proof)):
         return HealthReportsForDevice()
     names = sorted({*names, *standby})
-    commands = (each for name in names for each in _control_document(sources, name))
+    commands = (e for name in sorted({*names, *urgent}) for e in _control_document(sources, name))
     controls = status.filter_readable(commands)
     proofs = (each for name in names for each in _needed_proofs(sources, name, status, assignment))
     advance = _standby_proofs(sources, standby, status)
@@ -292,7 +296,15 @@ def _is_wave_justified(
 ) -> bool:
     """Return whether a wave's devices can read enough health reports to start updating."""
     proofs = devices.filter_readable(selected.waves.get(wave, ()), schema)
-    return state.can_open_wave(wave, (each.node for each in proofs))
+    return state.can_open_wave(wave, *_split(proofs))
+
+
+def _split(reports: Iterable[SignedHealthReport]) -> tuple[list[str], dict[str, str]]:
+    """Return the devices whose reports are proofs, and the abstentions."""
+    reports = list(reports)
+    passed = [each.node for each in reports if not each.abstention]
+    abstaining = (each for each in reports if each.abstention not in {"", UNCHANGED_REPLICA})
+    return passed, {each.node: each.abstention for each in abstaining}
 
 
 def _lacks_rule_reports(
@@ -333,15 +345,16 @@ def _wave_proofs(
     name = state.scope.deployment
     rollout = state.spec.rollout
     for schema in schemas.supported_schemas():
-        readable = tuple(devices.filter_readable(selected, schema))
-        if state.has_enough_proof(wave, (each.node for each in readable)):
+        included, abstentions = _split(devices.filter_readable(selected, schema))
+        if state.has_enough_proof(wave, included, abstentions):
             continue
         results = progress.health_results_by_device(state.scope.units)
-        included = {each.node for each in readable}
         candidates = _readable_results(sources, [each for each in results if each.proved], schema)
         chosen = evidence.pick(name, rollout, wave, candidates)
         more = _current_proofs(sources, (node for node in chosen if node not in included))
-        selected += more[: evidence.PROOFS_MAX - len(readable)]
+        selected += more[: evidence.PROOFS_MAX - len(included)]
+        if not state.has_enough_proof(wave, *_split(devices.filter_readable(selected, schema))):
+            selected = _with_abstentions(sources, state, selected, wave)
     return _with_rule_reports(sources, state, selected, wave)
 
 
@@ -357,12 +370,14 @@ def _with_rule_reports(
     if not needed:
         return selected
     passes = _find_passes(sources, state, selected)
-    for unit in (each for each in state.scope.units if each.proved):
+    for unit in (each for each in state.scope.units if each.needs_no_test):
         workload = workload_of(unit.slot)
         is_missing = workload in rule_evidence.untested_workloads(rollout, wave, passes)
         if is_missing and unit.wave == needed[workload][0]:
             current = _current_proofs(sources, [unit.node])
-            proofs = tuple(replace(each, node=unit.reports_for or each.node) for each in current)
+            code = (unit.abstention or UNCHANGED_REPLICA) if unit.is_unchanged else ""
+            node = unit.node if code else unit.reports_for or unit.node
+            proofs = tuple(replace(each, node=node, abstention=code) for each in current)
             if added := _find_passes(sources, state, proofs) - passes:
                 selected += proofs
                 passes |= added
@@ -382,6 +397,22 @@ def _find_passes(
     return passes
 
 
+def _with_abstentions(
+    sources: HealthReportSources,
+    state: RolloutState,
+    selected: tuple[SignedHealthReport, ...],
+    wave: int,
+) -> tuple[SignedHealthReport, ...]:
+    """Add the reports of the devices that have nothing to test, so that fewer proofs suffice."""
+    passed, known = _split(selected)
+    codes = progress.abstentions_by_device(state.scope.units)
+    if not state.has_enough_proof(wave, passed, codes):
+        return selected  # an operator has started the wave
+    chosen = evidence.pick_abstentions(state.scope.deployment, state.spec.rollout, wave, codes)
+    more = _current_proofs(sources, (node for node in chosen if known.get(node) != codes[node]))
+    return (*selected, *(replace(each, abstention=codes[each.node]) for each in more))
+
+
 def _with_moved_canary(
     sources: HealthReportSources,
     state: RolloutState,
@@ -391,13 +422,14 @@ def _with_moved_canary(
     """Add the report of a canary that has moved, or drop it if a device would not accept it."""
     if state.scope.has_older_devices:
         return tuple(e for e in selected if sources.ledger.names.get(e.node) == e.device)
-    if selected:
+    if _split(selected)[0]:
         return selected
-    for unit in state.scope.units:
-        if unit.reports_for and unit.proved and state.has_enough_proof(wave, [unit.reports_for]):
+    abstentions = progress.abstentions_by_device(state.scope.units)
+    for unit in (each for each in state.scope.units if each.reports_for and each.is_proof):
+        if state.has_enough_proof(wave, [unit.reports_for], abstentions):
             proofs = _current_proofs(sources, [unit.node])
-            return tuple(replace(each, node=unit.reports_for) for each in proofs)
-    return ()
+            return (*selected, *(replace(each, node=unit.reports_for) for each in proofs))
+    return selected
 
 
 def _readable_results(
@@ -440,11 +472,23 @@ def _current_proofs(
     return tuple(proofs)
 
 
+def _emergencies(ledger: Ledger, status: DeviceStatus) -> set[str]:
+    """Return a device's deployments that have an emergency, which needs no rollout."""
+    return {name for name in {e.deployment for e in status.replicas} if _is_urgent(ledger, name)}
+
+
+def _is_urgent(ledger: Ledger, name: str) -> bool:
+    control = ledger.controls.get(name)
+    if control is None or control.emergency is None:
+        return False
+    return bool(control.emergency.secrets) or ledger.is_emergency(name, control.target)
+
+
 def _control_document(sources: HealthReportSources, name: str) -> Iterator[CachedDocument]:
-    control = sources.rollouts[name].scope.control
+    control = sources.rollouts[name].scope.control if name in sources.rollouts else None
     cached = sources.cache.get(f"control/{name}")
-    is_for_devices = control and (control.action == "abort" or control.wave or control.emergency)
-    if cached is not None and is_for_devices:
+    is_for_devices = control and (control.action == "abort" or control.wave)
+    if cached is not None and (is_for_devices or _is_urgent(sources.ledger, name)):
         yield cached
 
 

@@ -14,7 +14,7 @@ from edge.documents import Assignment, Control, Deployment, Report
 from edge.names import NodeName, Slot, deployment_of
 from edge.placement.replica_revisions import RevisionsByKey, is_superseded
 from edge.trust import Ledger, evidence
-from edge.trust.evidence import Seen
+from edge.trust.evidence import NO_ABSTENTIONS, Abstentions, Seen
 from hub.fleet.revisions import RevisionHistory
 from hub.placement.moves import DeploymentsToSchedule
 from hub.rollouts import state_machine, units
@@ -88,16 +88,21 @@ class RolloutState(Struct, frozen=True, kw_only=True):
             pinned = {slot: each and self.scope.fallback for slot, each in pinned.items()}
         return {**pinned, **stepped, **replaced}
 
-    def has_enough_proof(self, wave: int, passed: Iterable[str]) -> bool:
+    def has_enough_proof(
+        self, wave: int, passed: Iterable[str], abstentions: Abstentions = NO_ABSTENTIONS
+    ) -> bool:
         """Return whether the health reports of the ``passed`` devices open a wave."""
         results = [Seen(node=node, proved=True) for node in passed]
-        return evidence.is_enough(self.scope.deployment, self.spec.rollout, wave, results)
+        name = self.scope.deployment
+        return evidence.is_enough(name, self.spec.rollout, wave, results, abstentions)
 
-    def can_open_wave(self, wave: int, passed: Iterable[str]) -> bool:
+    def can_open_wave(
+        self, wave: int, passed: Iterable[str], abstentions: Abstentions = NO_ABSTENTIONS
+    ) -> bool:
         """Like `has_enough_proof`, but an operator's promotion also counts."""
         control = self.scope.control
         is_promoted = control is not None and control.wave >= wave
-        return is_promoted or self.has_enough_proof(wave, passed)
+        return is_promoted or self.has_enough_proof(wave, passed, abstentions)
 
 
 RolloutStates = Mapping[str, RolloutState]

@@ -81,6 +81,14 @@ class RolloutReplica(Struct, frozen=True, kw_only=True, gc=False):
     """Whether the replica is stopped outside its operating hours, and so cannot be tested."""
     is_canary_exempt: bool = False
     """Whether the replica is held or stopped. Its pass proves nothing, so it is updated late."""
+    is_unchanged: bool = False
+    """Whether the rollback target has the same settings for it, so that its pass proves nothing."""
+    is_unaffected: bool = False
+    """Whether its pending update leaves it as it runs, and so needs no turn and no window."""
+    lacks_hardware: bool = False
+    """Whether it, or a dependency that it waits for, lacks hardware that it needed before."""
+    abstention: str = ""
+    """What its status contributes to `edge.trust.evidence.abstention`."""
     unverified: str = ""
     """Why the new revision is untested: the ``unverified`` condition's code, or ``stopped``."""
     awaited_rules: tuple[str, ...] = ()
@@ -108,6 +116,16 @@ class RolloutReplica(Struct, frozen=True, kw_only=True, gc=False):
     def is_behind(self, version: int) -> bool:
         """Return whether the replica runs a revision before ``version``."""
         return 0 < self.running < version
+
+    @property
+    def is_proof(self) -> bool:
+        """Return whether the replica has passed with settings that the new revision changes."""
+        return self.proved and not self.is_unchanged
+
+    @property
+    def needs_no_test(self) -> bool:
+        """Return whether the replica has passed, or is unchanged and only lacks its hardware."""
+        return self.proved or (self.is_unchanged and self.lacks_hardware and bool(self.abstention))
 
     @property
     def is_untestable(self) -> bool:
@@ -178,6 +196,12 @@ class RolloutScope(Struct, frozen=True, kw_only=True, dict=True):
     It is infinite while the hub has no broker.
     """
 
+    @property
+    def is_emergency_undo(self) -> bool:
+        """Return whether an operator has signed `rollout undo --now` for the new revision."""
+        emergency = self.control.emergency if self.control else None
+        return self.is_emergency and emergency is not None and emergency.is_undo
+
     def has_new_revision(self, unit: RolloutReplica) -> bool:
         """Return whether a replica runs, or is assigned, the new revision."""
         return self.version in {unit.assigned, unit.running}
@@ -207,9 +231,10 @@ class RolloutScope(Struct, frozen=True, kw_only=True, dict=True):
 
     @property
     def blocked_replica_ids(self) -> frozenset[str]:
-        """Return the replicas that cannot start the new revision, because a dependency failed."""
+        """Return the replicas that cannot start the new revision, for a dependency or hardware."""
         bad = {unit.slot for unit in self.units if unit.bad}
-        return self.with_dependants(bad) - bad if bad else frozenset()
+        unplugged = frozenset(unit.slot for unit in self.units if unit.lacks_hardware)
+        return (unplugged | self.with_dependants(bad)) - bad if bad else unplugged
 
     @property
     def broken_after_rollback(self) -> frozenset[str]:

@@ -54,7 +54,9 @@ def _waves_without_reporter(scope: RolloutScope, newest: Deployment) -> set[int]
     A wave of sites includes their standbys, but only the devices that it names can report for it.
     """
     rollout = newest.rollout
-    present = (unit for unit in scope.units if unit.online or unit.proved)
+    present = [unit for unit in scope.units if unit.online or unit.proved]
+    if any(unit.has_moved and not unit.is_unchanged for unit in present):
+        present = [unit for unit in present if not unit.is_unchanged]
     if rollout is None or rollout.waves_by != "site":
         return set() if any(unit.wave == 0 for unit in present) else {0}
     hosts = {unit.node for unit in present}

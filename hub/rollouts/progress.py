@@ -89,7 +89,9 @@ def _is_tested(inputs: RolloutInput) -> bool:
     if not inputs.scope.has_canaries:
         return True  # a site is tested when its hold or stop ends
     unfinished = {unit.node for unit in offline_pending_replicas(inputs)}
-    return any(unit.proved and unit.node not in unfinished for unit in _conclusive_units(inputs))
+    units = _conclusive_units(inputs)
+    testers = [unit for unit in units if not unit.is_unchanged] or units
+    return any(unit.proved and unit.node not in unfinished for unit in testers)
 
 
 def _conclusive_units(inputs: RolloutInput) -> list[RolloutReplica]:
@@ -158,6 +160,12 @@ def stall_reason(inputs: RolloutInput, delays: Delays) -> str:
     if not active and (untestable := [e for e in scope.units if e.unverified == "clock"]):
         causes = join_truncated(f"{e.slot} on {e.node}: {e.reason}" for e in untestable)
         return f"cannot test {causes}; repair that device, or deploy again to choose another"
+    started = (e for e in scope.units if e.wave <= inputs.memory.wave and not e.is_unchanged)
+    if not active and (unplugged := [each for each in started if each.lacks_hardware]):
+        causes = join_truncated(f"{e.slot} on {e.node}: {e.reason}" for e in unplugged)
+        return (
+            f"cannot test {causes}; connect the hardware, or deploy again to choose other devices"
+        )
     if not active:
         revoked = _revoked_wave_devices(inputs)
         cause = f"{join_truncated(revoked)} {'were' if revoked[1:] else 'was'} revoked, so "
@@ -238,9 +246,14 @@ def _current_wave(inputs: RolloutInput) -> int:
     if wave >= limit:
         return wave
     units = _conclusive_units(inputs)
-    moved = (Seen(node=e.reports_for, proved=e.proved) for e in units if e.reports_for)
-    results = (*health_results_by_device(units), *moved)
-    while wave < limit and evidence.is_enough(scope.deployment, rollout, wave + 1, results):
+    results = health_results_by_device(units)
+    abstentions = abstentions_by_device(units)
+    # Devices get the report of only one moved replica.
+    moved = [(Seen(e.reports_for, proved=True),) for e in units if e.reports_for and e.is_proof]
+    while wave < limit and any(
+        evidence.is_enough(scope.deployment, rollout, wave + 1, (*results, *each), abstentions)
+        for each in moved or [()]
+    ):
         if rollout.waves_by == "site" and _untested_workloads(inputs, wave):
             break
         if rule_evidence.untested_workloads(rollout, wave + 1, workload_passes(units)):
@@ -269,7 +282,7 @@ def _untested_workloads(inputs: RolloutInput, wave: int) -> set[str]:
     started |= {workload_of(slot) for index, slot in inputs.scope.unschedulable if index <= wave}
     untested = started - {workload_of(unit.slot) for unit in units if unit.proved}
     later = (unit for unit in units if unit.wave > wave and unit.slot not in ignored)
-    return untested & {workload_of(unit.slot) for unit in later}
+    return untested & {workload_of(unit.slot) for unit in later if not unit.is_unchanged}
 
 
 def _awaited(inputs: RolloutInput, wave: int) -> Iterable[RolloutReplica]:
@@ -327,7 +340,7 @@ def workload_passes(units: Iterable[RolloutReplica]) -> list[WorkloadPass]:
     """Return which workloads have passed on which devices, as their reports would show."""
     units = [each for each in units if not each.is_canary_exempt]
     failed = {each.node for each in units if each.bad}
-    passed = (each for each in units if each.proved and each.node not in failed)
+    passed = (each for each in units if each.needs_no_test and each.node not in failed)
     return [WorkloadPass(workload_of(each.slot), each.node, each.wave) for each in passed]
 
 
@@ -344,9 +357,17 @@ def health_results_by_device(units: Iterable[RolloutReplica]) -> tuple[Seen, ...
     for unit in units:
         before = by_node.get(unit.node, Seen(node=unit.node))
         bad = before.bad or unit.bad
-        proved = (before.proved or unit.proved) and not bad
+        proved = (before.proved or unit.is_proof) and not bad
         by_node[unit.node] = Seen(node=unit.node, proved=proved, bad=bad)
     return tuple(by_node.values())
+
+
+def abstentions_by_device(units: Iterable[RolloutReplica]) -> dict[str, str]:
+    """Return the devices that have nothing to test (`evidence.abstention`)."""
+    codes: dict[str, str] = {}
+    for unit in (each for each in units if each.abstention):
+        codes[unit.node] = evidence.widest([unit.abstention, codes.get(unit.node, "")])
+    return codes
 
 
 def _describe(unit: RolloutReplica, *, is_given: bool) -> str:

@@ -13,11 +13,13 @@ from msgspec.structs import replace
 from edge import substitution
 from edge.conditions import (
     FAILING_STATES,
+    HARDWARE,
     RULES_AWAITED,
     RULES_IGNORED,
     UNVERIFIED_STOPPED,
     delay_code,
     fail_on_rules,
+    find_value,
     has_passed,
     has_restarted_recently,
     is_broken_service,
@@ -33,6 +35,7 @@ from edge.placement.layout_edits.renames import strict_predecessors
 from edge.placement.ports import any_conflict
 from edge.placement.slot_kinds import workload_has_replica
 from edge.rollout.waves import finder, is_pair
+from edge.trust import evidence
 from hub.fleet.devices import DeviceStatus
 from hub.placement import assignments, fencing, kept_revisions, moves
 from hub.placement.inputs import CurrentPlacement
@@ -42,6 +45,7 @@ from hub.rollouts.layout_edits import held_replicas
 from hub.rollouts.models import RolloutReplica, RolloutScope, UnexpectedUpdatedReplica
 from hub.rollouts.moved_canaries import with_moved_canaries
 from hub.rollouts.needs import with_dependencies
+from hub.rollouts.unchanged import with_unchanged
 
 
 class DeploymentRolloutReplicas(Struct, frozen=True, kw_only=True):
@@ -111,7 +115,7 @@ def collect_rollout_replicas(
         has_spare_canary=bool(newest.grant) and is_pair(spec.rollout.waves[0]),
         awaits_reconnects=schemas.required_schema(newest)[0] >= schemas.SITE_SCHEMA,
         unschedulable=tuple(_unschedulable(spec, snapshot)),
-        units=with_dependencies(newest, units),
+        units=with_unchanged(spec, snapshot, with_dependencies(newest, units)),
         has_pinned=bool(pinned),
         strays=_strays(spec, snapshot, units),
         revoked=frozenset(each.name for each in named if each and each.is_revoked),
@@ -159,6 +163,8 @@ def status_fields_used_by_rollouts(statuses: Iterable[ReplicaStatus]) -> set[tup
             unverified_code(s),
             delay_code(s),
             fail_on_rules(s, RULES_AWAITED),
+            find_value(s, HARDWARE, "path"),
+            evidence.replica_abstention(s),
         )
         for s in statuses
     }

@@ -16,7 +16,7 @@ class WorkloadCanaries:
 
     def __init__(self, inputs: RolloutInput) -> None:
         scope = inputs.scope
-        self._canaries: dict[tuple[str, bool], str] = {}
+        self._canaries: dict[tuple[str, bool, bool], str] = {}
         self._passed = {_variant(e) for e in scope.units if e.proved and not e.is_canary_exempt}
         self._ignored = inputs.memory.ignored_replica_ids | scope.blocked_replica_ids
         self._ignored |= scope.delayed_replica_ids
@@ -35,16 +35,16 @@ class WorkloadCanaries:
         """Record that these replicas have or get the new revision."""
         for unit in updated:
             is_excused = unit.bad or unit.is_untestable or unit.slot in self._ignored
-            is_excused |= unit.is_canary_exempt
+            is_excused |= unit.is_canary_exempt or unit.is_unaffected
             if unit.online and not is_excused and _variant(unit) not in self._passed:
                 self._canaries.setdefault(_variant(unit), unit.node)
 
     def must_wait(self, unit: RolloutReplica) -> bool:
         """Return whether another device is still testing a replica's workload."""
-        if self._is_over or unit.wave < self._first_wave:
+        if self._is_over or unit.is_unaffected or unit.wave < self._first_wave:
             return False
         return self._canaries.get(_variant(unit), unit.node) != unit.node
 
 
-def _variant(unit: RolloutReplica) -> tuple[str, bool]:
-    return workload_of(unit.slot), unit.has_new_values
+def _variant(unit: RolloutReplica) -> tuple[str, bool, bool]:
+    return workload_of(unit.slot), unit.has_new_values, unit.is_unchanged

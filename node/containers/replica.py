@@ -98,6 +98,8 @@ class Replica(Struct, frozen=True, kw_only=True):
     """Whether it stops first all the same, if it has volumes at its image's `VOLUME` paths."""
     has_baked: bool = False
     """Whether this revision has stayed healthy on this device for the required period."""
+    unchanged: str = ""
+    """The code of the replica's condition ``unchanged``, or "" for none."""
     is_blue: bool = False
     """Whether this is the old (blue) replica of a blue-green rollout, kept until the switch."""
     attempt: JobAttempt | None = None

@@ -46,6 +46,7 @@ from node.rollout.limits import AssignedReplicas, DeviceStatus, PlacementRules
 from node.rollout.manager import RolloutManager
 from node.rollout.revision_choice import first_revision, refused_takeovers
 from node.rollout.rollback import RollbackPolicy, apply_only_rollbacks, rollback_targets
+from node.rollout.unchanged import UnchangedReplicas, find_unchanged
 
 
 @dataclass(slots=True, kw_only=True)
@@ -93,6 +94,7 @@ class Agent:
     """Replica ID → the revision that must not run, because it fills the disk."""
     _desired: tuple[Replica, ...] | None = None
     """The desired replicas, cached until replicas, revisions or secrets change."""
+    _unchanged: UnchangedReplicas | None = None
     _standbys: tuple[Mapping[str, int], tuple[Replica, ...]] | None = None
     detect_clock_jump: Callable[[], float] = lambda: 0.0
     """Returns the seconds that the wall clock jumped since the last call."""
@@ -281,12 +283,23 @@ class Agent:
     def _rollback_policy(self) -> RollbackPolicy:
         """Build the rollback policy from placement limits, failover state and health results."""
         ownership = self.site_decision.ownership
-        gates = self.rollouts.revision_change_conditions()
+        gates = self.rollouts.revision_change_conditions(self.unchanged_replicas())
         status = replace(self.device_status(), ownership=ownership, rollout_gates=gates)
         limits = PlacementRules(
             deployments=self.ledger.deployments, device=status, revisions=self.revisions
         )
         return RollbackPolicy(bake=self.rollouts.bake, controls=self.ledger.controls, limits=limits)
+
+    def unchanged_replicas(self) -> UnchangedReplicas:
+        """Return the assigned replicas that their newest revisions leave as they are."""
+        if self._unchanged is None:
+            rules = PlacementRules(
+                deployments=self.ledger.deployments,
+                device=self.device_status(),
+                revisions=self.revisions,
+            )
+            self._unchanged = find_unchanged(self.assigned, rules, self.rollouts.bake)
+        return self._unchanged
 
     def placement_rules(self) -> PlacementRules:
         """Return the signed limits, with the current state of failover and rollouts."""
@@ -307,7 +320,11 @@ class Agent:
     def replicas(self) -> tuple[Replica, ...]:
         """Return the replicas that this device should run, unless a hold prevents it."""
         if self._desired is None:
-            self._desired = self._replicas(self.assigned.values())
+            codes = self.unchanged_replicas().codes
+            self._desired = tuple(
+                replace(each, unchanged=codes.get((each.slot, each.version), ""))
+                for each in self._replicas(self.assigned.values())
+            )
         site = self.site_decision
         replicas = desired_replicas.with_job_progress(self._desired, site.ended, site.notes)
         replicas = desired_replicas.with_other_runs(replicas, site.other_runs)
@@ -474,7 +491,11 @@ class Agent:
         for slot in blocked.keys() & self.assigned.keys():
             before = self._resolve(self.assigned[slot])
             after = self._resolve(blocked[slot])
-            hold = update_order.dependency_hold(before, after, places, self.observed, site)
+            is_unaffected = (slot, after.version) in self.unchanged_replicas().unaffected
+            observed = self.observed
+            if is_unaffected:
+                observed = update_order.without_hardware_waits(observed, before)
+            hold = update_order.dependency_hold(before, after, places, observed, site)
             if hold != self.held_updates[slot].hold:
                 return True
         return False
@@ -485,6 +506,7 @@ class Agent:
     def _clear_cache(self) -> None:
         self._desired = None
         self._standbys = None
+        self._unchanged = None
 
     def active_deployments(self) -> tuple[str, ...]:
         """Return the names of all existing deployments, even those that are corrupt on disk."""

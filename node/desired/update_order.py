@@ -12,6 +12,9 @@ new revision at once and wait in `node.reconcile.start_order`, as new replicas d
 from collections.abc import Container, Mapping
 from typing import TYPE_CHECKING
 
+from msgspec.structs import replace
+
+from edge import conditions
 from edge.documents import Deployment
 from edge.model import ReplicaPlace, Workload
 from edge.placement import slot_kinds
@@ -67,6 +70,20 @@ def dependency_hold(
         awaited = site.awaited_by_update(new, own) if site else own.site_needs[0]
     reason = f"revision {place.version} is waiting for {awaited}"
     return Hold("needs", "blocks update", reason) if awaited else None
+
+
+def without_hardware_waits(observed: ObservedState, dependant: ReplicaRevision) -> ObservedState:
+    """Return the state as if no replica waited for hardware, if ``dependant`` works all the same.
+
+    An update that leaves it running then goes ahead, and so do those that wait for it in turn.
+    """
+    if observed.healthy_revision(dependant.place.slot) != dependant.version:
+        return observed
+    statuses = (
+        replace(e, state="running", healthy=True) if conditions.find(e, conditions.HARDWARE) else e
+        for e in observed.statuses
+    )
+    return replace(observed, statuses=tuple(statuses))
 
 
 def port_hold(

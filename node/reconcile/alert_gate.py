@@ -135,7 +135,7 @@ class AlertGate(Struct, kw_only=True):
         signed = agent.revisions.get((replica.deployment, replica.version))
         criteria = agent.rollouts.bake.criteria.get(replica.slot)
         is_baking = agent.rollouts.bake.baking_revision(replica.slot) == replica.version
-        if not (is_baking and signed and criteria) or replica.held_at:
+        if not (is_baking and signed and criteria) or replica.held_at or criteria.is_unaffected:
             return None
         newest = agent.ledger.deployments.get(replica.deployment, signed)
         is_update = criteria.can_roll_back or (signed.fallback and newest.version == signed.version)

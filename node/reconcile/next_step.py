@@ -15,7 +15,8 @@
 - A container that Podman wrongly reports as running, or cannot start, is recreated. So is one that
   `node.reconcile.recreation` selects.
 - A container is not started while one of its host devices is missing: it keeps the device's
-  number, which other hardware may get. If that happens while it runs, it is stopped.
+  number, which other hardware may get. If that happens while it runs, it is stopped. An update
+  waits for that hardware too, because its container could not start.
 - A container is restarted if a folder, socket or device that it mounts was replaced on the host.
 """
 
@@ -26,6 +27,7 @@ from msgspec.structs import replace
 
 from edge import conditions
 from edge.model import Condition, Port, ReplicaState
+from edge.placement import device_files
 from edge.placement.ports import ports_conflict
 from node.containers import container_spec
 from node.containers.actions import (
@@ -208,15 +210,28 @@ def wait_for_image_or_secrets(inputs: ReplicaStepInput) -> ReplicaStep | None:
         reason = f"cannot run on this device: no image was signed for {inputs.host.architecture}"
         return ReplicaStep(state="failed", reason=reason)
     if reason := inputs.replica.waits_for or _describe_missing_devices(inputs):
-        return ReplicaStep(state="waiting", reason=reason, needs_image=inputs.needs_image)
+        step = ReplicaStep(state="waiting", reason=reason, needs_image=inputs.needs_image)
+        if path := _missing_device(inputs):
+            missing = conditions.create(conditions.HARDWARE, "missing", path=path)
+            return replace(step, conditions=(missing,))
+        return step
     return ReplicaStep(state="pulling", needs_image=True) if inputs.needs_image else None
 
 
-def _describe_missing_devices(inputs: ReplicaStepInput) -> str:
-    current = inputs.current
-    if current is None or not current.missing_devices or inputs.replica.workload.disk:
+def _missing_device(inputs: ReplicaStepInput) -> str:
+    """Return hardware that a replica's container has lost, and that its revision still needs."""
+    workload = inputs.replica.workload
+    if workload.disk:
         return ""  # a virtual machine's only device is KVM, which is optional
-    return f"waiting for {current.missing_devices[0]}, which is not connected to this device"
+    if inputs.current:
+        return next(iter(inputs.current.missing_devices), "")
+    lost = (path for each in inputs.others for path in each.missing_devices)
+    return next((path for path in lost if device_files.is_requested(path, workload.devices)), "")
+
+
+def _describe_missing_devices(inputs: ReplicaStepInput) -> str:
+    path = _missing_device(inputs)
+    return path and f"waiting for {path}, which is not connected to this device"
 
 
 def _paused(inputs: ReplicaStepInput, hold: Hold) -> ReplicaStep:

@@ -349,6 +349,9 @@ class _Planner:
             code = "passed" if replica.has_baked else "running"
             held = conditions.create(conditions.HELD_PROGRAM, code, revision=str(replica.held_at))
             status = conditions.add(status, held)
+        elif replica.unchanged:
+            unchanged = conditions.create(conditions.UNCHANGED, replica.unchanged)
+            status = conditions.add(status, unchanged)
         entry = _Entry(key=replica.key, record=record, actions=step.actions, wake_at=step.wake_at)
         return entry if replica.is_blue else replace(entry, status=status)
 

@@ -3,7 +3,8 @@
 Rules (docs/adr/0011-rollouts.md):
 
 - A replica that gets the newest revision of a deployment with a rollout starts baking. It
-  passes after ``healthy_for`` seconds of uninterrupted health.
+  passes after ``healthy_for`` seconds of uninterrupted health, or at once if it is unaffected
+  (`edge.rollout.changes`).
 - It fails if its health check fails, if it exits or cannot start twice, or if it is not
   healthy by the deadline. It also fails if the device or daemon restarts three times,
   because the revision may be the cause.
@@ -90,6 +91,8 @@ class BakeCriteria(Struct, frozen=True, kw_only=True):
     can_roll_back: bool
     keeps_previous_before: int = 0
     """The rollback target, if a site that has skipped it returns to its own revision; else 0."""
+    is_unaffected: bool = False
+    """Whether the update leaves the replica as it runs, so that it only has to be healthy."""
 
 
 class HealthSample(Struct, frozen=True, kw_only=True):

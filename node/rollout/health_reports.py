@@ -21,6 +21,7 @@ MAX_TRACKED_DEVICES = 4 * (PROOFS_MAX + BAD_MAX)
 """The most devices whose health report is kept per revision: four batches from the hub."""
 SavedResults = list[tuple[str, int, list[Seen]]]
 SavedPasses = list[tuple[str, int, list[WorkloadPass]]]
+SavedAbstentions = list[tuple[str, int, dict[str, str]]]
 
 
 class PeerHealthReports(Struct):
@@ -29,6 +30,8 @@ class PeerHealthReports(Struct):
     results: dict[tuple[str, int], dict[str, Seen]] = field(default_factory=dict)
     passes: dict[tuple[str, int], set[WorkloadPass]] = field(default_factory=dict)
     """Where the workloads in ``fail_on`` have passed."""
+    abstentions: dict[tuple[str, int], dict[str, str]] = field(default_factory=dict)
+    """The devices that have nothing to test (`evidence.abstention`), by revision."""
 
     def passes_to_rows(self) -> SavedPasses:
         return [(*key, sorted(each)) for key, each in sorted(self.passes.items())]
@@ -40,7 +43,12 @@ class PeerHealthReports(Struct):
         """Return the results for `restore`."""
         return [(*key, list(each.values())) for key, each in sorted(self.results.items())]
 
-    def restore(self, rows: SavedResults) -> None:
+    def abstention_rows(self) -> SavedAbstentions:
+        """Return the abstentions for `restore`."""
+        return [(*key, dict(each)) for key, each in sorted(self.abstentions.items())]
+
+    def restore(self, rows: SavedResults, abstentions: SavedAbstentions) -> None:
+        self.abstentions = {(name, n): codes for name, n, codes in abstentions}
         self.results = {(name, n): {e.node: e for e in seen} for name, n, seen in rows}
 
     def add_reports(
@@ -59,10 +67,12 @@ class PeerHealthReports(Struct):
         keys = {(deployment.name, deployment.version) for deployment in tracked}
         self.results = {key: each for key, each in self.results.items() if key in keys}
         self.passes = {key: each for key, each in self.passes.items() if key in keys}
+        self.abstentions = {key: each for key, each in self.abstentions.items() if key in keys}
         is_new = False
         for report in reports:
             for deployment in tracked:
                 is_new |= self._record_passes(report, deployment, sites or {})
+                is_new |= self._record_abstention(report, deployment, max_devices)
                 for result in _results(report, deployment, sites or {}):
                     is_new |= self._record(
                         (deployment.name, deployment.version), result, max_devices
@@ -90,6 +100,16 @@ class PeerHealthReports(Struct):
                 is_new = True
         return is_new
 
+    def _record_abstention(self, report: Report, deployment: Deployment, max_devices: int) -> bool:
+        key = (deployment.name, deployment.version)
+        code = evidence.abstention(report, *key)
+        known = self.abstentions.get(key, {})
+        code = evidence.widest([code, known.get(report.node, "")])
+        if code == known.get(report.node, "") or len(known) >= max_devices:
+            return False
+        self.abstentions[key] = {**known, report.node: code}
+        return True
+
     def _record(self, key: tuple[str, int], result: Seen, max_devices: int) -> bool:
         if key not in self.results and len(self.results) >= MAX_TRACKED_DEPLOYMENTS:
             return False
@@ -110,5 +130,6 @@ def _results(report: Report, deployment: Deployment, sites: Mapping[str, str]) -
     yield result
     if result.proved and moved_canaries.has_passed_after_move(report, deployment):
         canaries = moved_canaries.canaries_by_site(deployment, sites)
-        if canary := canaries.get(sites.get(report.node, "")):
+        canary = canaries.get(sites.get(report.node, ""))
+        if canary and not moved_canaries.reports_itself(deployment, report.node, canary):
             yield Seen(node=canary, proved=True)

@@ -28,10 +28,16 @@ from node.rollout.bake_time import BakeCriteria, BakeResults, BakeState, BakeTra
 from node.rollout.blue_green import BlueReplica, BlueReplicas
 from node.rollout.crash_loops import CrashLoopTracker
 from node.rollout.failures import FailureLog
-from node.rollout.health_reports import PeerHealthReports, SavedPasses, SavedResults
+from node.rollout.health_reports import (
+    PeerHealthReports,
+    SavedAbstentions,
+    SavedPasses,
+    SavedResults,
+)
 from node.rollout.limits import AssignedReplicas, PlacementRules
 from node.rollout.revision_rules import DeploymentsByRevision, RolloutGates
 from node.rollout.rollback import RollbackPolicy
+from node.rollout.unchanged import NO_REPLICAS, UnchangedReplicas
 
 if TYPE_CHECKING:
     from edge.telemetry.series import SeriesKey
@@ -66,6 +72,9 @@ PEER_HEALTH_FILE = StateFile(
     "peer-health.json", SavedResults, on_damage="ignore", max_bytes=MAX_STATE_FILE_BYTES
 )
 """If this file is damaged, the hub sends the results that are still needed."""
+ABSTENTIONS_FILE = StateFile(
+    "peer-abstentions.json", SavedAbstentions, on_damage="ignore", max_bytes=MAX_STATE_FILE_BYTES
+)
 PEER_PASSES_FILE = StateFile(
     "peer-passes.json", SavedPasses, on_damage="ignore", max_bytes=MAX_STATE_FILE_BYTES
 )
@@ -96,7 +105,9 @@ class RolloutManager(Struct, kw_only=True):
         self.bake.state = folder.load(BAKE_FILE) or BakeState()
         for failure in self.bake.record_daemon_restart(self.device.clock()):
             self._emit_failed(failure)
-        self.proofs.restore(folder.load(PEER_HEALTH_FILE) or [])
+        self.proofs.restore(
+            folder.load(PEER_HEALTH_FILE) or [], folder.load(ABSTENTIONS_FILE) or []
+        )
         self.proofs.restore_passes(folder.load(PEER_PASSES_FILE) or [])
         if self.is_ahead and (saved := folder.load(OFFLINE_FILE)):
             self.removed = saved.removed
@@ -132,18 +143,24 @@ class RolloutManager(Struct, kw_only=True):
 
     def save_peer_health(self) -> None:
         """Save the other devices' results if there are new ones."""
-        if results := self.proofs.to_rows():
-            with suppress(StoreError):  # a full disk must not prevent a rollback
-                self.device.store.state.save_if_changed(PEER_HEALTH_FILE, results)
-        if passes := self.proofs.passes_to_rows():
-            with suppress(StoreError):
-                self.device.store.state.save_if_changed(PEER_PASSES_FILE, passes)
+        folder = self.device.store.state
+        with suppress(StoreError):  # a full disk must not prevent a rollback
+            if results := self.proofs.to_rows():
+                folder.save_if_changed(PEER_HEALTH_FILE, results)
+            if passes := self.proofs.passes_to_rows():
+                folder.save_if_changed(PEER_PASSES_FILE, passes)
+            if abstentions := self.proofs.abstention_rows():
+                folder.save_if_changed(ABSTENTIONS_FILE, abstentions)
 
-    def revision_change_conditions(self) -> RolloutGates:
+    def revision_change_conditions(
+        self, unchanged: UnchangedReplicas = NO_REPLICAS
+    ) -> RolloutGates:
         """Return the current state that allows or blocks a change of revision."""
         moved_here: dict[str, int] = {}
         for place in (each for each in self._ledger.assigned_replicas if each.term > 1):
             passed = self.bake.state.proved.get(place.slot, 0)
+            if (place.slot, passed) in unchanged.codes:
+                passed = 0
             moved_here[place.deployment] = max(passed, moved_here.get(place.deployment, 0))
         return RolloutGates(
             moved_here=moved_here,
@@ -157,6 +174,7 @@ class RolloutManager(Struct, kw_only=True):
             admitted=self.bake.baking_or_passed_revisions,
             previous=self.bake.state.before,
             failed_slots=self.bake.failed_replica_revisions,
+            unaffected=unchanged.unaffected,
             is_ahead=self.is_ahead,
             is_catching_up=self.is_catching_up,
             at=self._time(),
@@ -182,7 +200,8 @@ class RolloutManager(Struct, kw_only=True):
             raise
         for slot, watch in self.bake.state.watched.items():
             old = before.state.watched.get(slot)
-            if old is None or old.version != watch.version:
+            is_new = old is None or old.version != watch.version
+            if is_new and not criteria[slot].is_unaffected:
                 self._emit_baking(slot, criteria[slot])
 
     def mark_revision_started(self, slot: str, version: int) -> None:
@@ -233,7 +252,9 @@ class RolloutManager(Struct, kw_only=True):
         results = self.bake.evaluate(samples, now)
         for slot in results.passed:
             version = self.bake.state.proved[slot]
-            self.emit_event("proved", slot, f"revision {version} passed its health checks")
+            is_unaffected = self.bake.criteria[slot].is_unaffected
+            result = "changes nothing here" if is_unaffected else "passed its health checks"
+            self.emit_event("proved", slot, f"revision {version} {result}")
         if self.bake.state != before:
             self._try_to_save()  # if not saved, the revision bakes again after a restart
         return results

@@ -80,6 +80,8 @@ def find_obstacle(
             gate = revision_rules.check_missed_update(newest, gates, device.name)
     if gate and gate.code != "window":
         return gate
+    if (place.slot, place.version) in gates.unaffected:
+        gate = None
     # Compare the names too, or the hub could relabel a replica as one whose document is not here.
     is_running = current is not None and current == replace(
         place, term=current.term, ended=current.ended

@@ -16,7 +16,7 @@ Rules (docs/adr/0011-rollouts.md):
 - Everything else is refused.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from typing import Literal
 
 from msgspec import Struct, field
@@ -68,6 +68,8 @@ class RolloutGates(Struct, frozen=True, kw_only=True):
     """Replica ID → the revision that it ran before its last update, while that is recorded."""
     moved_here: Mapping[str, int] = field(default_factory=dict)
     """Deployment → the newest revision that has passed for a replica that moved here, or 0."""
+    unaffected: Container[tuple[str, int]] = frozenset()
+    """(Replica ID, revision) of each update that leaves its replica as it runs."""
     is_ahead: bool = False
     """Whether the assignment came in an offline bundle, so that no hub steers the rollout."""
     is_catching_up: bool = False
@@ -232,11 +234,12 @@ def _closed_wave(newest: Deployment, rollout: Rollout, gates: RolloutGates, node
         return ""
     results = gates.proofs.results_for_revision(newest.name, newest.version)
     turn = f"this device is in rollout wave {wave + 1} of {len(rollout.waves)}"
-    if evidence.is_enough(newest.name, rollout, wave, results):
+    abstentions = gates.proofs.abstentions.get((newest.name, newest.version), {})
+    if evidence.is_enough(newest.name, rollout, wave, results, abstentions):
         passes = gates.proofs.passes.get((newest.name, newest.version), set())
         untested = join_truncated(rule_evidence.untested_workloads(rollout, wave, passes))
         return untested and f"{turn}; {untested} must first pass fail_on in an earlier wave"
-    needed = pluralise(evidence.needed(newest.name, rollout, wave), "device")
+    needed = pluralise(evidence.needed(newest.name, rollout, wave, abstentions), "device")
     return f"{turn}; revision {newest.version} must first be healthy on {needed} of wave {wave}"
 
 

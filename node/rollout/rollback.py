@@ -58,7 +58,14 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
         if signed is None or signed.rollout is None:
             return NO_BAKE_TIME
         target = revision_choice.rollback_target(place, self.limits, self.bake.state)
-        return bake_time.bake_criteria(signed, can_roll_back=target is not None)
+        criteria = bake_time.bake_criteria(signed, can_roll_back=target is not None)
+        if self.is_unaffected(place):
+            return replace(criteria, healthy_for=0.0, is_unaffected=True)
+        return criteria
+
+    def is_unaffected(self, place: ReplicaPlace) -> bool:
+        """Return whether the update to this revision leaves a replica as it runs."""
+        return (place.slot, place.version) in self.limits.device.rollout_gates.unaffected
 
     def allowed_old_replicas(self, places: AssignedReplicas) -> tuple[ReplicaPlace, ...]:
         """Return the old blue-green replicas that still meet their signed placement rules."""

@@ -12,11 +12,12 @@ from edge.ctl.deploy.revisions import overrides, undo
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.hub.rollout_views import RolloutView
 from edge.ctl.output.exits import CommandExit, ExitCode
-from edge.ctl.rollout import control, old_revisions, outcome
+from edge.ctl.rollout import control, emergencies, old_revisions, outcome
 from edge.ctl.rollout.control import RolloutAction
 from edge.ctl.waiting import watch
 from edge.ctl.waiting.deploy import ScaleDown, deploy_steps
-from edge.documents import Control
+from edge.documents import Control, Deployment
+from edge.status.rollout_status import ROLLBACK_PHASES
 
 
 class PreparedControl(Struct, frozen=True, kw_only=True):
@@ -52,7 +53,9 @@ def submit_control(fleet: Fleet, prepared: PreparedControl) -> None:
     fleet.ui.print_message(prepared.result)
 
 
-def prepare_undo(fleet: Fleet, name: str, to: int | None, *, is_yes: bool) -> PreparedDeploy:
+def prepare_undo(
+    fleet: Fleet, name: str, to: int | None, *, is_yes: bool, is_now: bool = False
+) -> PreparedDeploy:
     """Prepare a new revision of a deployment that has the content of an earlier revision."""
     newest = fleet.snapshot.require_deployment(name)
     rows = fleet.hub.revisions(name)
@@ -78,6 +81,8 @@ def prepare_undo(fleet: Fleet, name: str, to: int | None, *, is_yes: bool) -> Pr
         is_yes=is_yes,
     )
     draft = pipeline.prepare_deploy(fleet, content)
+    if is_now:
+        emergencies.require_support(fleet, draft.deployment, (e.node for e in draft.plan.changes))
     fleet.ui.print_message(f"{name}: {undo.describe_undo(newest, draft.deployment, number)}")
     sealed = undo.sealed_file_warnings(workloads if number != newest.version else ())
     dropped = undo.dropped_override_warnings(old, workloads)
@@ -87,10 +92,47 @@ def prepare_undo(fleet: Fleet, name: str, to: int | None, *, is_yes: bool) -> Pr
     return replace(draft, plan=plan)
 
 
-def submit_undo(fleet: Fleet, draft: PreparedDeploy, timeout: float | None) -> None:
+def find_unfinished_undo(fleet: Fleet, name: str, to: int | None) -> Deployment | None:
+    """Return the newest revision if it is an undo that `undo --now` should finish, not take back.
+
+    Raises if that is unclear. A wrong guess would bring the bad revision to every site at once.
+    """
+    newest = fleet.snapshot.require_deployment(name)
+    view = fetch_rollout(fleet, name)
+    is_finished = view.phase in {"done", "idle"}
+    is_everywhere = is_finished and all(each.version == newest.version for each in view.units)
+    if to is not None or is_everywhere or view.phase in ROLLBACK_PHASES:
+        return None
+    if emergencies.is_recorded_undo(fleet, newest):
+        emergencies.require_support(fleet, newest)
+        fleet.ui.print_message(f"{name}: revision {newest.version} is an unfinished undo")
+        return newest
+    rows = fleet.hub.revisions(name)
+    load = partial(old_revisions.fetch_revision, fleet, rows=rows)
+    if reverted := undo.find_reverted_change(newest, rows, load):
+        before, after = reverted
+        problem = f"cannot undo {name} now: revision {newest.version} already returns to {before}"
+        advice = f"add `--to {before}` to finish that, or `--to {after}` to take it back"
+        raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}")
+    return None
+
+
+def finish_undo(fleet: Fleet, revision: Deployment, timeout: float | None) -> None:
+    """Free a signed undo from its waits, and wait for its rollout; raise unless that succeeds."""
+    emergencies.free_revision(fleet, revision, is_undo=True)
+    watch.wait_for_revision(fleet, deploy_steps(revision), timeout)
+
+
+def submit_undo(
+    fleet: Fleet, draft: PreparedDeploy, timeout: float | None, *, is_now: bool = False
+) -> None:
     """Sign the revision and wait for its rollout; raise unless that succeeds."""
     submission.sign_and_submit_deploy(fleet, draft)
     deployed = draft.deployment
+    if is_now:
+        emergencies.free_revision(fleet, deployed, is_undo=True)
+    elif draft.plan.is_new_version:
+        emergencies.record_undo(fleet, deployed)
     stopped = overrides.stopped_workloads(deployed)
     if stopped and not outcome.has_staged_rollout(deployed):
         scale_down = ScaleDown(deployment=deployed, reduced=stopped)
@@ -107,6 +149,7 @@ def fetch_rollout(fleet: Fleet, name: str) -> RolloutView:
 def _order(fleet: Fleet, view: RolloutView, action: RolloutAction, *, is_unproved: bool) -> Control:
     """Return the next signed order (pause, resume, promote or abort) for a rollout."""
     before = fleet.ledger.controls.get(view.name)
+    is_repeated = before is not None and before.target == view.version and action != "abort"
     return Control(
         fleet=fleet.context.fleet,
         name=view.name,
@@ -116,4 +159,5 @@ def _order(fleet: Fleet, view: RolloutView, action: RolloutAction, *, is_unprove
         issued_at=fleet.now(),
         wave=control.last_wave_to_force_start(view, action, before, is_unproved=is_unproved),
         scope=fleet.deployment_permission_scope(view.name),
+        emergency=before.emergency if before and is_repeated else None,
     )

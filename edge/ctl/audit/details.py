@@ -32,6 +32,10 @@ def _summarise(document: Document) -> Iterator[str]:  # noqa: C901 - one case fo
             yield f"listed now: {join_truncated(titles) or 'no key'}"
         case documents.Tombstone() | documents.Secret(is_removed=True):
             yield "deleted"
+        case documents.Control(emergency=emergency) if emergency:
+            yield f"{document.action} revision {document.target}"
+            yield "--now" if emergency.revision else ""
+            yield f"--now for {join_truncated(emergency.secrets)}" if emergency.secrets else ""
         case documents.Control() | documents.Upgrade():
             yield f"{document.action} revision {document.target}"
         case documents.Node():

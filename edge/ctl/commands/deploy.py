@@ -46,6 +46,12 @@ if TYPE_CHECKING:
 @click.option(
     "--verbose", is_flag=True, help="Print build output, the whole plan and each replica's states."
 )
+@click.option(
+    "--now",
+    "is_now",
+    is_flag=True,
+    help="Ignore update windows and busy replicas, also for a revision that already waits.",
+)
 @options.as_written_option
 @options.scope_options
 @options.compose_options
@@ -62,6 +68,7 @@ def deploy(  # noqa: PLR0913 - one parameter for each option
     allow_unplaced: bool,
     watch: bool,
     verbose: bool,
+    is_now: bool,
 ) -> int:
     """Deploy FILE, and watch until every replica is healthy.
 
@@ -79,6 +86,8 @@ def deploy(  # noqa: PLR0913 - one parameter for each option
     file, compose = input_files.choose(file, given)
     flags = {"is_yes": yes, "allow_unplaced": allow_unplaced, "is_verbose": verbose}
     if watch:
+        if is_now:
+            raise click.UsageError("--now applies to one revision, so use it without --watch")
         if scope is not None:
             raise click.UsageError("hand the deployment over first, without --watch")
         if note:
@@ -90,7 +99,7 @@ def deploy(  # noqa: PLR0913 - one parameter for each option
         flags["discovers_files"] = compose.is_discovered
         options = given if compose.is_discovered else compose
         return session.watch(opts.context, file, options, timeout, **flags)
-    _deploy_once(opts, file, compose, timeout, scope=scope, note=note, **flags)
+    _deploy_once(opts, file, compose, timeout, scope=scope, note=note, is_now=is_now, **flags)
     return 0
 
 
@@ -105,6 +114,7 @@ def _deploy_once(  # noqa: PLR0913 - the options of `deploy`
     is_yes: bool,
     allow_unplaced: bool,
     is_verbose: bool,
+    is_now: bool,
 ) -> None:
     prefetched = prefetch.prefetch_deploy_requests(opts.context)
     from edge.ctl.fleet.fleet import open_fleet
@@ -131,12 +141,20 @@ def _deploy_once(  # noqa: PLR0913 - the options of `deploy`
         for line in draft.plan.secrets if is_verbose else draft.plan.brief_secrets:
             terminal.print_message(line)
         submission.check_schedulable(draft, allow_unplaced=allow_unplaced)
+        if is_now:
+            from edge.ctl.rollout import emergencies
+
+            emergencies.require_support(
+                fleet, draft.deployment, (e.node for e in draft.plan.changes)
+            )
         confirmation.confirm_data_location(
             draft, is_yes=is_yes, advice="choose a device with --on NODE"
         )
         confirmation.confirm_deploy(draft, is_yes=is_yes, is_wide=is_verbose)
         submission.sign_and_submit_deploy(fleet, draft)
         signed = draft.deployment
+        if is_now:
+            emergencies.free_revision(fleet, signed)
         status = submission.wait_for_deploy(
             fleet, draft, timeout, allow_unplaced=allow_unplaced, explained=draft.plan.unplaced
         )

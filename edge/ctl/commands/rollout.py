@@ -146,23 +146,38 @@ def abort(opts: GlobalOptions, name: str, *, yes: bool) -> None:
 @rollout.command("undo")
 @deployment_argument
 @click.option("--to", type=click.IntRange(1), metavar="N", help="Revision to restore.")
+@click.option(
+    "--now", "is_now", is_flag=True, help="Ignore waves, update windows and busy replicas."
+)
 @click.option("--timeout", type=DURATION_PARAM, help="How long to wait.")
 @yes_option
 @global_options
-def roll_back(
-    opts: GlobalOptions, name: str, *, to: int | None, timeout: float | None, yes: bool
+def roll_back(  # noqa: PLR0913 - one parameter for each option
+    opts: GlobalOptions,
+    name: str,
+    *,
+    to: int | None,
+    is_now: bool,
+    timeout: float | None,
+    yes: bool,
 ) -> None:
     """Roll NAME back by deploying an earlier revision as a new one.
 
     The default is the previous revision, not counting those of `edgectl scale`, `stop`, `start`
     and `move`; scaled and stopped workloads stay so. With --to, the revision is restored exactly.
-    Held sites keep their programs either way. Exit codes are those of `edgectl deploy`.
+    Held sites keep their programs either way. If an earlier undo is still on its way, --now
+    finishes that one. Exit codes are those of `edgectl deploy`.
     """
     with open_fleet(opts.context) as fleet:
-        draft = rollouts.prepare_undo(fleet, name, to, is_yes=yes)
-        confirmation.confirm_deploy(draft, is_yes=yes, is_shown=True, is_wide=opts.is_wide)
-        rollouts.submit_undo(fleet, draft, timeout)
-    opts.print_json({"name": name, "version": draft.deployment.version})
+        if is_now and (revision := rollouts.find_unfinished_undo(fleet, name, to)):
+            terminal.confirm_or_abort(f"Finish revision {revision.version} now?", is_yes=yes)
+            rollouts.finish_undo(fleet, revision, timeout)
+        else:
+            draft = rollouts.prepare_undo(fleet, name, to, is_yes=yes, is_now=is_now)
+            confirmation.confirm_deploy(draft, is_yes=yes, is_shown=True, is_wide=opts.is_wide)
+            rollouts.submit_undo(fleet, draft, timeout, is_now=is_now)
+            revision = draft.deployment
+    opts.print_json({"name": name, "version": revision.version})
 
 
 @rollout.command()

@@ -19,7 +19,7 @@ from edge.ctl.options import (
 )
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
-from edge.ctl.rollout import current_revision, old_revisions
+from edge.ctl.rollout import current_revision, emergencies, old_revisions
 from edge.ctl.secrets import (
     approval_prompt,
     eligibility,
@@ -85,6 +85,7 @@ def secret() -> None:
 )
 @site_option
 @node_option
+@click.option("--now", "is_now", is_flag=True, help="Give the value to busy replicas too.")
 @click.option("--wait", is_flag=True, help="Wait until the replicas are healthy with the value.")
 @click.option("--timeout", type=DURATION_PARAM, help="How long to wait; implies --wait.")
 @click.option(
@@ -101,6 +102,7 @@ def set_secret(  # noqa: PLR0913 - one for each option
     folder: Path | None,
     sites: tuple[str, ...],
     nodes: tuple[str, ...],
+    is_now: bool,
     wait: bool,
     timeout: float | None,
     yes: bool,
@@ -131,16 +133,15 @@ def set_secret(  # noqa: PLR0913 - one for each option
         revision = fleet.snapshot.newest_revision(owner)
         if revision and name in backups.password_secrets(owner, revision.workloads):
             _confirm_new_passwords(distributor, values, is_yes=yes)
+        if is_now and deployment:
+            emergencies.require_support(fleet, deployment)
         result = distributor.seal_values(values, deployment)
         replicas = fleet.snapshot.replicas(owner) if deployment else ()
         secret_actions.submit_secrets(fleet, result)
+        if is_now and deployment:
+            emergencies.free_secrets(fleet, deployment, {e.name: e.version for e in values})
         _report_if_unused(fleet, values[0].name)
-        if ending := value_sources.describe_line_ending(content):
-            terminal.print_message(f"warning: {ending}")
-        if oddity := value_sources.describe_oddity(content.rstrip(b"\r\n")):
-            terminal.print_message(f"warning: {oddity}")
-        if content and values[1:]:
-            terminal.print_message(f"warning: all {len(values)} values are the same")
+        _warn_about_content(content, len(values))
         if deployment is not None:
             users = _report_rotation(fleet, deployment, result, replicas, is_waiting=is_waiting)
             if users and is_waiting:
@@ -153,6 +154,15 @@ def set_secret(  # noqa: PLR0913 - one for each option
                 fleet, deployment, deployment, replicas, result.documents
             ):
                 terminal.print_message(line)
+
+
+def _warn_about_content(content: bytes, count: int) -> None:
+    if ending := value_sources.describe_line_ending(content):
+        terminal.print_message(f"warning: {ending}")
+    if oddity := value_sources.describe_oddity(content.rstrip(b"\r\n")):
+        terminal.print_message(f"warning: {oddity}")
+    if content and count > 1:
+        terminal.print_message(f"warning: all {count} values are the same")
 
 
 def _confirm_new_passwords(

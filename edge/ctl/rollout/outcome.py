@@ -16,7 +16,7 @@ from collections.abc import Iterable, Iterator
 
 import msgspec
 
-from edge.conditions import UNVERIFIED_STOPPED
+from edge.conditions import UNVERIFIED_HARDWARE, UNVERIFIED_STOPPED
 from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
 from edge.documents import Deployment
 from edge.names import replica_of, workload_of
@@ -38,6 +38,7 @@ UNVERIFIED_CAUSES = {
     "reload": "the program may have rejected its reloaded files; `edgectl restart` tests them",
     "failed": "it failed when it last started",
     UNVERIFIED_STOPPED: "it is stopped at some sites, which test it when they are started",
+    UNVERIFIED_HARDWARE: "some replicas wait for hardware, or for a dependency that does",
 }
 
 
@@ -137,8 +138,9 @@ def updating_replicas(rollout: RolloutView) -> tuple[RolloutReplicaView, ...]:
     bake time, the next may be waiting for its turn, with the old revision still assigned.
     """
     failed = {each.node for each in failed_replicas(rollout)}
+    excused = {UNVERIFIED_STOPPED, UNVERIFIED_HARDWARE}
     online = [each for each in rollout.units if each.online and each.node not in failed]
-    online = [e for e in online if not (e.missing_need or e.unverified == UNVERIFIED_STOPPED)]
+    online = [e for e in online if not (e.missing_need or e.unverified in excused)]
     online = [each for each in online if not each.waits_for]
     unproved = [each for each in online if each.wanted == rollout.version and not each.proved]
     starting = [
@@ -181,6 +183,9 @@ def format_rollout_success(rollout: RolloutView, took: str = "") -> str:
             return f"warning: {subject} is only partly deployed, {healthy}; {missing}"
         if offline := join_truncated(_outdated_offline_devices(rollout)):
             return f"warning: {subject} is only partly deployed, {healthy}; not yet on {offline}"
+        unplugged = {e.node for e in rollout.units if e.unverified == UNVERIFIED_HARDWARE}
+        if nodes := join_truncated(sorted(unplugged)):
+            return f"warning: {subject} is only partly deployed, {healthy}; no hardware on {nodes}"
         return f"{subject} deployed, {healthy}"
     promote = f"`edgectl rollout promote {rollout.name}` switches to it"
     abort = f"`edgectl rollout abort {rollout.name}` removes it"

@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from msgspec.structs import replace
 
 from edge.api.deployments import Revision
-from edge.conditions import BUSY_HOLD
+from edge.conditions import BUSY_HOLD, UNVERIFIED_HARDWARE
 from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
 from edge.ctl.output import tables
 from edge.ctl.rollout.outcome import failed_replicas, ignored_rule_warnings, updating_replicas
@@ -402,7 +402,7 @@ def _replica_state(rollout: RolloutView, unit: RolloutReplicaView) -> str:
         return "delayed" if unit.wanted > unit.version > 0 else "waits"
     if rollout.phase in ROLLBACK_PHASES and rollout.fallback and unit.version != unit.wanted:
         return "back"
-    if is_proved:
+    if is_proved or unit.unverified == UNVERIFIED_HARDWARE:
         return "not verified" if unit.unverified else "proved"
     return "updating" if is_new or unit.wanted == rollout.version else "waits"
 

@@ -133,6 +133,8 @@ class SimRuntime:
     """Creates a missing volume, given its deployment and name."""
     find_fault: Callable[[ContainerRun], str] = lambda _: ""
     """Returns the fault that a container has on this machine, or ""."""
+    unplugged: set[str] = field(default_factory=set)
+    """The paths of the hardware that is not connected."""
     workloads: dict[str, Workload] = field(default_factory=dict)
     """The workload of each container, by container ID."""
     created: dict[str, Container] = field(default_factory=dict)
@@ -213,7 +215,8 @@ class SimRuntime:
 
     def snapshot(self) -> RuntimeSnapshot:
         return RuntimeSnapshot(
-            containers=tuple(self.created.values()), images=frozenset(self.images)
+            containers=tuple(map(self._with_hardware, self.created.values())),
+            images=frozenset(self.images),
         )
 
     def find_run(self, pid: int) -> ContainerRun:
@@ -418,6 +421,11 @@ class SimRuntime:
             self.create_volume(replica.deployment, name)
         if replica.is_at_most_once:
             self.strict.add(create.container)
+
+    def _with_hardware(self, container: Container) -> Container:
+        paths = self.workloads[container.id].devices if self.unplugged else ()
+        missing = tuple(each for each in paths if each in self.unplugged)
+        return replace(container, missing_devices=missing) if missing else container
 
     def _started(self, container: Container, term: int, revision: int, begun_at: float) -> None:
         if self.created.get(container.id) is not container:

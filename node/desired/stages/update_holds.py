@@ -90,7 +90,10 @@ def _find_hold(
         hold = update_order.port_hold(before, after, places)
     else:
         readiness = inputs.site.readiness
-        hold = update_order.dependency_hold(before, after, places, inputs.observed, readiness)
+        observed = inputs.observed
+        if inputs.rollback_policy.is_unaffected(after.place):
+            observed = update_order.without_hardware_waits(observed, before)
+        hold = update_order.dependency_hold(before, after, places, observed, readiness)
     hold = hold or _secret_hold(before, after, inputs)
     if after.place.slot in inputs.site.data.in_handover and after.version > before.version:
         hold = hold or HANDOVER_HOLD
@@ -146,7 +149,7 @@ def _must_ask_if_busy(update: ProposedUpdate, inputs: DesiredStateInput) -> bool
 
 def _needs_permit(replica: ResolvedReplica, inputs: DesiredStateInput) -> bool:
     """Return whether an update stops a replica and so counts against the disruption budget."""
-    if replica.present is None:
+    if replica.present is None or inputs.rollback_policy.is_unaffected(replica.chosen.place):
         return False
     bake = inputs.rollback_policy.bake
     place = replica.chosen.place

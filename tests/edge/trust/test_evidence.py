@@ -4,11 +4,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from edge import conditions
 from edge.model import Failure
 from edge.rollout import waves
 from edge.rollout.shapes import WHOLE, Rollout, Wave
 from edge.rollout.waves import lot, wave_of
-from edge.trust.evidence import BAD_MAX, PROOFS_MAX, Seen, is_enough, needed, pick, seen
+from edge.trust.evidence import BAD_MAX, PROOFS_MAX, Seen, abstention, is_enough, needed, pick, seen
 from tests.support import builders as a
 
 ALL = Wave(share=WHOLE)
@@ -139,3 +140,29 @@ def test_the_work_is_linear_in_the_number_of_named_devices(monkeypatch: pytest.M
     assert is_enough("web", rollout, 1, proofs(*NODES))
     assert pick("web", rollout, 1, proofs(*NODES))
     assert len(drawn) <= 8 * len(NODES)
+
+
+def test_an_unchanged_replica_is_no_proof() -> None:
+    passed = a.status("web/web.1", version=2, proved=True)
+    unchanged = conditions.add(passed, conditions.create(conditions.UNCHANGED, "device"))
+    report = a.report(a.Device("n1"), replicas=(unchanged,))
+    assert seen(report, "web", 2) is None
+    assert (abstention(report, "web", 2), abstention(report, "web", 3)) == ("device", "")
+
+
+@given(st.integers(1, 30), st.lists(st.sampled_from(["device", "eligible"]), max_size=30))
+def test_abstentions_open_no_wave_in_which_a_device_may_change(named: int, codes: list[str]):
+    abstentions = dict(zip(NODES, codes, strict=False)) | {"n1": "device"}
+    assert not is_enough("web", canary(named), 1, (), abstentions)
+
+
+@pytest.mark.parametrize(("named", "abstaining", "expected"), [(4, 1, 2), (4, 2, 1), (30, 10, 1)])
+def test_only_devices_with_a_change_need_to_pass(named: int, abstaining: int, expected: int):
+    abstentions = dict.fromkeys(NODES[:abstaining], "device")
+    assert needed("web", canary(named), 1, abstentions) == expected
+
+
+def test_unchanged_site_does_not_speak_for_the_other_site_of_its_wave() -> None:
+    rollout = a.rollout(waves=(Wave(nodes=("n1", "n2"), sites=("a", "b")), ALL))
+    assert not is_enough("web", rollout, 1, (), {"n1": "site"})
+    assert is_enough("web", rollout, 1, (), {"n1": "site", "n2": "site"})

@@ -27,7 +27,9 @@ CANARY = a.Device("n5")
 
 def newest(**changes: Any) -> a.Deployment:
     """Return revision 2, with n1 in its first wave."""
-    return a.deployment(version=2, **{"rollout": a.rollout(), "fallback": 1} | changes)
+    revision = a.deployment(version=2, **{"rollout": a.rollout(), "fallback": 1} | changes)
+    changed = (msgspec.structs.replace(each, env={"BUILD": "2"}) for each in revision.workloads)
+    return msgspec.structs.replace(revision, workloads=tuple(changed))
 
 
 def baking_agent(folder, **changes: Any) -> Agent:

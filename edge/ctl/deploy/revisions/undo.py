@@ -8,6 +8,7 @@ Every undo keeps the current holds.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
 
 from msgspec.structs import replace
 
@@ -70,6 +71,18 @@ def previous_content(
     problem = "its earlier revisions differ only by `scale`, `stop`, `start`, `move` or holds"
     advice = f"use those commands, or choose from `edgectl rollout history {newest.name}` with --to"
     raise CommandExit(ExitCode.FAILURE, f"cannot undo {newest.name}: {problem}; {advice}")
+
+
+def find_reverted_change(
+    newest: Deployment, rows: Sequence[Revision], load: AncestorLoader
+) -> tuple[int, int] | None:
+    """Return the revisions before and after the change that the newest one takes back, if any."""
+    with suppress(CommandExit):  # there are too few revisions
+        after = previous_content(newest, rows, load)
+        before = previous_content(after, rows, load)
+        if _content(before) == _content(newest) != _content(after):
+            return before.version, after.version
+    return None
 
 
 def _refuse_changed_hold(parent: Deployment, newest: Deployment) -> None:

@@ -13,6 +13,7 @@ from itertools import pairwise
 
 from msgspec.structs import replace
 
+from edge import conditions
 from edge.api.deployments import RolloutRow
 from edge.api.nodes import ReplicaRow
 from edge.conditions import FAILING_STATES, UNVERIFIED_STOPPED, unverified_code
@@ -62,7 +63,8 @@ def rollout_devices(
 
 
 def _cannot_test(row: ReplicaRow) -> bool:
-    return _is_failing(row) or unverified_code(row) == "clock"
+    lacks_hardware = conditions.find(row, conditions.HARDWARE) is not None
+    return _is_failing(row) or lacks_hardware or unverified_code(row) == "clock"
 
 
 def _is_failing(row: ReplicaRow) -> bool:

@@ -1,0 +1,107 @@
+"""Marks the replicas that a rollout need not wait for: unchanged ones, and those without hardware.
+
+`edge.rollout.changes` has the comparisons. Neither kind of replica is a test of the new revision.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+
+from msgspec.structs import replace
+
+from edge import conditions
+from edge.model import ReplicaStatus
+from edge.names import NodeName, workload_of
+from edge.placement import device_files
+from edge.rollout import changes
+from edge.runs import dependencies
+from edge.trust import evidence
+from hub.fleet.devices import DeviceStatus
+from hub.rollouts.inputs import FleetSnapshot, RolloutSpec
+from hub.rollouts.models import RolloutReplica
+
+
+def with_unchanged(
+    spec: RolloutSpec, snapshot: FleetSnapshot, units: Sequence[RolloutReplica]
+) -> tuple[RolloutReplica, ...]:
+    """Return the replicas with what the revision leaves unchanged, and what hardware blocks."""
+    local: dict[str, set[str]] = defaultdict(set)
+    for unit in units:
+        local[unit.node].add(workload_of(unit.slot))
+    marked = []
+    for unit in units:
+        device = snapshot.statuses[NodeName(unit.node)]
+        status = snapshot.reported_replica_statuses(unit.node).statuses.get(unit.slot)
+        if status is not None and status.version == spec.newest.version:
+            marked.append(_mark_updated(spec, unit, status))
+        elif changes.FEATURE in device.features:  # an older device tests every replica
+            marked.append(_mark_pending(spec, unit, device, status, local[unit.node]))
+        else:
+            marked.append(unit)
+    blocked = set(_blocked_by_hardware(spec, marked))
+    return tuple(replace(e, lacks_hardware=True) if e.slot in blocked else e for e in marked)
+
+
+def _mark_updated(spec: RolloutSpec, unit: RolloutReplica, status: ReplicaStatus) -> RolloutReplica:
+    """Take the device's own comparison, because that is what the devices of later waves see."""
+    if not status.conditions:
+        return unit
+    return replace(
+        unit,
+        is_unchanged=conditions.find(status, conditions.UNCHANGED) is not None,
+        abstention=evidence.replica_abstention(status),
+        lacks_hardware=_has_waited_for_hardware(spec, status),
+    )
+
+
+def _mark_pending(
+    spec: RolloutSpec,
+    unit: RolloutReplica,
+    device: DeviceStatus,
+    status: ReplicaStatus | None,
+    local: set[str],
+) -> RolloutReplica:
+    newest = spec.newest
+    name = workload_of(unit.slot)
+    target = spec.previous
+    is_unchanged = target is not None and changes.is_unchanged(target, newest, name, device)
+    if status is None:
+        return replace(unit, is_unchanged=is_unchanged)
+    old, _ = spec.outgoing_spec(unit.slot, status.version) or (None, None)
+    is_unaffected = False
+    if old and old.version == status.version and (is_unchanged or old is not target):
+        is_tested = conditions.has_passed(status) and changes.has_same_checks(old, newest)
+        if is_unchanged or is_tested:
+            is_unaffected = changes.is_unaffected(old, newest, name, device, local)
+    return replace(
+        unit,
+        is_unchanged=is_unchanged,
+        is_unaffected=is_unaffected,
+        lacks_hardware=conditions.find(status, conditions.HARDWARE) is not None,
+    )
+
+
+def _has_waited_for_hardware(spec: RolloutSpec, status: ReplicaStatus) -> bool:
+    """Return whether a replica waits for hardware, and not because the new revision added that."""
+    path = conditions.find_value(status, conditions.HARDWARE, "path")
+    if not path:
+        return False
+    old = spec.previous.workloads_by_name.get(status.workload) if spec.previous else None
+    return old is not None and device_files.is_requested(path, old.devices)
+
+
+def _blocked_by_hardware(spec: RolloutSpec, units: Sequence[RolloutReplica]) -> Iterator[str]:
+    """Yield the replicas that cannot update, because a dependency waits for its hardware."""
+    blocked = {each.slot: each.node for each in units if each.lacks_hardware}
+    unplugged = dict(blocked)
+    workloads = spec.newest.workloads_by_name
+    for unit in sorted(units, key=lambda each: len(each.needs)) if blocked else ():
+        if unit.running == spec.newest.version and unit.healthy:
+            continue
+        direct = dependencies.direct_dependencies(workloads[workload_of(unit.slot)])
+        names = {each.workload for each in direct}
+        causes = [slot for slot in unit.needs if slot in blocked and workload_of(slot) in names]
+        if unit.is_unaffected and unit.healthy:  # see `node.desired.update_order`
+            causes = [slot for slot in causes if unplugged.get(slot) != unit.node]
+        if causes:
+            blocked[unit.slot] = unit.node
+            yield unit.slot

@@ -1,0 +1,95 @@
+"""Finds the local replicas that the newest revisions leave as they are (`edge.rollout.changes`)."""
+
+from collections.abc import Collection
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from edge import conditions
+from edge.documents import Deployment
+from edge.model import ReplicaPlace
+from edge.names import matches_site
+from edge.placement import filters
+from edge.rollout import changes
+from node.rollout.bake_time import BakeTracker
+from node.rollout.limits import AssignedReplicas, DeviceStatus, PlacementRules
+
+
+class UnchangedReplicas(Struct, kw_only=True):
+    """The replicas that need no test of a revision, and those whose test proves nothing."""
+
+    unaffected: set[tuple[str, int]] = set()
+    """(Replica ID, revision) of each update that needs no window, permit or bake time."""
+    codes: dict[tuple[str, int], str] = {}
+    """(Replica ID, revision) → the code of its condition `edge.conditions.UNCHANGED`."""
+
+
+NO_REPLICAS = UnchangedReplicas()
+
+
+def find_unchanged(
+    places: AssignedReplicas, rules: PlacementRules, bake: BakeTracker
+) -> UnchangedReplicas:
+    """Compare each local replica's newest revision with its present one and the rollback target."""
+    result = UnchangedReplicas()
+    for name, newest in rules.deployments.items():
+        target = rules.revisions.get((name, newest.fallback))
+        own = [each for each in places.values() if each.deployment == name]
+        if not own or newest.rollout is None or target is None:
+            continue
+        local = {each.workload for each in own}
+        workloads = newest.workloads_by_name
+        changed = {
+            e for e in workloads if not changes.is_unchanged(target, newest, e, rules.device)
+        }
+        code = _extent(target, newest, changed, local, rules.device)
+        for place in own:
+            key = (place.slot, newest.version)
+            is_unchanged = place.workload not in changed
+            if is_unchanged:
+                result.codes[key] = code
+            if (old := _replaced_revision(place, rules, bake)) is None:
+                continue
+            is_tested = bake.has_passed(place.slot, old.version)
+            if not (is_unchanged or (is_tested and changes.has_same_checks(old, newest))):
+                continue
+            if changes.is_unaffected(old, newest, place.workload, rules.device, local):
+                result.unaffected.add(key)
+    return result
+
+
+def _replaced_revision(
+    place: ReplicaPlace, rules: PlacementRules, bake: BakeTracker
+) -> Deployment | None:
+    """Return the revision that the newest replaces for a replica; None once that has passed."""
+    if place.version == rules.deployments[place.deployment].version:
+        place = replace(place, version=bake.state.before.get(place.slot, 0))
+    return rules.deployment_for_replica(place)
+
+
+def _extent(
+    target: Deployment,
+    newest: Deployment,
+    changed: Collection[str],
+    local: set[str],
+    device: DeviceStatus,
+) -> str:
+    """Return how far around this device nothing changes, as a code of the condition."""
+    if not local.isdisjoint(changed):
+        return conditions.UNCHANGED_REPLICA
+    if device.site in newest.held_sites:  # a hold hides changes
+        return conditions.UNCHANGED_DEVICE
+    workloads = [each for each in newest.workloads if each.name in changed]
+    for workload in (each for each in workloads if each.every):
+        if filters.eligible(workload, site=device.site, labels=device.labels) is None:
+            return conditions.UNCHANGED_DEVICE
+    neighbours = (replace(device, name=each) for each in device.site_members)
+    has_new_values = any(
+        not changes.is_unchanged(target, newest, each.name, neighbour)
+        for neighbour in neighbours
+        for each in newest.workloads
+        if each.value_tables and each.name not in changed
+    )
+    if has_new_values or any(matches_site(each.sites, device.site) for each in workloads):
+        return conditions.UNCHANGED_ELIGIBLE
+    return conditions.UNCHANGED_SITE
