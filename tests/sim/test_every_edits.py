@@ -15,14 +15,14 @@ AT_SITE = {"every": "site"}
 EDITS = pytest.mark.parametrize(("old", "new"), [({}, AT_SITE), (AT_SITE, {})], ids=["to", "from"])
 
 
-def deploy_and_cut_power(world, workload) -> str:
+def deploy_and_cut_power(world, workload, seconds=5) -> str:
     """Return the device that has the volume, and is now off."""
     assert run(world, "node cordon n1") == ExitCode.OK  # the scheduler's first choice
     assert deploy(world, {"db": workload}) == ExitCode.OK
     assert run(world, "node uncordon n1") == ExitCode.OK
     home = world.run_for(20).container_runs[-1].node
     world.nodes[home].cut_power()
-    world.run_for(5)
+    world.run_for(seconds)
     return home
 
 
@@ -31,10 +31,12 @@ def devices_used(world) -> set[str]:
 
 
 @EDITS
-def test_a_replica_without_failover_waits_for_its_device(world, old, new):
-    home = deploy_and_cut_power(world, PINNED | old)
+@pytest.mark.parametrize("seconds", [5, 40], ids=["unnoticed", "dead"])
+def test_a_replica_without_failover_waits_for_its_device(world, old, new, seconds):
+    home = deploy_and_cut_power(world, PINNED | old, seconds)
     assert deploy(world, {"db": PINNED | new}) != ExitCode.OK
-    assert f"data on {home}" in last_output(world)
+    assert any(home in line and "data" in line for line in last_output(world).splitlines())
+    assert "no longer run" not in last_output(world)
     assert devices_used(world) == {home}
     world.nodes[home].boot()
     last = world.run_for(90).container_runs[-1]

@@ -10,8 +10,8 @@ from edge.ctl.deploy.previews.layout_edits import left_data
 from edge.ctl.deploy.previews.plan import DeployPlan, ReplicaChange
 from edge.documents import Deployment
 from edge.model import Workload
-from edge.names import NodeName, replica_of
-from edge.placement import Held, colocation, data_moves, locality, volumes
+from edge.names import NodeName, matches_site, replica_of
+from edge.placement import Held, colocation, data_moves, locality, slot_kinds, volumes
 from edge.status import replicated_data
 from edge.util.text_utils import join_truncated, names_by_reason
 
@@ -44,6 +44,13 @@ def _abandoned_sites(inputs: ImpactInput, changes: Collection[ReplicaChange]) ->
     local = {name for name, each in inputs.new_workloads.items() if each.every}
     before = {(e.workload, sites[e.before]) for e in changes if e.before in sites}
     after = {(e.workload, sites[e.node]) for e in changes if e.node in sites}
+    after |= {  # these only wait for their device
+        (e.workload, sites[e.before])
+        for e in changes
+        if e.before in sites and e.before in inputs.unavailable and e.workload in local
+        if inputs.new_workloads[e.workload].every == slot_kinds.ONE_REPLICA_PER_SITE
+        if matches_site(inputs.new_workloads[e.workload].sites, sites[e.before])
+    }
     lost: dict[str, list[str]] = {}
     for name, site in sorted(before - after):
         if name in local:
