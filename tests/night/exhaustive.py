@@ -698,6 +698,12 @@ EXHAUSTIVE_PARTS = {
         integration("gateways"),
         ("docs/examples/gateways", "edge/ctl/compose", "node/readings", "node/backup"),
     ),
+    "inspection": Part(
+        25,
+        "the example inspection at three sites: windows, busy lines, a bad model and `undo --now`",
+        integration("inspection"),
+        ("docs/examples/inspection", "hub/rollouts", "node/rollout", "node/desired"),
+    ),
     "shop": Part(
         20,
         "the example shop at three sites, through updates and failures",
