@@ -53,8 +53,12 @@ def find_running(row: ReplicaRow, find_revision: RevisionLookup) -> RunningRevis
 
 def _list_tags(program: Workload | HeldProgram) -> Iterator[str]:
     yield _format_tag(program.image)
+    for path, mount in sorted(program.image_mounts.items()):
+        yield f"{path} {_format_tag(mount.image)}"
 
 
 def _format_tag(image: Image) -> str:
-    """Return an image's tag, or its ID if the tag cannot tell two versions apart."""
-    return format_image_id(image) if image.tag in {"", "latest"} else image.tag
+    """Return an image's tag, with its ID if the tag may be the same for two versions."""
+    if image.tag in {"", "latest"}:
+        return format_image_id(image)
+    return f"{image.tag} ({format_image_id(image)})" if image.on_hub else image.tag

@@ -87,6 +87,13 @@ def test_held_site_shows_the_held_revision(world) -> None:
 
 
 @long
+def test_mounted_image_is_shown_with_its_tag(world) -> None:
+    model = {"mounts": {"/model": {"image": "registry.example/model:w02"}}}
+    assert deploy(world, 1, web=model) == ExitCode.OK
+    assert running(world) == {"a": ("1", "1, /model w02", "-")}
+
+
+@long
 def test_note_stays_with_its_programs(world) -> None:
     assert deploy(world, 1, "--note first") == ExitCode.OK
     assert deploy(world, 2, "--note second") == ExitCode.OK
