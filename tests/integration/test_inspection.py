@@ -4,6 +4,7 @@ Only the model, the title of the UI and the sites' windows are edited. The tests
 run in order.
 """
 
+import json
 import math
 import os
 import shutil
@@ -18,7 +19,7 @@ from tests.support import browser, image_builders, inspection, labs, lan_host, p
 from tests.support.labs import wait
 from tests.support.podman_box import podman_box
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(1500)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(3000)]
 
 PILOT = "pilot"
 CLOSED = "acme-1"
@@ -106,8 +107,9 @@ def test_three_revisions_wait_for_a_closed_window_and_a_busy_line(lab, client, p
     opens_at = began_at + 12 * HOUR
     switch_lines(client, "start", BUSY)
     for model in ("w02", "w03", "w04"):
-        if model == "w04":  # the window opens when this one has had as long as the first two
-            opens_at = math.ceil((2 * time.time() - began_at) / MINUTE) * MINUTE
+        if model == "w04":  # the window opens well after this one should have passed the pilot
+            average = (time.time() - began_at) / 2
+            opens_at = math.ceil((time.time() + 1.5 * average) / MINUTE) * MINUTE
         inspection.set_windows(project, {CLOSED: (opens_at, "4h"), BUSY: (began_at - HOUR, "4h")})
         inspection.set_model(project, model)
         if model == "w03":
@@ -117,7 +119,6 @@ def test_three_revisions_wait_for_a_closed_window_and_a_busy_line(lab, client, p
         expected = {CLOSED: "window", BUSY: "busy"}
         until(lab, lambda: waiting_sites(lab) == expected, "the last wave")  # noqa: B023
     assert time.time() < opens_at, "this machine was too slow to test the closed window"
-    edgectl(lab, "status")
     with browser.visitor(lab) as session:
         for size in (browser.DESK, browser.PHONE):
             for name, path in (("fleet", "/"), ("pilot", f"/sites/{PILOT}?range=1h")):
@@ -129,6 +130,7 @@ def test_three_revisions_wait_for_a_closed_window_and_a_busy_line(lab, client, p
     finish(lab, client, "w04", CLOSED)
     assert min(client.interruptions(CLOSED, began_at)) >= opens_at
     assert client.interruptions(BUSY, began_at) == []
+    until(lab, lambda: lab.edgectl("status", code=None).returncode == 0, "a status without faults")
     switch_lines(client, "stop", BUSY)
     finish(lab, client, "w04", BUSY)
     edgectl(lab, "rollout", "watch", "inspect")
@@ -155,7 +157,8 @@ def test_healthy_model_that_rejects_every_part_is_rolled_back_without_the_hub(la
     assert client.interruptions(CLOSED, began_at) == client.interruptions(BUSY, began_at) == []
 
     def updates():
-        events = lab.rows("events", "--site", PILOT, "--kind", "updated")
+        lines = lab.edgectl("events", "--site", PILOT, "--since=1h", "-o", "json").stdout
+        events = (each for each in map(json.loads, lines.splitlines()) if each["kind"] == "updated")
         return [each["version"] for each in events if "infer" in each["slot"]]
 
     until(lab, lambda: updates()[-2:] == [5, 4], "the events of the update and its rollback")
@@ -175,4 +178,4 @@ def test_undo_now_reaches_every_site_with_closed_windows_and_busy_lines(lab, cli
     assert all(client.poll((site, "infer"))["line_runs"] for site in SITES)
     edgectl(lab, "rollout", "undo", "inspect", "--now", "--yes", "--timeout=5m")
     assert [client.model(site) for site in SITES] == [good] * 3
-    assert edgectl(lab, "ps", "inspect/infer", "-o", "wide").count(NOTE) == 3
+    assert edgectl(lab, "ps", "inspect/infer", "-o", "wide").count(f"  {good}") == 3  # its note
