@@ -1,5 +1,6 @@
 """Compares the containers with what the operator asked for, and finds out what is infeasible."""
 
+from collections import Counter
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace
 from enum import StrEnum
@@ -7,7 +8,7 @@ from itertools import pairwise, product
 
 from edge.documents import Deployment
 from edge.model import Workload
-from edge.names import deployment_of, workload_of
+from edge.names import deployment_of, site_and_number, workload_of
 from edge.sim.device.runtime import ContainerRun
 from edge.sim.results import invariants
 from tests.sim.combined import affected_sites
@@ -396,6 +397,7 @@ def _placement_causes(
     candidates = allowed & facts.schedulable_devices()
     if any(each.ports for each in group):
         candidates -= _devices_with_busy_port(facts, revision, slot)
+        candidates -= _devices_reserved_by_stop(facts, slot, candidates)
         others = (each for newest in facts.newest.values() for each in newest.workloads)
         if any(each.ports and not is_within_hours(each, facts.now) for each in others):
             yield Cause.NO_DEVICE  # a paused replica keeps its port, and no container shows where
@@ -588,6 +590,23 @@ def _count_waiting_port_users(
         if workload.ports and workload.site_needs and name not in started
         if devices & facts.allowed_devices(name, workload) and workload.name != workload_of(slot)
     )
+
+
+def _devices_reserved_by_stop(facts: Facts, slot: str, free: set[str]) -> set[str]:
+    """Return the free devices of each site whose stopped replicas can have the port on them all.
+
+    "Its host ports stay reserved" (guides/customers.md#stop-a-site), and no container shows where
+    a replica is that has never started.
+    """
+    started = {each.slot for each in facts.simulation.container_runs}
+    stopped = Counter(
+        site
+        for newest in facts.newest.values()
+        for name, workload in facts.signed_slots(newest)
+        if workload.ports and name != slot and name not in started
+        if (site := site_and_number(name)[0]) and facts.stops.was_stopped(name, site, facts.now)
+    )
+    return {e for e in free if stopped[facts.devices[e].site] >= len(free & facts.site_of(e))}
 
 
 def _devices_with_busy_port(facts: Facts, revision: Deployment, slot: str) -> set[str]:
