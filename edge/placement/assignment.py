@@ -149,14 +149,19 @@ class _Fleet(msgspec.Struct, frozen=True, kw_only=True):
         return max(nodes, key=lambda name: (nodes[name], name), default=None)
 
     def returns_to_data(self, slot: Slot, group: _Group) -> bool:
-        """Return whether an edit mounts volumes again that a single replica has left elsewhere."""
+        """Return whether an edit lets a single replica use volumes that it has left elsewhere."""
         ask = group.ask
         if not (ask.beside or ask.workload.volumes) or slot_kinds.is_per_device(ask.workload):
             return False
-        if not self._is_regrouped(slot, ask) or len(_siblings(group, slot)) > 1:
+        if len(_siblings(group, slot)) > 1:
+            return False
+        previous = self.previous_node(slot, ask)
+        if previous and (home := self.data.stranded_data_location(ask, slot, previous)):
+            return home in group.slots[slot] and not self.reason(ask, home)
+        if not self._is_regrouped(slot, ask):
             return False
         name = self.data.remounted_data_location(ask, slot)
-        if name is None or name not in group.slots[slot] or name == self.previous_node(slot, ask):
+        if name is None or name not in group.slots[slot] or name == previous:
             return False
         return _needs_its_data(ask, self.nodes[name]) or not self.reason(ask, name)
 

@@ -181,6 +181,21 @@ class VolumeIndex:
         """Return the device with a replica's newest replicated data, if any reports some."""
         return next((each.node for each in self._replicated(_members(ask, slot))), None)
 
+    def stranded_data_location(self, ask: Ask, slot: Slot, device: NodeName) -> NodeName | None:
+        """Return the device with a replica's replicated data, if the site of ``device`` has none.
+
+        Data does not move between sites, so the replica would wait on ``device`` for ever.
+        """
+        members = _members(ask, slot)
+        if not (_replicated_volumes(members) and self._is_online(device)):
+            return None
+        node = self._nodes[device]
+        if node.volumes is None or any(volumes.data_on_node(node, *each) for each in members):
+            return None
+        names = [each.node for each in self._replicated(members)]
+        is_local = any(self._nodes[each].site == node.site for each in names if each in self._nodes)
+        return None if is_local else next(iter(names), None)
+
     def volume_location(self, slot: Slot, volume: str) -> NodeName | None:
         """Return where a replica last used a named volume, perhaps under a former name."""
         deployment = deployment_of(slot)

@@ -287,6 +287,8 @@ def _may_leave(
     is_staged = place.deployment in desired.rolling
     if slot in desired.places and moves.may_job_move_to_shared_volume(spec, slot, node):
         return True
+    if slot in desired.places and moves.is_updated_without_data(spec, place, node):
+        return True
     target = data_moves.handover_target(node.data, slot) if node else None
     if target and target == desired.places.get(slot):
         return True

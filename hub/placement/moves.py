@@ -132,6 +132,17 @@ def is_move_back_to_data_requested(
     return data_moves.requested_move_target(ask, Slot(place.slot)) == target
 
 
+def is_updated_without_data(
+    spec: WorkloadSpec | None, place: ReplicaPlace, node: DeviceStatus | None
+) -> bool:
+    """Return whether a newer revision finds a replica on a device that reports waiting for data."""
+    if spec is None or node is None or node.volumes is None or spec[0].version <= place.version:
+        return False
+    if any(volumes.replica_mounts_volume(each, place.slot, spec[1]) for each in node.volumes):
+        return False
+    return any(place.slot in each.slots and each.role == "none" for each in node.data or ())
+
+
 def may_job_move_to_shared_volume(
     spec: WorkloadSpec | None, slot: str, node: DeviceStatus | None
 ) -> bool:

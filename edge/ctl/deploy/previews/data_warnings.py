@@ -110,8 +110,7 @@ def missing_data_warnings(inputs: ImpactInput, changes: Collection[ReplicaChange
                 f" {change.node} it can start only from a copy, which lacks the latest writes"
             )
         elif name != change.node and is_replicated:
-            effect = f"is down while its data moves from {name} to {change.node}"
-            yield f"{replica_of(change.slot)} {effect}; `edgectl move` shortens that time"
+            yield f"{replica_of(change.slot)} {_move_effect(inputs, name, NodeName(change.node))}"
         elif name != change.node:
             yield f"{replica_of(change.slot)} starts on {change.node} without its data from {name}"
         elif name in inputs.unavailable:
@@ -123,6 +122,14 @@ def missing_data_warnings(inputs: ImpactInput, changes: Collection[ReplicaChange
                 f"{replica_of(change.slot)} has its data on {name}, which is unavailable,"
                 f" so it {effect}"
             )
+
+
+def _move_effect(inputs: ImpactInput, source: NodeName, target: NodeName) -> str:
+    """Describe the downtime of a replica that an edit takes away from its replicated data."""
+    if len({inputs.nodes[each].site for each in (source, target) if each in inputs.nodes}) > 1:
+        return f"stays down on {target}, because its data on {source} does not move to another site"
+    effect = f"is down while its data moves from {source} to {target}"
+    return f"{effect}; `edgectl move` shortens that time"
 
 
 def _nested(inputs: ImpactInput) -> Iterator[str]:
