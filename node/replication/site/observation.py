@@ -66,7 +66,6 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         ledger = self.agent.ledger
         view = self.failover.view
         unit = spec.unit
-        key = unit.key
         refusals = {device: self._refusal(spec, device) for device in view.peers}
         allowed = (device for device, why in refusals.items() if not why)
         reachable = frozenset(e for e, peer in view.peers.items() if _is_reachable(peer, self.now))
@@ -93,10 +92,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             is_detached=spec.is_detached,
             peers=tuple({each.device: each for each in peers}.values()),
             copies=tuple(each for each in peers if each.is_present and each.notice.has_copy),
-            has_renamed_copy=any(
-                each.notice.has_copy and each.key != key and each.is_about(unit)
-                for each in self.announcements
-            ),
+            has_renamed_copy=self._has_renamed_copy(unit),
             receivers=tuple(sorted(allowed, key=lambda each: rendezvous_hash(unit.id, each))),
             refusals={device: why for device, why in refusals.items() if why},
             own_refusal=admission.receiver_refusal(ledger, spec, ledger.me),
@@ -125,6 +121,12 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             has_hub=self.has_hub,
             local_interval=self._local_interval(spec),
             backup=self._backup(spec),
+        )
+
+    def _has_renamed_copy(self, unit: Unit) -> bool:
+        key = unit.key
+        return any(
+            e.notice.has_copy and e.key != key and e.is_about(unit) for e in self.announcements
         )
 
     def _refusal(self, spec: UnitSpec, device: str) -> str:
