@@ -75,4 +75,7 @@ def _may_be_renamed(slot: str, old: Deployment, update: Deployment) -> bool:
 
 
 def _images_and_secrets(workloads: Iterable[Workload]) -> set[object]:
-    return {item for each in workloads for item in (each.image, *each.secrets)}
+    items = set[object]()
+    for each in workloads:
+        items.update((each.image, *each.secrets), (e.image for e in each.image_mounts.values()))
+    return items

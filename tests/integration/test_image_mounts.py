@@ -104,6 +104,16 @@ def test_images_are_mounted_read_only_and_lead_nowhere_on_the_host(lab, keys):
     assert lab.rows("volumes")["volumes"] == []
 
 
+def test_cp_reads_a_mounted_image_but_neither_writes_it_nor_leaves_it(lab):
+    lab.edgectl("cp", "inspect/infer:/model", "copied")
+    assert (lab.folder / "copied/name").read_text() == "w01"
+    lab.edgectl("cp", "inspect/infer:/map/link", "followed", code=None)
+    followed = lab.folder / "followed"
+    assert followed.is_symlink() or not followed.exists()
+    lab.edgectl("cp", "map/name", "inspect/infer:/model/name", code=ExitCode.FAILURE)
+    assert inside(lab, "cat /model/name") == "w01"
+
+
 def test_an_unchanged_folder_makes_no_revision_and_an_export_deploys_the_same(lab):
     before = lab.rows("rollout", "history", "inspect")
     (lab.folder / "models/w01/name").touch()

@@ -6,6 +6,7 @@ from edge import documents
 from edge.ctl.output import tables
 from edge.documents import Document, Operator, Trust
 from edge.documents.older_releases import compatible
+from edge.trust import grants
 from edge.util.text_utils import join_truncated, pluralise
 
 
@@ -21,7 +22,7 @@ def describe_document(document: Document, chain: Sequence[Trust]) -> str:
 def _summarise(document: Document) -> Iterator[str]:  # noqa: C901 - one case for each kind
     match document:
         case documents.Deployment():
-            images = (each.image for each in document.workloads)
+            images = grants.target_images(document.workloads).values()
             names = (f"{e.reference}:{e.tag}" if e.tag else e.reference for e in images)
             yield join_truncated(dict.fromkeys(names))
             yield f"scope {document.scope}" if document.scope else ""

@@ -12,7 +12,7 @@ import msgspec
 from edge.errors import ConfigError, WireError
 from edge.remote.bodies import CopyDestinationInfo
 from edge.util import decoding
-from node.containers import podman_api
+from node.containers import mounted_images, podman_api
 from node.containers.podman_api import HTTP_NOT_FOUND, PodmanApi
 from node.remote.podman import podman_stream
 from node.remote.podman.podman_stream import CHUNK_SIZE, PodmanStream, StreamingRequest
@@ -84,7 +84,7 @@ class ContainerFiles(msgspec.Struct, frozen=True):
         wanted = PurePosixPath(posixpath.normpath(path))
         mounts = (
             EnclosingMount(
-                is_volume=each["Type"] == "volume",
+                is_volume=each["Type"] == "volume" and each.get("Driver") != mounted_images.DRIVER,
                 source=Path(each["Source"]),
                 steps=wanted.relative_to(each["Destination"]).parts,
             )

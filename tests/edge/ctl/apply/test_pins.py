@@ -58,3 +58,15 @@ def test_pins_disk_and_qemu_of_a_virtual_machine():
     tried = replace(a.deployment(), workloads=(a.workload(image=qemu, disk=disk),))
     result = pins.apply_pinned_digests(own, pins.staging_digests([own], [tried]))
     assert manifest.images(result) == (f"{WEB}:2@{TWO}", f"{WEB}:latest@{ONE}")
+
+
+def test_pins_a_mounted_image_and_a_mounted_folder():
+    mounts = f'mounts = {{ "/a" = {{ image = "{WEB}:2" }}, "/b" = {{ build = "model" }} }}'
+    parsed = manifest.parse(f'name = "a"\n[workload.a]\nimage = "{WEB}@{ONE}"\n{mounts}')
+    references = {name: manifest.reference(name) for name in manifest.images(parsed)}
+    images = {k: a.image(reference=e.name, tag=e.tag, digest=TWO) for k, e in references.items()}
+    staged = a.deployment(workloads=manifest.resolve(parsed, images))
+    pinned = pins.apply_pinned_digests(parsed, pins.staging_digests([parsed], [staged]))
+    assert [manifest.reference(e.image).digest for e in pinned.workloads[0].image_mounts] == [
+        TWO
+    ] * 2
