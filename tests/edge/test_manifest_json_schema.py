@@ -20,6 +20,7 @@ VALIDATOR = Draft7Validator(SCHEMA)
 EVERY_TABLE = """
 name = "a"
 [workload.service]
+mounts = { "/model" = { build = "model" } }
 image = "registry.example/a:1"
 replicas = { max = 2 }
 resources = { cpus = 1 }
@@ -75,7 +76,17 @@ def test_has_the_same_keys_as_the_parser(monkeypatch):
     accepted = {("values",): {"site", "node"}}  # the user chooses its other keys
 
     def record(table, known):
-        names = {"service", "db", "job", "nofile", "token", "/run/secrets/token", "warm", 0}
+        names = {
+            "service",
+            "db",
+            "job",
+            "nofile",
+            "token",
+            "/run/secrets/token",
+            "/model",
+            "warm",
+            0,
+        }
         path = tuple("*" if each in names else each for each in table.place.path)
         accepted[path] = {key for key, hint in known.items() if not hint}
 
