@@ -16,14 +16,14 @@ from msgspec.structs import replace
 
 from edge.model import AlertRule, Hours, Run, ValueTable, Workload
 from edge.model.metrics import Collect
-from edge.rollout.shapes import Window
 from edge.util import units
 
 SITE_LABEL = "site"
 NODE_LABEL = "node"
 HOST_NAME_MAX = 64  # gethostname(2)
 LABEL_PLACEHOLDER_PATTERN = re.compile(r"@(@?)\{([^{}\n]*)\}")
-SettingsT = TypeVar("SettingsT", AlertRule, Collect, Hours, Run, Window)
+SettingsT = TypeVar("SettingsT", AlertRule, Collect, Hours, Run)
+FieldT = TypeVar("FieldT", bound=str)
 SETTING_PARSERS: Mapping[str, Callable[[str], object]] = {
     "above": float,
     "below": float,
@@ -140,14 +140,18 @@ def workload_at_site(workload: Workload, site: str) -> Workload:
 
 def fill_in_settings(settings: SettingsT, texts: Mapping[str, str]) -> SettingsT:
     """Return the settings with each field that has a template filled in from ``texts``."""
+    return replace(settings, templates={}, **fill_in_fields(settings.templates, texts))
+
+
+def fill_in_fields(templates: Mapping[FieldT, str], texts: Mapping[str, str]) -> dict[str, object]:
+    """Return the value of each field that has a template; none if one value is invalid."""
     try:
-        fields = {
+        return {
             name: SETTING_PARSERS.get(name, str)(substitute_labels(template, texts))
-            for name, template in settings.templates.items()
+            for name, template in templates.items()
         }
     except ValueError:  # `edgectl` signs no such value, and a daemon must not fail on one
-        fields = {}
-    return replace(settings, templates={}, **fields)
+        return {}
 
 
 def workload_on_device(workload: Workload, device: LabelledDevice) -> Workload:

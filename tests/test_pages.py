@@ -50,7 +50,8 @@ def commands() -> Iterator[tuple[str, tuple[str, ...]]]:
             for part in re.split(r" && | ; | \| ", line.split("  #")[0]):
                 words = [word for word in part.split() if word not in BEFORE]
                 if words and Path(words[0]).name in OURS:
-                    yield (place, (Path(words[0]).name, *shlex.split(part)[-len(words) + 1 :]))
+                    _, *arguments = (word for word in shlex.split(part) if word not in BEFORE)
+                    yield (place, (Path(words[0]).name, *arguments))
     for page in PAGES:
         for found in INLINE.findall(page.read_text()):
             words = re.sub(r"[\[\]]| …", "", found).split()

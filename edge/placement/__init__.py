@@ -17,6 +17,7 @@ really moves. Start reading at `assignment.assign`; `views` has its view of a de
 - `colocation`: which replicas form a ``together`` group.
 - `slot_kinds`, `replica_counts`: the IDs of a workload's replicas, and their autoscaled number.
 - `replica_revisions`: which revision's settings apply to a replica during a rollout.
+- `revision_changes`: whether an update changes a replica, as one device runs it.
 - `takeover_order`: which device takes a replica over first.
 
 `layout_edits` has the rules that apply only after a rename or a similar edit.

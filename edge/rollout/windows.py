@@ -38,7 +38,8 @@ def at_site(window: Window, site: str) -> Window:
     if not window.templates:
         return window
     texts = substitution.site_texts(window.values, site)
-    return replace(substitution.fill_in_settings(window, texts), values={})
+    fields = substitution.fill_in_fields(window.templates, texts)
+    return replace(window, templates={}, values={}, **fields)
 
 
 def is_open(window: Window, at: float, node: str) -> bool:

@@ -249,7 +249,9 @@ def _current_wave(inputs: RolloutInput) -> int:
     results = health_results_by_device(units)
     abstentions = abstentions_by_device(units)
     # Devices get the report of only one moved replica.
-    moved = [(Seen(e.reports_for, proved=True),) for e in units if e.reports_for and e.is_proof]
+    moved: list[tuple[Seen, ...]] = [
+        (Seen(e.reports_for, proved=True),) for e in units if e.reports_for and e.is_proof
+    ]
     while wave < limit and any(
         evidence.is_enough(scope.deployment, rollout, wave + 1, (*results, *each), abstentions)
         for each in moved or [()]

@@ -1,6 +1,7 @@
 """Marks the replicas that a rollout need not wait for: unchanged ones, and those without hardware.
 
-`edge.rollout.changes` has the comparisons. Neither kind of replica is a test of the new revision.
+`edge.placement.revision_changes` has the comparisons. Neither kind of replica is a test of the
+new revision.
 """
 
 from collections import defaultdict
@@ -11,8 +12,7 @@ from msgspec.structs import replace
 from edge import conditions
 from edge.model import ReplicaStatus
 from edge.names import NodeName, workload_of
-from edge.placement import device_files
-from edge.rollout import changes
+from edge.placement import device_files, revision_changes
 from edge.runs import dependencies
 from edge.trust import evidence
 from hub.fleet.devices import DeviceStatus
@@ -33,7 +33,7 @@ def with_unchanged(
         status = snapshot.reported_replica_statuses(unit.node).statuses.get(unit.slot)
         if status is not None and status.version == spec.newest.version:
             marked.append(_mark_updated(spec, unit, status))
-        elif changes.FEATURE in device.features:  # an older device tests every replica
+        elif revision_changes.FEATURE in device.features:  # an older device tests every replica
             marked.append(_mark_pending(spec, unit, device, status, local[unit.node]))
         else:
             marked.append(unit)
@@ -63,15 +63,17 @@ def _mark_pending(
     newest = spec.newest
     name = workload_of(unit.slot)
     target = spec.previous
-    is_unchanged = target is not None and changes.is_unchanged(target, newest, name, device)
+    is_unchanged = target is not None and revision_changes.is_unchanged(
+        target, newest, name, device
+    )
     if status is None:
         return replace(unit, is_unchanged=is_unchanged)
     old, _ = spec.outgoing_spec(unit.slot, status.version) or (None, None)
     is_unaffected = False
     if old and old.version == status.version and (is_unchanged or old is not target):
-        is_tested = conditions.has_passed(status) and changes.has_same_checks(old, newest)
+        is_tested = conditions.has_passed(status) and revision_changes.has_same_checks(old, newest)
         if is_unchanged or is_tested:
-            is_unaffected = changes.is_unaffected(old, newest, name, device, local)
+            is_unaffected = revision_changes.is_unaffected(old, newest, name, device, local)
     return replace(
         unit,
         is_unchanged=is_unchanged,

@@ -7,7 +7,7 @@ from edge.documents import Report, schemas
 from edge.documents.upgrades import UpgradeStatus
 from edge.model import NO_TIMEOUT_FEATURE, Neighbour, ReplicaStatus
 from edge.model.replication import REPLICATION_FEATURE, TAILS_FEATURE, VERSIONS_FEATURE
-from edge.rollout import changes
+from edge.placement import revision_changes
 from edge.rollout.order import IMAGE_VOLUMES_FEATURE
 from edge.secrets import secret_files
 from edge.site_features import TRANSITIONS_FEATURE
@@ -32,7 +32,7 @@ def build_report(  # noqa: PLR0913 - each is a field of the report
     """Build a device's status report; ``counter`` is (boot number, sequence number)."""
     device = agent.device
     features = (
-        changes.FEATURE,
+        revision_changes.FEATURE,
         conditions.FEATURE,
         secret_files.SECRET_FILES_FEATURE,
         secret_rotation.FEATURE,

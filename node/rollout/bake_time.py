@@ -4,7 +4,7 @@ Rules (docs/adr/0011-rollouts.md):
 
 - A replica that gets the newest revision of a deployment with a rollout starts baking. It
   passes after ``healthy_for`` seconds of uninterrupted health, or at once if it is unaffected
-  (`edge.rollout.changes`).
+  (`edge.placement.revision_changes`).
 - It fails if its health check fails, if it exits or cannot start twice, or if it is not
   healthy by the deadline. It also fails if the device or daemon restarts three times,
   because the revision may be the cause.

@@ -1,4 +1,7 @@
-"""Finds the local replicas that the newest revisions leave as they are (`edge.rollout.changes`)."""
+"""Finds the local replicas that the newest revisions leave as they are.
+
+`edge.placement.revision_changes` has the comparisons.
+"""
 
 from collections.abc import Collection
 
@@ -9,8 +12,7 @@ from edge import conditions
 from edge.documents import Deployment
 from edge.model import ReplicaPlace
 from edge.names import matches_site
-from edge.placement import filters
-from edge.rollout import changes
+from edge.placement import filters, revision_changes
 from node.rollout.bake_time import BakeTracker
 from node.rollout.limits import AssignedReplicas, DeviceStatus, PlacementRules
 
@@ -40,7 +42,9 @@ def find_unchanged(
         local = {each.workload for each in own}
         workloads = newest.workloads_by_name
         changed = {
-            e for e in workloads if not changes.is_unchanged(target, newest, e, rules.device)
+            e
+            for e in workloads
+            if not revision_changes.is_unchanged(target, newest, e, rules.device)
         }
         code = _extent(target, newest, changed, local, rules.device)
         for place in own:
@@ -51,9 +55,9 @@ def find_unchanged(
             if (old := _replaced_revision(place, rules, bake)) is None:
                 continue
             is_tested = bake.has_passed(place.slot, old.version)
-            if not (is_unchanged or (is_tested and changes.has_same_checks(old, newest))):
+            if not (is_unchanged or (is_tested and revision_changes.has_same_checks(old, newest))):
                 continue
-            if changes.is_unaffected(old, newest, place.workload, rules.device, local):
+            if revision_changes.is_unaffected(old, newest, place.workload, rules.device, local):
                 result.unaffected.add(key)
     return result
 
@@ -85,7 +89,7 @@ def _extent(
             return conditions.UNCHANGED_DEVICE
     neighbours = (replace(device, name=each) for each in device.site_members)
     has_new_values = any(
-        not changes.is_unchanged(target, newest, each.name, neighbour)
+        not revision_changes.is_unchanged(target, newest, each.name, neighbour)
         for neighbour in neighbours
         for each in newest.workloads
         if each.value_tables and each.name not in changed
