@@ -166,6 +166,8 @@ class RolloutScope(Struct, frozen=True, kw_only=True, dict=True):
     together: bool = False
     """Whether all replicas on a device are updated together."""
     has_site_needs: bool = False
+    unevenly_changed: frozenset[str] = frozenset()
+    """See `edge.trust.rule_evidence.unevenly_changed`."""
     lets_sites_wait: bool = False
     """See `Deployment.lets_sites_wait`."""
     has_older_devices: bool = False

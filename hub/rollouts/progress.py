@@ -53,11 +53,14 @@ def advance_waves(inputs: RolloutInput, *, is_halted: bool) -> RolloutProgress:
 def awaits_only_sites(inputs: RolloutInput, delays: Delays) -> bool:
     """Return whether a rollout would be done, but for sites' own windows and busy applications.
 
-    A site that updates while its line is idle then waits for readings, which counts too.
+    A site that updates while its line is idle then waits for readings. That counts too, once the
+    workload has passed elsewhere.
     """
     memory = inputs.memory
     last = len(inputs.rollout.waves) - 1
-    waiting = {*delays, *(e.slot for e in inputs.scope.units if e.awaited_rules and e.online)}
+    tested = {workload_of(each.slot) for each in inputs.scope.units if each.is_proof}
+    idle = (each for each in inputs.scope.units if each.awaited_rules and each.online)
+    waiting = {*delays, *(each.slot for each in idle if workload_of(each.slot) in tested)}
     if not (inputs.scope.lets_sites_wait and waiting) or memory.wave < last or memory.verdict:
         return False
     if memory.doubted or awaits_manual_promotion(inputs):
@@ -258,7 +261,7 @@ def _current_wave(inputs: RolloutInput) -> int:
     ):
         if rollout.waves_by == "site" and _untested_workloads(inputs, wave):
             break
-        if rule_evidence.untested_workloads(rollout, wave + 1, workload_passes(units)):
+        if rule_evidence.untested_workloads(rollout, wave + 1, _workload_passes(inputs)):
             break
         wave += 1
     return wave
@@ -338,12 +341,16 @@ def _awaits_only_readings(inputs: RolloutInput, active: Iterable[RolloutReplica]
     return all(each.slot in waiting for each in updated)
 
 
-def workload_passes(units: Iterable[RolloutReplica]) -> list[WorkloadPass]:
+def _workload_passes(inputs: RolloutInput) -> list[WorkloadPass]:
     """Return which workloads have passed on which devices, as their reports would show."""
-    units = [each for each in units if not each.is_canary_exempt]
+    units = _conclusive_units(inputs) if inputs.rollout.fail_on else []
     failed = {each.node for each in units if each.bad}
-    passed = (each for each in units if each.needs_no_test and each.node not in failed)
-    return [WorkloadPass(workload_of(each.slot), each.node, each.wave) for each in passed]
+    passes = []
+    for unit in (each for each in units if each.needs_no_test and each.node not in failed):
+        name = workload_of(unit.slot)
+        abstains = unit.is_unchanged and name in inputs.scope.unevenly_changed
+        passes.append(WorkloadPass(name, unit.node, unit.wave, abstains))
+    return passes
 
 
 def active_units(inputs: RolloutInput, delays: Delays) -> list[RolloutReplica]:

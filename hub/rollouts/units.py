@@ -35,7 +35,7 @@ from edge.placement.layout_edits.renames import strict_predecessors
 from edge.placement.ports import any_conflict
 from edge.placement.slot_kinds import workload_has_replica
 from edge.rollout.waves import finder, is_pair
-from edge.trust import evidence
+from edge.trust import evidence, rule_evidence
 from hub.fleet.devices import DeviceStatus
 from hub.placement import assignments, fencing, kept_revisions, moves
 from hub.placement.inputs import CurrentPlacement
@@ -111,6 +111,7 @@ def collect_rollout_replicas(
         abandoned=spec.abandoned,
         together=newest.together,
         has_site_needs=any(each.site_needs for each in newest.workloads),
+        unevenly_changed=rule_evidence.unevenly_changed(newest),
         lets_sites_wait=newest.lets_sites_wait,
         has_spare_canary=bool(newest.grant) and is_pair(spec.rollout.waves[0]),
         awaits_reconnects=schemas.required_schema(newest)[0] >= schemas.SITE_SCHEMA,

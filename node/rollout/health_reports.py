@@ -14,7 +14,7 @@ from msgspec import Struct, field
 from edge.documents import Deployment, Report
 from edge.trust import evidence, moved_canaries, rule_evidence
 from edge.trust.evidence import BAD_MAX, PROOFS_MAX, Seen
-from edge.trust.rule_evidence import WorkloadPass
+from edge.trust.rule_evidence import HOSTS_MAX, WorkloadPass
 
 MAX_TRACKED_DEPLOYMENTS = 64
 MAX_TRACKED_DEVICES = 4 * (PROOFS_MAX + BAD_MAX)
@@ -90,12 +90,12 @@ class PeerHealthReports(Struct):
     def _record_passes(
         self, report: Report, deployment: Deployment, sites: Mapping[str, str]
     ) -> bool:
-        """Keep up to `PROOFS_MAX` passes for each workload and wave; return whether any is new."""
+        """Keep up to `HOSTS_MAX` passes for each workload and wave; return whether any is new."""
         is_new = False
         for new in rule_evidence.find_passes(report, deployment, sites):
             known = self.passes.setdefault((deployment.name, deployment.version), set())
             count = sum((each.workload, each.wave) == (new.workload, new.wave) for each in known)
-            if new not in known and count < PROOFS_MAX:
+            if new not in known and count < HOSTS_MAX:
                 known.add(new)
                 is_new = True
         return is_new

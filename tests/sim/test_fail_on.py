@@ -16,6 +16,7 @@ from tests.sim.combined import edgectl
 from tests.sim.combined.manifests import Table
 from tests.sim.sites import app, output_of
 from tests.sim.test_commands import run, world
+from tests.sim.test_unchanged_replicas import has_refused, open_every_wave
 
 __all__ = ["world"]
 long = pytest.mark.long
@@ -37,8 +38,11 @@ def model(build: int, rejects: int) -> Table:
     return table
 
 
-def start_deploy(world: Simulation, rollout: Table, **workloads: Table) -> edgectl.Process:
+def start_deploy(
+    world: Simulation, rollout: Table, values: Table | None = None, **workloads: Table
+) -> edgectl.Process:
     manifest = {"name": "shop", "workload": workloads, "rollout": rollout}
+    manifest |= {"values": values} if values else {}
     Path("shop.toml").write_text(toml.format_manifest(manifest))
     process = edgectl.Process(world, "deploy shop.toml --yes --timeout 20m", lambda _: None)
     process.start()
@@ -231,3 +235,44 @@ def test_honest_hub_forwards_the_report_of_the_camera(world, rollout) -> None:
     finish(world, deploy_line(world, 1, GOOD, rollout))
     assert "no device of the first wave" not in finish(world, deploy_line(world, 2, GOOD, rollout))
     assert hosts(world, 2) == {"n3", "n4"}
+
+
+@long
+@fleet(a=1, b=1, c=1)
+@pytest.mark.parametrize("is_lying", [True, False])
+def test_site_that_keeps_its_model_cannot_vouch_for_a_new_value(
+    world, monkeypatch, is_lying
+) -> None:
+    """Site a passes with a new display, while site b has yet to test the new model."""
+    for node in ("n1", "n2"):
+        assert run(world, f"node label {node} ring=first") == ExitCode.OK
+    rollout = BY_SITE | {"waves": ["ring=first", "100%"]}
+    infer = model(1, GOOD)
+    infer["env"]["BUILD"] = "@{model}"
+    finish(world, start_deploy(world, rollout, {"model": "1"}, infer=infer, ui=app(1)))
+    world.nodes["n2"].containers.is_idle = True
+    if is_lying:
+        open_every_wave(monkeypatch)
+    values = {"model": "2", "site": {"a": {"model": "1"}}}
+    process = start_deploy(world, rollout, values, infer=infer, ui=app(2))
+    assert hosts(world.run_for(120), 2, ever=True) == {"n2"}
+    assert has_refused(world, "n3") == is_lying
+    set_idle(world, is_idle=False)
+    if not is_lying:
+        finish(world, process)
+        assert hosts(world, 2) == {"n2", "n3"}
+
+
+@long
+@fleet(a=1, b=1)
+def test_idle_site_of_the_last_wave_keeps_deploy_waiting_but_blocks_no_release(world) -> None:
+    rollout = BY_SITE | {"window": {"opens": "@{opens}", "lasts": "1h"}}
+    values = {"opens": "0 * * * *"}
+    finish(world, start_deploy(world, rollout, values, infer=model(1, GOOD)))
+    world.nodes["n2"].containers.is_idle = True
+    process = start_deploy(world, rollout, values, infer=model(2, GOOD))
+    status = rollout_status(world.run_for(120))
+    assert (status["phase"], status["awaits_only_sites"]) == ("rolling", True)
+    assert process.exit_code is None
+    assert run(world, "rollout undo shop --now --yes --timeout 2m") == ExitCode.OK
+    assert hosts(world, 1) == {"n1", "n2"}

@@ -118,7 +118,7 @@ def _with_waves(
     def resolve(candidates: Sequence[RolloutDevice]) -> Deployment:
         resolved = request.apply_rollout(deployment, candidates, fallback)
         resolved = wave_resolution.with_current_sites(resolved, candidates)
-        return rule_canaries.with_rule_reports(resolved, candidates)
+        return rule_canaries.with_rule_hosts(resolved, candidates)
 
     with_all = resolve(devices)
     canaries = site_exceptions.choose_canaries(fleet, deployment, devices)
@@ -130,7 +130,7 @@ def _with_waves(
         return with_all  # a stop alone must not make `apply` sign a revision, or fail
     try:
         resolved = wave_resolution.with_first_canary(resolve(canaries), canaries)
-        return rule_canaries.with_rule_reports(resolved, canaries)
+        return rule_canaries.with_rule_hosts(resolved, canaries)
     except ManifestError as error:
         names = join_truncated(sorted({each.site for each in devices if each not in canaries}))
         problem = f"cannot begin this wave at a held or stopped site ({names}): name another site"

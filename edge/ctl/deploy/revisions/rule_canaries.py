@@ -10,7 +10,7 @@ from edge.documents import Deployment
 from edge.rollout.fail_on import watched_rules
 from edge.rollout.shapes import Rollout
 from edge.rollout.waves import finder
-from edge.trust.evidence import PROOFS_MAX
+from edge.trust.rule_evidence import HOSTS_MAX
 from edge.util.text_utils import join_truncated
 
 
@@ -18,10 +18,10 @@ def watched_workloads(deployment: Deployment, rollout: Rollout | None) -> frozen
     return frozenset(each.name for each in deployment.workloads if watched_rules(rollout, each))
 
 
-def with_rule_reports(deployment: Deployment, fleet: Sequence[RolloutDevice]) -> Deployment:
-    """Demand reports from half of the devices that run a watched workload in each wave.
+def with_rule_hosts(deployment: Deployment, fleet: Sequence[RolloutDevice]) -> Deployment:
+    """Sign how many working devices run each watched workload in each wave.
 
-    Offline devices count only in the first wave that has the workload, and only if all of them are.
+    The first wave that has the workload gets at least one, so that it is never skipped.
     """
     rollout = deployment.rollout
     if rollout is None or not rollout.fail_on:
@@ -32,13 +32,14 @@ def with_rule_reports(deployment: Deployment, fleet: Sequence[RolloutDevice]) ->
     waves = []
     for index, wave in enumerate(rollout.waves[:-1]):
         members = [each for each in fleet if wave_of(each.name, each.site) == index]
-        online = Counter(name for e in members if e.is_online for name in e.workloads & watched)
+        working = (each for each in members if each.is_online and not each.is_failing)
+        counts = Counter(name for each in working for name in each.workloads & watched)
         first = {name for each in members for name in each.workloads & watched} - tested
         tested |= first
-        names = sorted({*online, *first})
-        reports = {name: min(PROOFS_MAX, (online[name] + 1) // 2) or 1 for name in names}
-        waves.append(replace(wave, rule_reports=reports))
-    last = replace(rollout.waves[-1], rule_reports={})
+        names = sorted({*counts, *first})
+        hosts = {name: min(HOSTS_MAX, counts[name]) or 1 for name in names}
+        waves.append(replace(wave, rule_hosts=hosts))
+    last = replace(rollout.waves[-1], rule_hosts={})
     return replace(deployment, rollout=replace(rollout, waves=(*waves, last)))
 
 
@@ -47,7 +48,7 @@ def untested_warnings(deployment: Deployment) -> Iterator[str]:
     rollout = deployment.rollout
     if rollout is None or not (deployment.fallback and rollout.waves[1:]):
         return
-    untested = watched_workloads(deployment, rollout) - rollout.waves[0].rule_reports.keys()
+    untested = watched_workloads(deployment, rollout) - rollout.waves[0].rule_hosts.keys()
     if names := join_truncated(sorted(untested)):
         yield (
             f"no device of the first wave runs {names}, so fail_on is not checked before the"
