@@ -211,8 +211,11 @@ def test_deploy_key_can_neither_inherit_nor_sign_an_emergency(world) -> None:
     ledger = world.hub.state.ledger
     before = newest(world)
     image = deploy_keys.image("app", "2", reference=before.workloads[0].image.reference)
+    image = replace(image, platforms=fleet.fake_image(app(2)["image"]).platforms)
     parent = ledger.heads[before.stream].digest
-    release = deploy_keys.release(before, images={"web": image}, parent=parent)
+    release = deploy_keys.release(
+        before, images={"web": image}, parent=parent, fallback=before.version
+    )
     assert not world.hub.submit(documents.sign(release, deploy_keys.CI))
     last = ledger.controls["shop"]
     emergency = replace(last.emergency, revision=ledger.heads[before.stream].digest)
