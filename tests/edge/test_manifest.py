@@ -265,5 +265,6 @@ def test_reference_documents_every_field(shape: type[msgspec.Struct]) -> None:
     keys -= {"values", "scale"}  # written as placeholders, and under `replicas`
     keys -= {"value_tables", "secrets_per", "site_needs", "written_waves"}  # derived from others
     keys -= {"fleet_id", "site_values", "held"}
+    keys -= {"image_mounts", "templates"}  # written under `mounts`, and as placeholders
     rows = set(re.findall(r"^\| `([a-z_]+)` \|", REFERENCE, re.MULTILINE))
     assert keys - tables - rows == set()

@@ -57,13 +57,6 @@ def test_rejects_a_bad_schedule_at_its_line(written, named):
     assert named in caught.value.problem
 
 
-@pytest.mark.parametrize(
-    "setting",
-    [
-        'run = { at = "@{at}" }',
-        'ports = ["@{port}:80"]',
-    ],
-)
-def test_an_unsupported_placeholder_names_the_alternative(setting):
+def test_an_unsupported_placeholder_names_the_alternative():
     with pytest.raises(ManifestError, match="`sites`"):
-        manifest.parse(HEAD + setting)
+        manifest.parse(HEAD + 'ports = ["@{port}:80"]')

@@ -83,7 +83,7 @@ def test_what_a_query_reported_stays_for_another_day(hub):
     assert hub.writer.blobs.find_blob(sha256_digest(single))
 
 
-def test_a_dropped_revision_stays_while_a_device_reports_it(hub):
+def test_an_old_revision_stays_while_a_device_reports_it(hub):
     old, new = (push(hub.operator(), layer(each)) for each in (b"old", b"new"))
     assert not hub.submit(deployment("web", 1, old))
     collect(hub)
@@ -93,9 +93,10 @@ def test_a_dropped_revision_stays_while_a_device_reports_it(hub):
     collect(hub, DAY, collector=GarbageCollector(hub.writer.blobs))  # as after a restart
     assert hub.writer.blobs.has_image(old)
     offline_hub.report(hub.writer, N1, 2)
+    assert not hub.submit(deployment("web", HISTORY_LIMIT + 2, new))  # prunes the history
     collect(hub, DAY)
     assert not hub.writer.blobs.has_image(old)
-    assert not hub.submit(builders.tombstone("web", HISTORY_LIMIT + 2))
+    assert not hub.submit(builders.tombstone("web", HISTORY_LIMIT + 3))
     collect(hub, DAY)
     assert not hub.writer.blobs.has_image(new)
 

@@ -56,7 +56,7 @@ def runs(site: FailoverLoop, versions: dict[str, int], *, has_images: bool = Tru
 
 def deploy_update(site: FailoverLoop, *, has_images: bool = True) -> None:
     """Assign a new revision with a stop-first rollout."""
-    workload = a.workload(failover="available")
+    workload = a.workload(failover="available", env={"BUILD": "2"})
     rollout = a.rollout(order="stop-first")
     document = a.deployment("web", NEW, workloads=(workload,), rollout=rollout, fallback=1)
     assignment = assigned(site.agent, a.place(SLOT, NEW), seq=2)

@@ -116,7 +116,8 @@ def test_accepts_an_image_for_no_current_device(registry, resolve):
     registry.index("1", registry.image(architecture="arm64"))
     with serve_scripted(registry.rule) as server:
         (only,) = resolve(server, wanted={"amd64"}).platforms
-    assert platforms.lacks_image_id(only)
+    assert only.architecture == "arm64"
+    assert not platforms.lacks_image_id(only)  # any device can mount it
 
 
 def test_notices_a_moved_tag(registry, resolve):

@@ -11,7 +11,7 @@ from edge.errors import ManifestError
 from edge.rollout import waves, windows
 from edge.rollout.shapes import WHOLE, Limit, Wave
 from edge.status import revision_diff, rollout_status
-from hub.rollouts import budget
+from hub.rollouts.delays import WindowTimes
 from hub.rollouts.models import RolloutReplica
 from node.rollout.revision_rules import RolloutGates, check_update
 from tests.support import builders as a
@@ -131,7 +131,7 @@ def test_hub_and_devices_open_the_window_for_a_whole_site_at_once():
     revision = signed(f'waves = ["100%"]\n{window}')
     opens = windows.opens_next(revision.rollout.window, a.NOW)
     start = opens + windows.own_delay(revision.rollout.window, "shop-7")
-    state = budget.maintenance_window_state(revision.rollout, opens)
+    state = WindowTimes(rollout=revision.rollout, now=opens)
     early, due = (RolloutGates(site="shop-7", at=at) for at in (start - 1, start))
     for node in ("db-7", "till-7"):
         replica = RolloutReplica(slot="", node=node, site="shop-7", running=1)
