@@ -215,10 +215,6 @@ def _upgrade_problem(document: Upgrade) -> str:
         return "two releases are for the same system and architecture"
     if any(len({b.name for b in e.blobs}) < len(e.blobs) for e in document.releases):
         return "two blobs of a release share a name"
-    window = document.rollout.window
-    has_rules = document.rollout.fail_on or any(e.rule_hosts for e in document.rollout.waves)
-    if has_rules or (window and (window.templates or window.values)):
-        return "only a deployment can have `fail_on`, or values in its window"
     return _rollout_settings_problem(document.rollout)
 
 
