@@ -4,7 +4,7 @@
 there, given what the devices run and report. `hub.rollouts` chooses its revision. Start reading at
 `assignments.compute_assignment_changes`; `inputs` has its input.
 
-- `assignments`: which replicas each device is told to run, and in which term.
+- `assignments`: which replicas each device must run, and in which term.
 - `moves`: whether a replica may leave its device, and how long a drained device keeps it.
 - `fenced_moves`: which ``strict`` replicas stay unassigned during a move. `fencing` has the
   confirmations that they wait for.

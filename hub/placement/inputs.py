@@ -123,7 +123,7 @@ class PlannedReplica(Struct, frozen=True, kw_only=True):
     slot: PlanSlot
     workload: Workload
     running: Workload
-    """The workload at the revision that its owner reports, with which a takeover continues."""
+    """The workload at the revision that the owner reports. A takeover continues that revision."""
 
 
 def outgoing_spec(desired: DesiredPlacement, slot: str, version: int) -> moves.WorkloadSpec | None:

@@ -372,7 +372,10 @@ def health_results_by_device(units: Iterable[RolloutReplica]) -> tuple[Seen, ...
 
 
 def abstentions_by_device(units: Iterable[RolloutReplica]) -> dict[str, str]:
-    """Return the devices that have nothing to test (`evidence.abstention`)."""
+    """Return why each device cannot test the revision, as a code of `evidence.abstention`.
+
+    A device is left out if all its replicas can test it.
+    """
     codes: dict[str, str] = {}
     for unit in (each for each in units if each.abstention):
         codes[unit.node] = evidence.widest([unit.abstention, codes.get(unit.node, "")])

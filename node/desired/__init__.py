@@ -7,7 +7,7 @@
 * `update_order` decides when an update waits for a dependency on this device, and `site_needs` when
   a replica waits for one on another device.
 * `desired_replicas` turns the result into the reconciler's input, with secrets and site values.
-* `site_config` tells the failover loop which replicas can fail over. `site_decision` is the loop's
+* `site_config` lists the replicas that the failover loop can move. `site_decision` is the loop's
   answer.
 * `report` builds the status report for the hub.
 * `layout_edits` and `older_releases` have the special cases.

@@ -44,7 +44,10 @@ def make_image(name: Reference, variants: Iterable[PlatformImage]) -> Image:
 
 
 def for_mount(image: Image) -> Image:
-    """Return an image as it is signed in a mount: a single platform suits all architectures."""
+    """Return the form of an image that is signed for a mount.
+
+    If the image has only one platform, devices of any architecture may mount it.
+    """
     if len(image.platforms) != 1:
         return image
     variants = (replace(image.platforms[0], architecture=platforms.ANY_ARCHITECTURE),)
