@@ -90,7 +90,10 @@ class BakeCriteria(Struct, frozen=True, kw_only=True):
     deadline: float
     can_roll_back: bool
     keeps_previous_before: int = 0
-    """The rollback target, if a site that has skipped it returns to its own revision; else 0."""
+    """A previous revision below this number is remembered after the bake time; 0 for none.
+
+    A site that has skipped the rollback target can then return to the revision that it ran.
+    """
     is_unaffected: bool = False
     """Whether the update leaves the replica as it runs, so that it only has to be healthy."""
 
