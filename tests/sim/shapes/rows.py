@@ -220,7 +220,7 @@ def mounted_image_updates(cell: Cell) -> None:
     for each in cell.containers():
         (platform, *_) = each.workload.image_mounts["/model"].image.platforms
         assert platform.image_id in cell.world.nodes[each.node].containers.images
-    cell.run("status")
+    cell.run("status", ExitCode.FAILURE)  # it reports the failed revision
 
 
 def busy_delays_an_update(cell: Cell) -> None:
