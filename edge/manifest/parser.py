@@ -15,6 +15,7 @@ from edge.manifest import (
     backups,
     converters,
     fields,
+    leaders,
     metrics,
     replication,
     scalars,
@@ -46,6 +47,7 @@ TOP_LEVEL_KEYS = {
     "values": "",
     "unresolved": "",
     "every": "write it in each workload",
+    "leader": "write it in a workload",
     "replicate": "write it in a workload; with `together` it covers all of them",
     "backup": "write [workload.NAME.backup]; with `together` it covers all workloads",
     "version": "revisions are numbered automatically; remove this key",
@@ -108,6 +110,7 @@ def _read_manifest(root: TomlTable) -> Manifest:
     for draft in drafts:
         _check_brokers(draft.template, drafts, place.at("workload", draft.name))
     is_together = root.read("together", scalars.parse_bool, default=False)
+    leaders.check_leaders([each.template for each in drafts], root, is_together=is_together)
     if any(draft.template.needs for draft in drafts):
         drafts = _resolve_needs(drafts, root, is_together=is_together)
     drafts = secret_table.apply_secret_table(drafts, root)

@@ -96,6 +96,8 @@ def read_rejoin(table: TomlTable) -> Rejoin:
 
 
 def read_lease(table: TomlTable) -> float:
+    if "lease" in table and table.content.get("leader", False) is not False:
+        raise table.error("lease", 'cannot use `lease` here: write leader = { lease = "4s" }')
     if "lease" in table and read_failover(table) != "strict":
         raise table.error("lease", 'cannot use `lease` unless failover = "strict"')
     return table.read_seconds("lease", LEASE_DURATION_RANGE, DEFAULT_WORKLOAD.lease)

@@ -343,6 +343,6 @@ def _blue_green_error(workload: Workload, template: Rollout, why: str) -> tuple[
         advice = 'remove order = "stop-first", or write strategy = "rolling"'
         return "order", f"{problem}; {advice}"
     advice = 'write strategy = "canary" or "rolling" instead of "blue-green"'
-    if workload.failover != "strict" and not (workload.disk and workload.volumes):
+    if not workload.needs_voters and not (workload.disk and workload.volumes):
         advice += ', or order = "start-first" if two replicas can share that resource'
     return "strategy", f"{problem}; {advice}"

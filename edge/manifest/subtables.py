@@ -21,6 +21,7 @@ from edge.manifest.declarations import (
 )
 from edge.model.folders import MAX_USER_ID
 from edge.model.replication import MAX_COPIES
+from edge.model.workloads import MIN_COPIES_MAX
 
 LIMIT: Schema = {"type": "integer", "minimum": -1}
 CPUS: Schema = {"type": "number", "minimum": sections.CPUS_MIN, "maximum": sections.CPUS_MAX}
@@ -94,6 +95,14 @@ REPLICATE = {
     "max_lag": Field(
         DURATION,
         "The oldest copy that starts by itself. Default: 10 times `every`.",
+        bundle="value",
+    ),
+}
+LEADER = {
+    "lease": Field(DURATION, 'The duration of the leader\'s lease. Default: "4s".', bundle="value"),
+    "min_copies": Field(
+        integer(1, MIN_COPIES_MAX),
+        "The fewest copies that must have each write. Default: 2, or 1 with two replicas.",
         bundle="value",
     ),
 }

@@ -10,6 +10,7 @@ from edge.manifest import (
     deploy_keys,
     image_mounts,
     kernel,
+    leaders,
     local_mounts,
     log_forwarding,
     metrics,
@@ -206,6 +207,12 @@ WORKLOAD_FIELDS = {
         "Keep copies of the volumes on other devices of the site.",
         read=replication.read_replicate,
         bundle=disclosures(subtables.REPLICATE),
+    ),
+    "leader": Field(
+        {"anyOf": [BOOLEAN, table_of(subtables.LEADER)]},
+        "Elect one replica at each site as the leader, to which the workload's name leads.",
+        read=leaders.read_leader,
+        bundle=disclosures(subtables.LEADER),
     ),
     "backup": Field(
         table_of(subtables.BACKUP, required=backups.REQUIRED_KEYS),

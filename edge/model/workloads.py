@@ -248,6 +248,18 @@ class Busy(Value, frozen=True):
         return Health(http=self.http, tcp=self.tcp, command=self.command, timeout=self.timeout)
 
 
+MIN_COPIES_MAX = 6
+
+
+class Leader(Value, frozen=True):
+    """Leader election among a workload's replicas at each site; see `edge.leaders`."""
+
+    lease: Annotated[float, Meta(ge=3, le=3600)] = 4.0
+    """Seconds for which a replica may lead without a lease renewal."""
+    min_copies: Annotated[int, Meta(ge=0, le=MIN_COPIES_MAX)] = 0
+    """The fewest copies that must have each write; 0 for the default of `edge.leaders`."""
+
+
 class Security(Value, frozen=True):
     """A container's security settings; the defaults are fully hardened."""
 
@@ -647,6 +659,7 @@ class Workload(Value, frozen=True):
     """The programs of the held sites; `edge.substitution.workload_at_site` applies them."""
     image_mounts: Annotated[dict[Text, ImageMount], Meta(max_length=MAX_MOUNTS), IMAGE_MOUNTS] = {}
     """The entries of the manifest's ``mounts`` that are images, by path in the container."""
+    leader: Annotated[Leader | None, Since(14), KEEPS_CONTAINER] = None
 
     def held_program(self, site: str) -> HeldProgram | None:
         """Return the program on which a site is held, or None if it follows the revisions."""
@@ -661,6 +674,11 @@ class Workload(Value, frozen=True):
     def can_delay_updates(self) -> bool:
         """Return whether the workload's ``busy`` probe is asked before an update restarts it."""
         return self.busy is not None and self.busy.updates
+
+    @property
+    def needs_voters(self) -> bool:
+        """Return whether the workload depends on a lease from its site's voters."""
+        return self.failover == "strict" or self.leader is not None
 
     @property
     def replication(self) -> Replicate | None:

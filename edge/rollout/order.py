@@ -45,6 +45,8 @@ def never_beside(workload: Workload, order: Order = "auto") -> str:
     """
     if workload.failover == "strict":
         return "strict failover allows only one running copy"
+    if workload.leader:
+        return "`leader` allows only one replica on a device"
     order = workload.order or order
     if order == "stop-first":
         return "the manifest sets the order to stop-first"

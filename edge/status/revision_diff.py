@@ -328,6 +328,7 @@ FORMATTERS_BY_TYPE: Mapping[type, Callable[[Any], str]] = {
 BYTE_SIZE_FIELD_PATHS = ("resources.memory", "resources.ephemeral_storage", "shm_size", "log.size")
 DURATION_FIELD_PATHS = (
     "lease",
+    "leader.lease",
     "stop_after",
     "stale_after",
     "window.lasts",
@@ -347,6 +348,7 @@ DURATION_FIELD_PATHS = (
 )
 FORMATTERS_BY_PATH: Mapping[str, Callable[[Any], str]] = {
     **dict.fromkeys(BYTE_SIZE_FIELD_PATHS, _unless_zero(units.format_exact_size)),
+    "leader.min_copies": _unless_zero(str),
     "resources.cpus": _unless_zero(units.format_number),
     "run.timeout": lambda seconds: _exact("none" if seconds == NO_TIMEOUT else seconds),
     "scale.cpu": "{}%".format,

@@ -70,7 +70,7 @@ def failover_plan_message(
     is_current = listed is not None and listed.digest == signed_plan.digest and bool(has_digests)
     streams = () if is_current else document_cache.identity_document_names(source.ledger, plan)
     needed = _possibly_missing(source, plan, streams, has_digests)
-    is_urgent = _is_strict(source.ledger, plan)
+    is_urgent = _needs_voters(source.ledger, plan)
     revisions = {e.digest for e in desired if e.stream.startswith(messages.DEPLOYMENT_PREFIX)}
     readable = messages.usable_documents(status, needed)
     candidates = (each for each in readable if is_urgent or each.digest not in revisions)
@@ -123,8 +123,8 @@ def _slots_and_services(plan: Plan) -> Iterator[str]:
         yield from gateway.services
 
 
-def _is_strict(ledger: Ledger, plan: Plan) -> bool:
-    """Return whether a failover plan has an at-most-once (``strict``) replica.
+def _needs_voters(ledger: Ledger, plan: Plan) -> bool:
+    """Return whether a failover plan has a replica that needs a lease.
 
     The devices that grant its lease must get such a plan first. Other plans are sent later: nothing
     waits for them, and verifying one blocks the device.
@@ -132,7 +132,7 @@ def _is_strict(ledger: Ledger, plan: Plan) -> bool:
     names = {deployment_of(each.slot) for each in plan.slots}
     deployments = (ledger.deployments.get(name) for name in names)
     workloads = (workload for each in deployments if each for workload in each.workloads)
-    return any(workload.failover == "strict" for workload in workloads)
+    return any(workload.needs_voters for workload in workloads)
 
 
 def _possibly_missing(

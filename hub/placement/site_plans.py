@@ -252,7 +252,7 @@ def _movable(inputs: FailoverPlanInput) -> dict[str, list[PlannedReplica]]:
         version = next((e.version for e in holder.replicas if e.slot == slot), place.version)
         running = inputs.targets.spec_for_replica(slot, version) or spec
         is_shared = moves.can_fail_over(spec[1], slot) or is_forwarded_by_peers(spec[1])
-        is_shared = is_shared or _needs_record(inputs, place, holder.site)
+        is_shared = is_shared or spec[1].needs_voters or _needs_record(inputs, place, holder.site)
         if not (
             is_shared or slot in moving or moves.is_data_sent_to_neighbours(spec, slot, holder)
         ):
@@ -339,8 +339,8 @@ def _listed_members(members: list[DeviceStatus]) -> list[DeviceStatus]:
 
 
 def _is_droppable(movable: PlannedReplica) -> bool:
-    """Return False for an at-most-once replica, which cannot run unless the plan lists it."""
-    return movable.workload.failover != "strict"
+    """Return False for a replica that gets no lease unless the plan lists it."""
+    return not movable.workload.needs_voters
 
 
 def _build_plan(

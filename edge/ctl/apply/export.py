@@ -144,6 +144,7 @@ def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
         "hours": _with_templates(table.get("hours", {})),
         "needs": [*workload.needs, *table.pop("site_needs", ())],
         "replicate": _replicate(workload.replicate) if workload.replicate else None,
+        "leader": workload.leader and (table["leader"] or True),
         "env": workload.env if workload.values else _escaped(workload.env),
     }
     formatted |= mounted_files.manifest_keys(workload)

@@ -356,7 +356,7 @@ def _translate_extension(service: ComposeService) -> Iterator[Translation]:
         if key in {*extension.CONVERTER_KEYS, "values"}:
             raise value.error(f"cannot set `{key}` for one service: use the top-level `x-edge`")
         if value.is_map:
-            if key in {"replicate", "backup"}:  # even an empty mapping counts
+            if key in {"replicate", "backup", "leader"}:  # even an empty mapping counts
                 yield ManifestField((key,), {}, value)
             for name, nested in value.mapping_entries().items():
                 yield from _extension_fields((key, name), nested)

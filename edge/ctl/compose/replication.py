@@ -14,6 +14,8 @@ def can_share_device(tables: Collection[Table], keys: Collection[str] = COLOCATI
     """Return whether services have the same replica count, and the same value for these keys."""
     if any("every" in each and each.get("replicas", 1) != 1 for each in tables):
         return False  # the replicas of a site are spread over its devices
+    if any(each.get("leader", False) is not False for each in tables):
+        return False
     if all(each.get("every") == "site" for each in tables):
         keys = (*keys, "sites")  # a group runs only at the sites that its members have in common
     return len({repr([each.get("replicas", 1), *map(each.get, keys)]) for each in tables}) == 1

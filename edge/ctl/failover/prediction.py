@@ -125,7 +125,7 @@ def merge_warnings(predictions: Sequence[Prediction]) -> list[str]:
 
 def sites_with_strict_failover(inputs: FailoverInput) -> frozenset[str]:
     """Return the sites that will run an at-most-once (``strict``) replica and need a quorum."""
-    strict = {w.name for w in inputs.deployment.workloads if w.failover == "strict"}
+    strict = {w.name for w in inputs.deployment.workloads if w.needs_voters}
     if not strict:
         return frozenset()
     hosts = {node for slot, node in inputs.places.items() if workload_of(slot) in strict}

@@ -57,7 +57,7 @@ def load_state(snapshot: Snapshot, name: str, workloads: Iterable[Workload]) -> 
 
     Verifying every device is slow in a large fleet, so a deploy does it only if it has to.
     """
-    if any(each.secrets or each.replication or each.failover == "strict" for each in workloads):
+    if any(each.secrets or each.replication or each.needs_voters for each in workloads):
         snapshot.documents(*DEVICE_DOCUMENT_PREFIXES, f"secret/{name}/", "voters/")
     snapshot.deployments()
     return snapshot.status()

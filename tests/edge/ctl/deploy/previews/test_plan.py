@@ -11,6 +11,7 @@ from edge.model import (
     HeldProgram,
     Hours,
     ImageMount,
+    Leader,
     Log,
     PlatformImage,
     Port,
@@ -157,6 +158,7 @@ NON_DEFAULTS = {
     "site_needs": ("db",),
     "secrets_per": {"token": "site"},
     "disk": a.image(),
+    "leader": Leader(),
 }
 """Each field of a workload with another value than the default."""
 

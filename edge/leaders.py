@@ -1,0 +1,40 @@
+"""The rules of ``leader`` that devices, the hub and `edgectl` share.
+
+A workload with ``leader`` has one replica on each of several devices. At each site, one of these
+replicas holds the workload's lease, and leads.
+"""
+
+from collections.abc import Iterable
+
+from edge.documents import PlanSlot
+from edge.model import Leader
+from edge.names import Slot, deployment_of, site_slot, workload_of
+
+MIN_VOTERS = 3
+"""With fewer voters, the loss of one device leaves no majority."""
+MIN_DEVICES = 2
+"""The fewest replicas at a site: a leader and a standby."""
+
+
+def lease_name(deployment: str, workload: str, site: str) -> Slot:
+    """Return the name of a workload's lease at a site: ``shop/db~shop-7``.
+
+    It has the form of a replica ID, but no replica of that workload has it.
+    """
+    return site_slot(deployment, workload, site)
+
+
+def lease_of(slot: str, site: str) -> Slot:
+    """Return the name of the lease for which a replica at this site competes."""
+    return lease_name(deployment_of(slot), workload_of(slot), site)
+
+
+def site_replicas(planned: Iterable[PlanSlot], lease: str) -> dict[str, Slot]:
+    """Return the replicas in a site's failover plan that compete for a lease, by device ID."""
+    prefix = f"{deployment_of(lease)}/{workload_of(lease)}@"
+    return {each.device: Slot(each.slot) for each in planned if each.slot.startswith(prefix)}
+
+
+def min_copies(settings: Leader, copies: int) -> int:
+    """Return how many copies must have a write, at a site with this number of replicas."""
+    return settings.min_copies or (2 if copies > MIN_DEVICES else 1)
