@@ -111,6 +111,21 @@ RULES_IGNORED = "ignored"
 """The code of the rules that were firing before the update, and so cannot fail it."""
 RULE_FIRED = "rule-fired"
 """``updated``: an alert ``rule`` began to fire in this revision, with the ``value`` described."""
+ROLE = "role"
+"""The role of a replica of a workload with ``leader``, as its own device sees it.
+
+The values are ``ready`` and ``listed`` (``true`` or absent), the ``leader``'s device, its
+``fence``, and the devices with a copy that is ``in_sync``, separated by spaces.
+"""
+ROLE_LEADER = "leader"
+ROLE_STANDBY = "standby"
+ROLE_STOPPING = "stopping"
+NO_LEADER = "no-leader"
+"""A standby's site has no leader, because of ``problem``. ``waits_for`` lists devices.
+
+The code is ``electing``, ``voters`` (too few have the list), ``copy`` (this one may not lead) or
+``replicas`` (at the first start).
+"""
 ADVICE = "advice"
 """``run``: the ``command`` helps to diagnose or repair the replica."""
 

@@ -248,6 +248,7 @@ class _Daemon:
             logs=LogLocations(str(state / "logs"), str(run / "logs")),
             unlimited=self.agent.facts.unlimited,
             metrics_folder=str(state / endpoint.SOCKETS_FOLDER),
+            leader_folder=str(state / "leaders"),
             networks=str(state / "network"),
             files=str(state / "files"),
             outputs_folder=str(state / "handed"),

@@ -90,6 +90,8 @@ class StatusReporter:
             self._daemon.reconciler.core.statuses
         )
         statuses = self._daemon.reconciler.core.secrets.annotate(statuses)
+        if leaders := self._daemon.failover.failover_loop.leaders:
+            statuses = leaders.annotate(statuses)
         for service in self._services.loaded():
             statuses = service.annotate(statuses)
         rejected = self._agent.intake.rejected_statuses(statuses)

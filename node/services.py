@@ -6,6 +6,7 @@ Every import inside a function saves memory on the devices that do not use that 
 import asyncio
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
 
 from edge.blobs.stored_layers import StoredFile
@@ -152,6 +153,7 @@ class ServiceRegistry:
         )
         self._declare_proxy_services(daemon)
         self.busy = self._declare_busy()
+        self.leader_sockets = self._declare_leader_sockets()
         self.sharing = LazyService(self._create_sharing, wakes_on=("neighbours",))
         self.backups = LazyService(self._create_backups)
         self.calls = LazyService(self._create_call_dispatcher)
@@ -250,6 +252,19 @@ class ServiceRegistry:
             daemon.clock,
             daemon.handle_desired_change,
         )
+
+    def _declare_leader_sockets(self) -> LazyService[OptionalService]:
+        return LazyService(
+            self._create_leader_sockets,
+            is_needed=lambda: any(each.workload.leader for each in self._daemon.agent.replicas()),
+            wakes_on=("failover",),
+        )
+
+    def _create_leader_sockets(self) -> OptionalService:
+        from node.leader.endpoint import LeaderSockets
+
+        coordinator = self._daemon.failover.failover_loop.load_leaders()
+        return LeaderSockets(Path(self._daemon.host.leader_folder), coordinator)
 
     def _has_lan_symptom(self) -> bool:
         daemon = self._daemon

@@ -73,12 +73,13 @@ EVENT_KINDS: Mapping[str, EventKind] = {
     "doubted": EventKind(
         "hub", "The hub asked a device for configuration that the hub had lost, and did not get it."
     ),
+    "elected": EventKind("device", "A replica has become the leader of its workload at its site."),
     "failed": EventKind(
         "both", "The operation named in the event's text failed and will be retried."
     ),
     "failing": EventKind("device", "A revision keeps exiting (crash loop)."),
     "fenced": EventKind(
-        "device", "The lease guard killed a strict replica whose lease was not renewed in time."
+        "device", "The lease guard killed a strict replica or a leader whose lease had ended."
     ),
     "heard": EventKind("hub", "A device is reporting again."),
     "homeless": EventKind(

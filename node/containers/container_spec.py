@@ -85,6 +85,9 @@ NEWEST_CAPABILITIES = ("BPF", "CHECKPOINT_RESTORE", "PERFMON")
 """Podman rejects these names before Linux 5.9. None of them is a default."""
 SHM_PATH = "/dev/shm"  # noqa: S108 - a path inside a container
 TELEMETRY_FOLDER = "/run/tutti"
+LEADER_FOLDER = "/run/tutti-leader"
+LEADER_SOCKET_NAME = "leader.sock"
+SOCKET_MOUNT_OPTIONS = ("rbind", "ro", "nosuid", "nodev")
 # With z, SELinux lets containers read them.
 SECRET_MOUNT_OPTIONS = ("rbind", "ro", "nosuid", "nodev", "noexec", "z")
 EXECUTABLE_MOUNT_OPTIONS = ("rbind", "ro", "nosuid", "nodev", "exec", "z")
@@ -114,6 +117,8 @@ class HostSettings(Struct, frozen=True, kw_only=True):
     """The cgroup controllers that this device's kernel lacks, such as ``pids``."""
     metrics_folder: str = ""
     """The folder of the sockets on which workloads publish custom metrics."""
+    leader_folder: str = ""
+    """The folder of the sockets on which workloads with ``leader`` learn their role."""
     files: str = ""
     """The folder of the config files from manifests."""
     outputs_folder: str = ""
@@ -260,7 +265,7 @@ def build_podman_spec(
             *map(_workload_tmpfs, workload.tmpfs),
             *(tmpfs_mount(path, MASKED_PATH_MOUNT_OPTIONS) for path in masks),
             *_secret_mounts(replica, host),
-            *_telemetry_mount(replica, host),
+            *_socket_mounts(replica, host),
             *_file_mounts(replica, host),
             *_local_mounts(replica, host),
             *_run_mounts(replica, host),
@@ -359,7 +364,7 @@ def _add_devices(
     if workload.security.read_only and all(e.target != SHM_PATH for e in workload.volumes):
         hardware["mounts"].append(_shared_memory(spec))
     has_binds = any(each["Type"] == "bind" for each in hardware["mounts"])
-    if _bind_mounts(workload) or has_binds or workload.telemetry:
+    if _bind_mounts(workload) or has_binds or workload.telemetry or workload.leader:
         # SELinux blocks containers from the host's files and sockets. Relabelling them
         # would lock out the host's own programs.
         hardware["selinux_opts"] = ["disable"]
@@ -381,6 +386,8 @@ def _environment(replica: Replica, host: HostSettings) -> dict[str, str]:
     run = {"EDGE_RUN": attempt.run, "EDGE_ATTEMPT": str(attempt.number)} if attempt else {}
     if replica.message:
         run["EDGE_TOPIC"] = replica.message.topic
+    if replica.workload.leader:
+        run["EDGE_LEADER_SOCKET"] = f"{LEADER_FOLDER}/{LEADER_SOCKET_NAME}"
     return run | {
         "EDGE_NODE": host.node,
         "EDGE_SLOT": replica.slot,
@@ -451,8 +458,10 @@ def _merge(base: Any, extra: Any) -> Any:  # noqa: ANN401 - any part of a docume
 
 
 def _restart_policy(replica: Replica) -> dict[str, Any]:
-    # Podman would rejoin a network by a process ID that may have been reused.
-    if replica.is_at_most_once or replica.workload.run or replica.workload.network_from:
+    # Podman would rejoin a network by a process ID that may have been reused, and a leader's
+    # new process would inherit its role.
+    workload = replica.workload
+    if replica.is_at_most_once or workload.leader or workload.run or workload.network_from:
         return {"restart_policy": "no"}
     return {"restart_policy": "on-failure", "restart_tries": PODMAN_RESTART_TRIES}
 
@@ -498,12 +507,17 @@ def _secret_mounts(replica: Replica, host: HostSettings) -> list[dict[str, Any]]
     ]
 
 
-def telemetry_folder(replica: Replica, host: HostSettings) -> str:
-    """Return the host folder of the socket for a workload's custom metrics.
+def socket_folders(replica: Replica, host: HostSettings) -> dict[str, str]:
+    """Return the host folders of a workload's sockets to the daemon, by path in the container.
 
-    It is on disk, not in /run, so that it can still be mounted after a power cut.
+    They are on disk, not in /run, so that they can still be mounted after a power cut.
     """
-    return f"{host.metrics_folder}/{replica.deployment}/{replica.workload.name}"
+    folders = {}
+    if replica.workload.telemetry:
+        folders[TELEMETRY_FOLDER] = f"{host.metrics_folder}/{replica.full_workload_name}"
+    if replica.workload.leader:
+        folders[LEADER_FOLDER] = f"{host.leader_folder}/{replica.full_workload_name}"
+    return folders
 
 
 def _file_mounts(replica: Replica, host: HostSettings) -> list[dict[str, Any]]:
@@ -538,11 +552,9 @@ def _collector_mounts(replica: Replica, host: HostSettings) -> list[dict[str, An
     ]
 
 
-def _telemetry_mount(replica: Replica, host: HostSettings) -> list[dict[str, Any]]:
-    if not replica.workload.telemetry:
-        return []
-    source = telemetry_folder(replica, host)
-    return [bind_mount(source, TELEMETRY_FOLDER, ("rbind", "ro", "nosuid", "nodev"))]
+def _socket_mounts(replica: Replica, host: HostSettings) -> list[dict[str, Any]]:
+    folders = socket_folders(replica, host)
+    return [bind_mount(path, target, SOCKET_MOUNT_OPTIONS) for target, path in folders.items()]
 
 
 def _ulimits(workload: Workload, host: HostSettings) -> list[dict[str, Any]]:

@@ -210,8 +210,7 @@ class PodmanRuntime:
         await self.image_folder()
         for image_id in container_spec.image_ids(replica, self._host.architecture):
             await run_in_thread(self._images.check_layers, image_id)
-        if replica.workload.telemetry:
-            folder = container_spec.telemetry_folder(replica, self._host)
+        for folder in container_spec.socket_folders(replica, self._host).values():
             await asyncio.to_thread(Path(folder).mkdir, parents=True, exist_ok=True)
         if replica.workload.logs_from:
             collector = replica.full_workload_name

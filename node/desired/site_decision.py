@@ -40,6 +40,36 @@ class DataDecision(Struct, frozen=True, kw_only=True):
     """The replicas for whose replicated or moving data this device has any role."""
     dormant: frozenset[str] = frozenset()
     """The deployments with formerly replicated data here, which an update may mount again."""
+    histories: Mapping[str, int] = field(default_factory=dict)
+    """ID of a replica with ``leader`` → the `InSyncList.history` of its copy, if it was listed."""
+    chosen: frozenset[str] = frozenset()
+    """The replicas with ``leader`` whose copy an operator has ordered to replace all others."""
+
+
+class LeaderState(Struct, frozen=True, kw_only=True):
+    """Which replica of a workload with ``leader`` leads at this site (`node.leader`)."""
+
+    device: str = ""
+    """The leader's device ID; "" if there is no leader."""
+    node: str = ""
+    fence: int = 0
+    is_ready: bool = False
+    """Whether clients may reach the leader, provided that its container is healthy."""
+    has_copies: bool = False
+    """False for a plain hot standby, which has no list."""
+    in_sync: tuple[str, ...] = ()
+    """The names of the devices with a listed copy."""
+    available: tuple[str, ...] = ()
+    """The names of the devices whose replica is ready, and listed if there is a list."""
+    history: int = 0
+    is_listed: bool = False
+    """Whether this device's copy is on the present leader's list."""
+    is_replaced: bool = False
+    """Whether the leader's data is of another history than this device's copy."""
+    is_stopping: bool = False
+    """Whether this device's replica has led, and must exit."""
+    can_hand_over: bool = False
+    """Whether this device leads, and another replica is ready to take over."""
 
 
 class FailoverDecision(Struct, frozen=True, kw_only=True):
@@ -64,5 +94,7 @@ class FailoverDecision(Struct, frozen=True, kw_only=True):
     stopping: frozenset[str] = frozenset()
     """The services that stop, and the jobs that do not start, because the device reboots."""
     data: DataDecision = field(default_factory=DataDecision)
+    leaders: Mapping[str, LeaderState] = field(default_factory=dict)
+    """By ``deployment/workload``. Devices without a replica have them too."""
     readiness: "SiteReadiness | None" = None
     """None until the failover loop has seen a revision with ``site_needs``, to save memory."""

@@ -39,6 +39,7 @@ from node.failover.input_builder import FailoverInputBuilder
 from node.failover.layout_edits.tracker import LayoutEditTracker
 from node.failover.models import (
     DOWNTIME_GOSSIP_KEY,
+    LEADER_GOSSIP_PREFIX,
     FailoverEvent,
     FailoverInput,
     FailoverOutcome,
@@ -73,6 +74,7 @@ from node.rollout.update_permits import UpdatePermits
 
 if TYPE_CHECKING:
     from node.failover.downtime_exchange import DowntimeExchange
+    from node.leader.coordinator import LeaderCoordinator
 
 IDLE_POLL_INTERVAL = 5.0
 """Seconds between iterations of the failover loop when nothing happens."""
@@ -148,6 +150,8 @@ class FailoverLoop:
     """None until a device of the site plans a downtime, to save memory."""
     data: DataRules | None = None
     """None until the site replicates or moves data, to save memory."""
+    leaders: "LeaderCoordinator | None" = None
+    """None until the site has a workload with ``leader``, to save memory."""
     load_data_rules: Callable[[], None] = lambda: None
     """Called before each iteration, to set `data` if it is needed."""
     _permit_inbox: deque[PeerMessage] = field(default_factory=lambda: deque(maxlen=MAX_INBOX_SIZE))
@@ -244,6 +248,14 @@ class FailoverLoop:
             self.downtime = DowntimeExchange(self.agent, self.mesh, self.store, self.failover)
         return self.downtime
 
+    def load_leaders(self) -> "LeaderCoordinator":
+        """Return the coordinator of the leader elections, loading it on first use."""
+        if self.leaders is None:
+            from node.leader.coordinator import LeaderCoordinator  # noqa: PLC0415 - memory
+
+            self.leaders = LeaderCoordinator(self)
+        return self.leaders
+
     async def run(self) -> None:
         """Run until cancelled; between full iterations, only maintain the leases."""
         while True:
@@ -296,6 +308,8 @@ class FailoverLoop:
                 return False
             self._send(unsaved.limit_messages(self._unsent, self._saver.reverted))
             self._unsent.clear()
+        if self.leaders and not self.leaders.maintain(now):
+            return False
         if held == self.outcome.leases:
             return True
         self.outcome = replace(self.outcome, leases=held)
@@ -315,6 +329,7 @@ class FailoverLoop:
         self._release_replicas(view)
         self._follow_revisions(view, now)
         inputs = self._gather_input(view, now)
+        self._elect_leaders(inputs, now)
         outcome = self._decide_owners(inputs, now)
         # Save.
         self._save_outcome(outcome, replies, owners_before)
@@ -322,6 +337,8 @@ class FailoverLoop:
         # Act.
         self._prepare_for_takeover(view)
         self._report_outcome(now)
+        if self.leaders:
+            self.leaders.update_states(now)
         self._update_agent()
         self._send(self.outcome.messages)
         self._announce_claims(view)
@@ -390,6 +407,17 @@ class FailoverLoop:
         stored = self.data.decision.stored if self.data else ()
         return self._moving.step(inputs, self.failover.ownership, stored)
 
+    def _elect_leaders(self, inputs: FailoverInput, now: float) -> None:
+        """Decide which leases the workloads with ``leader`` want, if the site has any."""
+        keys = (key for entries in inputs.view.gossip.values() for key in entries)
+        if (
+            self.leaders
+            or any(each.workload.leader for each in self.agent.replicas())
+            or any(key.startswith(LEADER_GOSSIP_PREFIX) for key in keys)
+        ):
+            data = self.data.decision if self.data else DataDecision()
+            self.load_leaders().decide(inputs, data, now)
+
     def _decide_owners(self, inputs: FailoverInput, now: float) -> FailoverOutcome:
         """Run the state machine, which decides about owners, takeovers and leases."""
         self._edits.prepare_decision(inputs.movable, self.on_desired_change)
@@ -428,6 +456,8 @@ class FailoverLoop:
         new = self._decisions.build(
             self.outcome, data, self.downtime, is_saved=self._saver.is_saved
         )
+        if self.leaders:
+            new = replace(new, leaders=self.leaders.states)
         if new == old:
             return
         self._apply_to_agent(new)
@@ -446,6 +476,8 @@ class FailoverLoop:
             else:
                 self.mesh.announce(slot, body)
         self.drained.announce(self.outcome.owned)
+        if self.leaders:
+            self.leaders.announce()
 
     def _exchange_update_permits(self, view: MeshView) -> float | None:
         """Ask neighbours for permission to stop replicas for updates; return when to retry."""
@@ -466,7 +498,8 @@ class FailoverLoop:
     def _guard_containers(self, inputs: FailoverInput, now: float) -> bool:
         """Give the lease guard its deadlines for killing containers; return whether that worked."""
         self._fence.update(inputs.own_verdict, self.agent.site_decision.ownership.others, now)
-        return self._guarded.update(self.outcome)
+        are_leaders_guarded = self.leaders is None or self.leaders.update_guard(now)
+        return self._guarded.update(self.outcome) and are_leaders_guarded
 
     def _next_step_time(self, permits_at: float | None, now: float) -> float:
         data_at = self.data.wake_at if self.data else None
@@ -474,6 +507,7 @@ class FailoverLoop:
             self.outcome.wake_at,
             permits_at,
             data_at,
+            self.leaders.wake_at if self.leaders else None,
             self._power_cuts.wake_at,
             self._edits.wake_at,
             now + IDLE_POLL_INTERVAL,
@@ -487,8 +521,10 @@ class FailoverLoop:
 
         An at-most-once (``strict``) replica needs its lease, and a running watchdog to kill it
         when the lease expires. ``note`` identifies a job's attempt, which a majority of the lease
-        quorum must record first.
+        quorum must record first. A replica with ``leader`` starts as a standby.
         """
+        if (replica := self.agent.replica(slot)) and replica.workload.leader:
+            self.load_leaders().record_start(slot, *await inspect(container))
         if not self.replica_requires_lease(slot):
             return
         await self._guarded.add(slot, container, inspect)

@@ -18,6 +18,8 @@ from node.lease.protocol import Lease, LeaseMessage
 
 DOWNTIME_GOSSIP_KEY = "downtime"
 """The gossip key of `node.failover.downtime`; unlike a replica ID, it contains no slash."""
+LEADER_GOSSIP_PREFIX = "leader:"
+"""Precedes ``deployment/workload`` in the gossip keys of `node.leader`."""
 
 
 def replica_hash(slot: str) -> int:

@@ -2,8 +2,10 @@
 
 from collections.abc import Callable
 
+from msgspec.structs import replace
+
 from edge.errors import StoreError
-from edge.names import Slot
+from edge.names import Slot, deployment_of, workload_of
 from node.desired.agent import Agent
 from node.desired.site_config import SiteConfig
 from node.failover import unsaved
@@ -48,10 +50,23 @@ class FailoverStateSaver:
         voter = self.failover.voter
         voter.prune_deleted_replicas(self.agent.ledger.deleted_at, now)
         for slot in [*map(Slot, voter.copy_notes)]:
+            note = voter.copy_notes[slot]
+            if note.in_sync:
+                if self._is_deleted(slot):
+                    deleted = replace(note.in_sync, is_deleted=True)
+                    voter.copy_notes[slot] = replace(note, in_sync=deleted)
+                continue
             movable = inputs.movable.get(slot)
             exists = movable or site_config.has_fixed_replica(slot)
             if exists and not (movable and movable.is_strict):
                 del voter.copy_notes[slot]
+
+    def _is_deleted(self, slot: Slot) -> bool:
+        """Return whether an operator has deleted a workload, or its whole deployment."""
+        ledger = self.agent.ledger
+        if newest := ledger.deployments.get(deployment_of(slot)):
+            return workload_of(slot) not in newest.workloads_by_name
+        return deployment_of(slot) in ledger.deleted_at
 
     def save_decision(
         self, outcome: FailoverOutcome, previous: FailoverOutcome, before: OwnershipTable
@@ -82,10 +97,12 @@ class FailoverStateSaver:
             self.store.write_lease_votes(dict(voter.promises))
             self.store.write_uninformed(is_uninformed=voter.is_uninformed(self.clock()))
             self.store.write(state)
+            self.store.write_leader_notes(voter.copy_notes, self.clock())
         except StoreError as error:
             self.agent.emit_event("failed", "store", str(error))
             saved = self._saved if self.store.has_lease_votes(voter.promises) else None
             self._unsaved = unsaved.unsaved_votes(saved or SavedFailoverState(), state)
+            self._unsaved.update(map(Slot, self.store.unsaved_lists(voter.copy_notes)))
             if voter.revert_lease_length(self._saved.longest, self.clock()):
                 self.drop_unsent_messages()
             return False
@@ -108,7 +125,7 @@ class FailoverStateSaver:
         me = self.agent.device.identity.device
         notes = {slot: JobRunRecord(*each) for slot, each in saved.notes.items()}
         voter = Voter(me=me, terms=dict(saved.promised), notes=notes)
-        voter.copy_notes |= self.store.copy_notes
+        voter.copy_notes |= self.store.copy_notes | self.store.leader_notes
         if is_damaged or self.store.is_uninformed:
             voter.mark_uninformed(now)
         voter.record_lease_length(saved.longest, now)

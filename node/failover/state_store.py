@@ -7,6 +7,8 @@ device abstains from voting until its earlier votes have expired.
 from collections.abc import Mapping
 from contextlib import suppress
 
+from msgspec.structs import replace
+
 from edge.errors import StoreError
 from edge.placement.layout_edits.renames import RevisionOutline
 from node.device.state_files import StateFile, StateFolder
@@ -28,6 +30,10 @@ SURVEY_FILE = StateFile("lease-survey.json", float, on_damage="ignore")
 UNINFORMED_FILE = StateFile("uninformed-voter.json", bool, on_damage="ignore")
 """Exists while `Voter.is_uninformed` is true, so that a restart does not end that period."""
 COPY_NOTES_FILE = StateFile("copy-notes.json", dict[str, CopyNote], on_damage="ignore")
+LEADER_NOTES_FILE = StateFile("in-sync-lists.json", dict[str, CopyNote], on_damage="ignore")
+"""The notes with an `InSyncList`. Unlike the others, they are saved before a grant is sent."""
+POSITION_SAVE_INTERVAL = 10.0
+"""The fewest seconds between writes in which only a position has changed; this spares flash."""
 # The modules that declare these files are imported only if the files exist.
 DOWNTIME_FILE_NAME = "downtime.json"
 REPLICATION_FILE_NAME = "replication.json"
@@ -44,6 +50,8 @@ class FailoverStore:
         self._promises: Mapping[str, LeaseVote] = {}
         self._saved: SavedFailoverState | None = None
         self.copy_notes = disk.load(COPY_NOTES_FILE) or {}
+        self.leader_notes = disk.load(LEADER_NOTES_FILE) or {}
+        self._positions_saved_at = float("-inf")
         self.is_uninformed = disk.exists(UNINFORMED_FILE.name)
         self.survey_ends_at = run.load(SURVEY_FILE)
 
@@ -76,6 +84,7 @@ class FailoverStore:
 
     def write_copy_notes(self, notes: Mapping[str, CopyNote]) -> None:
         """Save the voter's notes on copies. If that fails, remove the outdated ones instead."""
+        notes = {slot: each for slot, each in notes.items() if not each.in_sync}
         if notes == self.copy_notes:
             return
         try:
@@ -85,6 +94,32 @@ class FailoverStore:
             with suppress(StoreError):
                 self.disk.save(COPY_NOTES_FILE, None)
                 self.copy_notes = {}
+
+    def write_leader_notes(self, notes: Mapping[str, CopyNote], now: float) -> None:
+        """Save the voter's lists of in-sync copies; raise `StoreError` if a new list is unsaved."""
+        lists = {slot: each for slot, each in notes.items() if each.in_sync}
+        if lists == self.leader_notes:
+            return
+        is_urgent = bool(self.unsaved_lists(lists))
+        if not is_urgent and now < self._positions_saved_at + POSITION_SAVE_INTERVAL:
+            return
+        self._positions_saved_at = now
+        try:
+            self.disk.save(LEADER_NOTES_FILE, lists or None)
+        except StoreError:
+            if is_urgent:
+                raise
+        else:
+            self.leader_notes = lists
+
+    def unsaved_lists(self, notes: Mapping[str, CopyNote]) -> list[str]:
+        """Return the leases whose list on the disk differs in more than its position."""
+        return [
+            slot
+            for slot, each in notes.items()
+            if each.in_sync
+            and _without_position(each) != _without_position(self.leader_notes.get(slot))
+        ]
 
     def read_lease_votes(self) -> Mapping[str, LeaseVote] | None:
         """Return this device's lease votes since boot, or None if they are unknown."""
@@ -124,3 +159,9 @@ class FailoverStore:
     def has_replication(self) -> bool:
         """Return whether the device has a role for any data, or may have restore points."""
         return self.disk.exists(REPLICATION_FILE_NAME) or self.disk.exists(HISTORY_FILE_NAME)
+
+
+def _without_position(note: CopyNote | None) -> CopyNote | None:
+    if note is None or note.in_sync is None:
+        return note
+    return replace(note, in_sync=replace(note.in_sync, position=0))

@@ -7,6 +7,9 @@ needs no clock to know whether its copy is current.
 A voter without a note proves nothing: it may be new, of an older release, or short of disk space.
 A voter also drops its note when it grants a lease to an older release, which would not update it.
 Unlike the record of a job's run, a note that cannot be saved therefore delays no vote.
+
+The note of a workload with ``leader`` has an `InSyncList` instead, which a voter must save before
+it grants. Its rules are in `node.leader.in_sync`.
 """
 
 from collections.abc import Collection
@@ -16,6 +19,13 @@ from msgspec import Meta, Struct
 
 from edge.model.replication import MAX_COPIES
 from edge.names import Counter, Seconds
+
+IN_SYNC_MAX = 6
+COPY_ID_MAX = 40
+"""With these two limits, a lease request still fits into one message of the mesh."""
+
+Position = Annotated[int, Meta(ge=0, le=2**63 - 1)]
+DeviceHash = Annotated[int, Meta(ge=0, lt=2**32)]
 
 
 class CurrentCopy(Struct, frozen=True, array_like=True):
@@ -36,14 +46,36 @@ class CopyList(Struct, frozen=True, array_like=True):
     """Whether all other copies are known to lag more. After a start, their age is unknown."""
 
 
+class ListedCopy(Struct, frozen=True, array_like=True, order=True):
+    """A copy of a leader's data: its device, and the ID that its program has given it."""
+
+    device: DeviceHash
+    copy: Annotated[str, Meta(max_length=COPY_ID_MAX)]
+
+
+class InSyncList(Struct, frozen=True, array_like=True):
+    """The copies that have every write which a workload's leaders have acknowledged."""
+
+    copies: Annotated[tuple[ListedCopy, ...], Meta(max_length=IN_SYNC_MAX)] = ()
+    position: Position = 0
+    """A recent position that every listed copy has reached. It rises without a new serial."""
+    history: Position = 0
+    """Identifies the data. It changes when an operator promotes a copy or restores a backup."""
+    voters: Annotated[tuple[DeviceHash, ...], Meta(max_length=15)] = ()
+    """The voters to which the list was written."""
+    is_deleted: bool = False
+    """Set by a voter that has seen the workload's deletion."""
+
+
 class CopyNote(Struct, frozen=True, array_like=True):
-    """A `CopyList` as the voters store it."""
+    """A `CopyList` or an `InSyncList`, as the voters store it."""
 
     term: Counter = 0
     serial: Counter = 0
     voters: Counter = 0
     """The version of the list of voters. Majorities of different lists need not overlap."""
     copies: CopyList | None = None
+    in_sync: InSyncList | None = None
 
     @property
     def order(self) -> tuple[int, int]:
@@ -58,6 +90,8 @@ def note_to_keep(stored: CopyNote | None, received: CopyNote | None) -> CopyNote
     """Return the note that a voter stores after it has granted a request."""
     if received is None:
         return None
+    if stored and stored.in_sync and received.in_sync and stored.order == received.order:
+        return received if received.in_sync.position > stored.in_sync.position else stored
     return received if received.order > (stored or NO_COPY_NOTE).order else stored
 
 

@@ -13,7 +13,7 @@ from edge.documents import Voters
 from edge.names import Slot
 from edge.quorum import quorum_size
 from node.lease import copy_notes, extension, protocol, survey
-from node.lease.copy_notes import CopyList
+from node.lease.copy_notes import CopyList, CopyNote
 from node.lease.extension import ExtensionRound
 from node.lease.layout_edits.succession import RELEASE_PROPAGATION_DELAY, Succession
 from node.lease.protocol import Lease, LeaseHolder, LeaseMessage, LeaseReleased, LeaseRequest, Voter
@@ -27,6 +27,8 @@ class DesiredLease(Struct, frozen=True, kw_only=True):
     term: int
     lease: float
     backoff: float = 0.0
+    note: CopyNote | None = None
+    """For a leader's lease: the note that the voters should have."""
 
 
 class _OwnVote(Struct, frozen=True, kw_only=True):
@@ -47,6 +49,8 @@ class LeaseManager(Struct, kw_only=True):
     restart_grace: float = 0.0
     """While a restart is imminent, the seconds that the leases must last without a renewal."""
     succession: Succession = field(default_factory=Succession)
+    leader_leases: dict[Slot, DesiredLease | None] = field(default_factory=dict)
+    """The leases that `node.leader` wants. One with None is neither renewed nor released."""
     _extensions: dict[Slot, ExtensionRound] = field(default_factory=dict)
     _renewed_at: float = float("-inf")
     _wanted: Mapping[Slot, DesiredLease] = field(default_factory=dict)
@@ -104,7 +108,7 @@ class LeaseManager(Struct, kw_only=True):
         }
         self._wanted = outgoing | {slot: e for slot, e in wanted.items() if slot not in retired}
         messages: list[OutgoingLeaseMessage] = []
-        for slot in sorted(self.holders.keys() - self._wanted.keys()):
+        for slot in sorted(self.holders.keys() - self._wanted.keys() - self.leader_leases.keys()):
             if slot not in running or slot in retired:
                 holder = self.holders.pop(slot)
                 self._retract_lost_vote(holder)
@@ -126,11 +130,17 @@ class LeaseManager(Struct, kw_only=True):
         self._renewed_at = now
         self._drop_ended_extensions(now)
         messages = self._query_devices(now)
-        for slot, want in sorted(self._wanted.items()):
+        for slot, want in sorted(self._requested.items()):
             holder = self._holder(slot, want)
             messages += self._extend(holder, now)
             messages += self._advance(holder, now)
         return messages
+
+    @property
+    def _requested(self) -> Mapping[Slot, DesiredLease]:
+        if not self.leader_leases:
+            return self._wanted
+        return {**self._wanted, **{slot: e for slot, e in self.leader_leases.items() if e}}
 
     def renew_early(self, now: float) -> None:
         """Make the renewal of every held lease due."""
@@ -206,7 +216,7 @@ class LeaseManager(Struct, kw_only=True):
         """Return when `step` must be called next to request or renew a lease."""
         if not self.voter.voters:
             return None
-        asking = self.holders.keys() & self._wanted.keys()
+        asking = self.holders.keys() & self._requested.keys()
         times = [self.holders[slot].next_request_time() for slot in asking]
         times += [each.container_kill_time for each in self.held_leases(now).values()]
         if self.restart_grace and asking:
@@ -287,6 +297,9 @@ class LeaseManager(Struct, kw_only=True):
         if outline != holder.outline:
             holder.outline = outline
             holder.start_new_voting_round()
+        if want.note and holder.leader_note and want.note.order != holder.leader_note.order:
+            holder.start_new_voting_round()
+        holder.leader_note = want.note
         return holder
 
     def _not_before(self, lease: float) -> float:

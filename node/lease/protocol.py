@@ -443,6 +443,8 @@ class Voter(Struct, kw_only=True):
             return "older-term"
         is_planned = self.planned is None or message.slot in self.planned
         is_planned = is_planned or message.slot in self.restored
+        # A leader's lease is no replica, and never leaves its site.
+        is_planned = is_planned or bool(message.copy_note and message.copy_note.in_sync)
         may_continue = is_renewal or self.is_plan_ahead or message.outline is None
         if not is_planned and not (may_continue and (message.term, device) == (term, last)):
             return "not-planned"
@@ -504,6 +506,12 @@ class LeaseHolder(Struct, kw_only=True):
     """What this device wants the quorum to record about the copies of the replica's data."""
     returned_copy_notes: tuple[CopyNote, ...] = ()
     """The notes in the grants of the last successful round."""
+    leader_note: CopyNote | None = None
+    """For a leader's lease: the note to send, which `node.leader.election` numbers itself."""
+    voter_notes: dict[str, CopyNote | None] = field(default_factory=dict)
+    """For a leader's lease: each voter's newest note, even from a grant that came late."""
+    denied_term: int = 0
+    """For a leader's lease: the highest term that a voter has named in refusing an older one."""
     outline: RevisionOutline | None = None
     excluded_by: str = ""
     """The predecessor or successor that a voter has named in a denial since the last grant."""
@@ -583,7 +591,7 @@ class LeaseHolder(Struct, kw_only=True):
             version,
             current.number,
             self.note,
-            self._copy_note,
+            self.leader_note or self._copy_note,
             self.outline,
         )
 
@@ -600,7 +608,7 @@ class LeaseHolder(Struct, kw_only=True):
         others = sorted(voters - skipped - {self.me})
         is_first = current.asked_at == current.sent_at
         remaining = self.until - KILL_BEFORE_EXPIRY_SECONDS - current.sent_at
-        if not is_first or remaining < URGENT_RENEWAL_SECONDS:
+        if self.leader_note or not is_first or remaining < URGENT_RENEWAL_SECONDS:
             return others
         needed = quorum_size(len(voters)) - len(voters & {self.me})
         first = self._rounds * needed % len(others) if others else 0
@@ -610,6 +618,8 @@ class LeaseHolder(Struct, kw_only=True):
         self, message: LeaseGranted | LeaseDenied, voter: str, voters: frozenset[str], now: float
     ) -> None:
         """Count a quorum member's reply; late replies to earlier rounds are ignored."""
+        if self.leader_note and voter in voters:
+            self._keep_reply(message, voter)
         current = self.open_round
         if current is None or message.round != current.number or voter not in voters:
             return
@@ -626,6 +636,14 @@ class LeaseHolder(Struct, kw_only=True):
                 has_informed_grant=current.has_informed_grant or not message.is_uninformed,
             )
         self._finish_round(voters, now)
+
+    def _keep_reply(self, message: LeaseGranted | LeaseDenied, voter: str) -> None:
+        if isinstance(message, LeaseDenied):
+            if message.why == "older-term":
+                self.denied_term = max(self.denied_term, message.term)
+        elif message.term == self.term:
+            before = self.voter_notes.get(voter)
+            self.voter_notes[voter] = copy_notes.note_to_keep(before, message.copy_note) or before
 
     def start_new_voting_round(self) -> None:
         """Start a new round of lease requests, because the quorum or the job note changed."""

@@ -68,6 +68,9 @@ def _outage_holds(replica: Replica, inputs: HoldInput) -> Iterator[Hold]:
         yield Hold(DATA_STOP_HOLD, effect, reason)
     if replica.slot in inputs.site.stopping:
         yield Hold("reboot", effect, "the device is rebooting")
+    leader = inputs.site.leaders.get(replica.full_workload_name)
+    if leader and leader.is_stopping:
+        yield Hold("handover", effect, "it no longer leads, and restarts as a standby")
 
 
 def _start_holds(replica: Replica, inputs: HoldInput) -> Iterator[Hold]:

@@ -56,7 +56,7 @@ class CustomMetricsServer(Struct):
         for name, folder in self._folders():
             if name not in self._listeners:
                 with suppress(OSError):  # a full disk: the workload sees no socket
-                    self._listeners[name] = _listen(folder)
+                    self._listeners[name] = listen(folder, SOCKET_NAME)
                     self._new.put_nowait(name)
 
     def take(self) -> Mapping[str, Mapping[str, SeriesSummary]]:
@@ -138,15 +138,15 @@ def _peer_pid(connection: socket.socket) -> int:
     return int.from_bytes(credentials[: UCRED_BYTES // 3], sys.byteorder)
 
 
-def _listen(folder: Path) -> socket.socket:
+def listen(folder: Path, name: str) -> socket.socket:
     """Create a listening Unix socket in a folder, even if its path is too long for ``bind``."""
     descriptor = os.open(folder, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
-        (folder / SOCKET_NAME).unlink(missing_ok=True)
-        listener.bind(f"/proc/self/fd/{descriptor}/{SOCKET_NAME}")
+        (folder / name).unlink(missing_ok=True)
+        listener.bind(f"/proc/self/fd/{descriptor}/{name}")
         folder.chmod(FOLDER_MODE)
-        (folder / SOCKET_NAME).chmod(SOCKET_MODE)
+        (folder / name).chmod(SOCKET_MODE)
         listener.listen(LISTEN_BACKLOG)
         listener.settimeout(0.0)
     except BaseException:

@@ -376,6 +376,12 @@ EXHAUSTIVE_PARTS = {
         integration("lease_stalls"),
         (*FAILOVER, "node/lease"),
     ),
+    "leader-election": Part(
+        5,
+        "the leader socket of a shell program, through a power cut, a split and a restart",
+        integration("leader_election"),
+        (*FAILOVER, "node/lease", "node/leader"),
+    ),
     "network": Part(
         10,
         "network policy, site gateways, the hub proxy and IPv6",

@@ -12,6 +12,7 @@ OPTIONAL_PACKAGES = (
     "node.desired.site_needs",
     "node.diagnosis",
     "node.failover.readiness",
+    "node.leader",
     "node.images.sharing.",
     "node.logs.forwarding.",
     "node.floating",

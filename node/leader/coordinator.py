@@ -1,0 +1,407 @@
+"""Runs the elections of a device's replicas in the failover loop, and follows those of its site."""
+
+from collections.abc import Callable, Iterable, Mapping
+from math import inf
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from edge import conditions, leaders, sickness
+from edge.errors import StoreError
+from edge.model import Condition, ReplicaStatus
+from edge.names import Slot
+from edge.quorum import quorum_size
+from netmesh.view import Peer
+from node.containers.replica import Replica
+from node.desired.site_decision import DataDecision, LeaderState
+from node.device.state_files import StateFile
+from node.failover.models import LEADER_GOSSIP_PREFIX, FailoverInput
+from node.failover.update_permits import GossipPublisher
+from node.leader import messages, reporting
+from node.leader.election import LeaderElection, Leadership, Local, Site
+from node.leader.messages import LeaderClaim, Priority, Report, RoleAnswer
+from node.leader.reporting import SiteClaims
+from node.lease.protocol import KILL_BEFORE_EXPIRY_SECONDS, Lease
+
+if TYPE_CHECKING:
+    from node.failover.loop import FailoverLoop
+
+REPORT_MAX_AGE = 10.0
+"""Seconds after which a program with a copy counts as hung, and is no candidate."""
+SILENT_PROGRAM_DELAY = 10.0
+"""Seconds after which a program with volumes that never reports counts as a plain hot standby."""
+RELUCTANCE_PERIOD = 30.0
+"""Seconds after a handover in which the replica ranks last, unless another has taken over."""
+GUARD_POLL_INTERVAL = 0.02  # seconds; the guard answers within milliseconds
+
+
+class Process(Struct, frozen=True, kw_only=True):
+    """One start of a replica's container, and what its program has reported."""
+
+    container: str
+    pidfile: str
+    started_at: float
+    report: Report | None = None
+
+
+class SavedReplica(Struct, frozen=True, kw_only=True):
+    """What a replica needs after a restart of the daemon."""
+
+    lease_name: Slot
+    lease: float
+    term: int
+    process: Process | None
+    leadership: Leadership | None
+
+
+REPLICAS_FILE = StateFile("leaders.json", dict[Slot, SavedReplica], on_damage="ignore")
+"""On the tmpfs, so that a boot ends every leadership together with the containers."""
+
+
+class _Candidate(Struct, kw_only=True):
+    """A local replica of a workload with ``leader``."""
+
+    election: LeaderElection
+    process: Process | None = None
+    reported_at: float = -inf
+    handover_at: float = -inf
+    deadline: float | None = None
+    """The deadline in the guard's file for this replica; None if there is no file."""
+    unseen_since: float | None = None
+    """When the guard was given a deadline that it might sleep through."""
+
+
+class LeaderCoordinator:
+    """Connects the elections to the agent, the gossip, the lease guard and the programs."""
+
+    def __init__(self, loop: "FailoverLoop") -> None:
+        """Resume the leaderships of the previous daemon."""
+        self.states: Mapping[str, LeaderState] = {}
+        """By ``deployment/workload``."""
+        self.on_step: Callable[[], None] = lambda: None
+        """Called when the answers to the programs may have changed."""
+        self._loop = loop
+        self._agent = loop.agent
+        self._leasing = loop.failover.leasing
+        self._gossip = GossipPublisher(loop.mesh)
+        self._candidates: dict[Slot, _Candidate] = {}
+        self._claims: dict[str, dict[str, LeaderClaim]] = {}
+        """``deployment/workload`` → the claims of its reachable replicas, by device ID."""
+        self._conditions: dict[str, tuple[Condition, ...]] = {}
+        for slot, saved in (loop.store.run.load(REPLICAS_FILE) or {}).items():
+            self._restore(slot, saved)
+
+    @property
+    def slots(self) -> Iterable[Slot]:
+        return self._candidates.keys()
+
+    @property
+    def wake_at(self) -> float | None:
+        return min(self._wake_times(self._loop.clock()), default=None)
+
+    def decide(self, inputs: FailoverInput, data: DataDecision, now: float) -> None:
+        """Step the elections. The loop then sends the lease requests, after it has saved."""
+        self._claims = self._read_claims(inputs)
+        replicas = {each.slot: each for each in self._agent.replicas() if each.workload.leader}
+        for slot in sorted({*replicas, *self._candidates}):
+            candidate = self._candidate(slot)
+            election = candidate.election
+            site = self._site(slot, replicas.get(slot), election)
+            local = self._local(slot, site, inputs, data)
+            if slot not in replicas:
+                local = replace(local, is_eligible=False)
+            was_leading = election.leadership is not None
+            election.step(local, site, now)
+            if election.leadership and not was_leading:
+                text = f"elected leader in term {election.term}"
+                self._agent.emit_event("elected", slot, text, term=election.term)
+            if slot not in replicas and local.process == "":
+                self._guard(slot, candidate, now)
+                del self._candidates[slot]
+        self._save(now)
+
+    def update_states(self, now: float) -> None:
+        """Update `states`, the conditions and the answers to the programs."""
+        for slot, candidate in self._candidates.items():
+            claim = candidate.election.claim(now)
+            self._claims.setdefault(_workload_key(slot), {})[self._leasing.me] = claim
+        elections = {slot: each.election for slot, each in self._candidates.items()}
+        by_workload = {_workload_key(slot): each for slot, each in elections.items()}
+        states = {
+            key: reporting.leader_state(self._site_claims(key), by_workload.get(key))
+            for key in self._claims
+        }
+        reported = {
+            str(slot): reporting.replica_conditions(self._site_claims(_workload_key(slot)), each)
+            for slot, each in elections.items()
+        }
+        if (states, reported) != (self.states, self._conditions):
+            self._loop.request_report()
+            self._loop.on_owner_change()
+        self.states = states
+        self._conditions = reported
+        self.on_step()
+
+    def announce(self) -> None:
+        """Gossip this device's claims. Call this after a released lease has been sent."""
+        me = self._leasing.me
+        own = {key: each[me] for key, each in self._claims.items() if me in each}
+        entries = {LEADER_GOSSIP_PREFIX + key: messages.encode_claim(e) for key, e in own.items()}
+        self._gossip.publish(entries)
+
+    def maintain(self, now: float) -> bool:
+        """Pass renewed leases on to the guard; return False if the elections must be stepped."""
+        is_settled = all(each.election.is_settled for each in self._candidates.values())
+        return is_settled and self.update_guard(now)
+
+    def update_guard(self, now: float) -> bool:
+        """Give the guard the leaders' deadlines; return whether that worked."""
+        return all([self._guard(slot, each, now) for slot, each in self._candidates.items()])  # noqa: C419 - for every replica
+
+    def record_start(self, slot: Slot, container: str, pidfile: Path) -> None:
+        """Make a replica a standby before its container starts; raise `StoreError` on failure."""
+        now = self._loop.clock()
+        candidate = self._candidate(slot)
+        candidate.election.end()
+        candidate.process = Process(container=container, pidfile=str(pidfile), started_at=now)
+        self._loop.leases.remove(slot)
+        candidate.deadline = None
+        self._write_file()
+        self._loop.wakeup.set()
+
+    def hand_over(self, slot: Slot) -> bool:
+        """Stop the local leader if another replica can take over; return whether it stops."""
+        candidate = self._candidates.get(slot)
+        if candidate and candidate.election.can_hand_over():
+            candidate.handover_at = self._loop.clock()
+            candidate.election.stop(candidate.handover_at)
+            self._loop.wakeup.set()
+        return candidate is not None and candidate.election.role == "stopping"
+
+    def report(self, slot: Slot, report: Report) -> None:
+        """Take a program's report."""
+        candidate = self._candidates.get(slot)
+        if candidate is None or candidate.process is None:
+            return
+        now = self._loop.clock()
+        election = candidate.election
+        before = candidate.process.report
+        is_new = before is None or _lasting_part(before) != _lasting_part(report)
+        is_new |= before is not None and (before.position is None) != (report.position is None)
+        is_new |= now > candidate.reported_at + REPORT_MAX_AGE and report.copy is not None
+        if election.vacant_since is not None and election.leadership is None:
+            is_new |= before is not None and before.position != report.position
+        candidate.process = replace(candidate.process, report=report)
+        candidate.reported_at = now
+        if election.site.has_volumes and election.has_other_copy(report.copy):
+            election.stop(now)  # before the answer, which would tell it to lead
+        if report.committed:
+            election.record_position(report.committed)
+        if is_new:
+            self._loop.wakeup.set()
+
+    def answer(self, slot: Slot) -> RoleAnswer:
+        """Return what a program is told."""
+        candidate = self._candidates.get(slot)
+        if candidate is None:
+            return RoleAnswer(node=self._agent.device.name)
+        site = self._site_claims(_workload_key(slot))
+        own = {self._leasing.me: candidate.election.claim(self._loop.clock())}
+        return reporting.answer(replace(site, claims={**site.claims, **own}), candidate.election)
+
+    def annotate(self, statuses: Iterable[ReplicaStatus]) -> tuple[ReplicaStatus, ...]:
+        """Add the replicas' roles to their statuses."""
+        return tuple(conditions.add(e, *self._conditions.get(e.slot, ())) for e in statuses)
+
+    def _candidate(self, slot: Slot) -> _Candidate:
+        if slot not in self._candidates:
+            name = leaders.lease_of(slot, self._site_name)
+            election = LeaderElection(name=name, leasing=self._leasing, site=Site(lease=0.0))
+            self._candidates[slot] = _Candidate(election=election)
+        return self._candidates[slot]
+
+    def _restore(self, slot: Slot, saved: SavedReplica) -> None:
+        site = Site(lease=saved.lease)
+        election = LeaderElection(
+            name=saved.lease_name, leasing=self._leasing, site=site, term=saved.term
+        )
+        candidate = _Candidate(election=election, process=saved.process)
+        self._candidates[slot] = candidate
+        if guarded := self._loop.leases.read_all().get(slot):
+            candidate.deadline = guarded.deadline
+        if saved.leadership:
+            until = (candidate.deadline or 0.0) + KILL_BEFORE_EXPIRY_SECONDS
+            lease = Lease(slot=saved.lease_name, term=saved.term, until=until)
+            election.resume(saved.leadership, lease, self._loop.clock())
+
+    def _read_claims(self, inputs: FailoverInput) -> dict[str, dict[str, LeaderClaim]]:
+        claims: dict[str, dict[str, LeaderClaim]] = {}
+        for device, peer in sorted(inputs.view.peers.items()):
+            entries = inputs.view.gossip.get(device, {})
+            for key in sorted(each for each in entries if each.startswith(LEADER_GOSSIP_PREFIX)):
+                by_device = claims.setdefault(key.removeprefix(LEADER_GOSSIP_PREFIX), {})
+                claim = messages.decode_claim(entries[key])
+                if claim is None or not (peer.is_reachable or self._is_last_leader(peer, key)):
+                    continue
+                if inputs.verdict(device).cause:  # its event loop may be unable to withdraw a bid
+                    claim = replace(claim, priority=Priority.NONE)
+                by_device[device] = claim
+        return claims
+
+    def _is_last_leader(self, peer: Peer, key: str) -> bool:
+        """Return whether a neighbour that is leaving the site still has this voter's promise."""
+        deployment, _, workload = key.removeprefix(LEADER_GOSSIP_PREFIX).partition("/")
+        name = leaders.lease_name(deployment, workload, self._site_name)
+        promise = self._leasing.voter.promises.get(name)
+        if peer.state != "leaving" or promise is None:
+            return False
+        return promise.device == peer.device and self._loop.clock() < promise.until
+
+    @property
+    def _site_name(self) -> str:
+        return self._agent.device_status().site
+
+    def _site_claims(self, key: str) -> SiteClaims:
+        members = self._loop.site_config.roster.members
+        names = {device: each.name for device, each in members.items()}
+        names[self._leasing.me] = self._agent.device.name
+        claims = {device: e for device, e in self._claims.get(key, {}).items() if device in names}
+        return SiteClaims(claims, names)
+
+    def _site(self, slot: Slot, replica: Replica | None, election: LeaderElection) -> Site:
+        claims = dict(self._claims.get(_workload_key(slot), {}))
+        if replica is None or replica.workload.leader is None:  # it is being removed
+            return replace(election.site, claims=claims)
+        planned = leaders.site_replicas(self._agent.ledger.plan_slots, election.name)
+        return Site(
+            lease=replica.workload.leader.lease,
+            min_copies=leaders.min_copies(replica.workload.leader, len(planned)),
+            has_volumes=any(not each.read_only for each in replica.workload.volumes),
+            replicas=frozenset(planned),
+            claims=claims,
+        )
+
+    def _local(self, slot: Slot, site: Site, inputs: FailoverInput, data: DataDecision) -> Local:
+        candidate = self._candidates[slot]
+        now = self._loop.clock()
+        observed = self._agent.observed
+        alive = [each for each in observed.containers if each.slot == slot and each.is_alive]
+        is_healthy = observed.healthy_revision(slot) > 0
+        report = _effective_report(candidate.process, site, now, is_healthy=is_healthy)
+        verdict = inputs.own_verdict
+        held = (observed.busy, data.stops, data.waits, self._agent.site_decision.stopping)
+        is_fit = not verdict.cause and not any(slot in each for each in held)
+        is_fresh = now <= candidate.reported_at + REPORT_MAX_AGE
+        has_resigned = bool(verdict.cause) and verdict.gives_up(is_working=is_healthy)
+        if any(each.role == "leader" for each in site.claims.values()):
+            candidate.handover_at = -inf
+        is_unwilling = inputs.is_leaving or bool(verdict.trouble) or not inputs.can_take_over
+        process = alive[0].process_key if alive else ""
+        return Local(
+            process=process if observed.is_complete else None,
+            report=report,
+            is_healthy=is_healthy,
+            is_eligible=is_fit and (is_healthy if report and report.copy is None else is_fresh),
+            is_reluctant=is_unwilling or now < candidate.handover_at + RELUCTANCE_PERIOD,
+            wants_handover=(inputs.is_leaving or has_resigned) and self._has_quorum(inputs),
+            is_guarded=candidate.deadline is not None and self._has_guard_seen(candidate, now),
+            history=data.histories.get(slot, 0),
+            is_chosen=slot in data.chosen,
+            saved_note=self._loop.store.leader_notes.get(candidate.election.name),
+        )
+
+    def _has_quorum(self, inputs: FailoverInput) -> bool:
+        """Return whether enough voters can save a successor's term. Otherwise none could lead."""
+        verdicts = {each: inputs.verdict(each) for each in inputs.view.alive_devices}
+        verdicts[self._leasing.me] = inputs.own_verdict
+        able = {device for device, each in verdicts.items() if sickness.can_save(each.cause)}
+        voters = self._leasing.voter.voters
+        return len(voters & able) >= quorum_size(len(voters))
+
+    def _has_guard_seen(self, candidate: _Candidate, now: float) -> bool:
+        guard = self._loop.leases
+        if candidate.unseen_since is not None and guard.has_seen(candidate.unseen_since):
+            candidate.unseen_since = None
+        return candidate.unseen_since is None and guard.is_guarded(now)
+
+    def _guard(self, slot: Slot, candidate: _Candidate, now: float) -> bool:
+        guard = self._loop.leases
+        deadline = candidate.election.kill_time(now)
+        process = candidate.process
+        try:
+            if deadline is not None and process and deadline != candidate.deadline:
+                guard.write(slot, deadline, Path(process.pidfile), process.container)
+                if candidate.deadline is None or deadline < candidate.deadline:
+                    candidate.unseen_since = now
+                candidate.deadline = deadline
+                guard.ensure_running(now)
+                self._has_guard_seen(candidate, now)
+            elif deadline is None and candidate.deadline and not candidate.election.leadership:
+                guard.remove(slot)
+                candidate.deadline = None
+        except StoreError as error:
+            # The guard's earlier deadline still applies, so it kills a leader in time.
+            self._agent.emit_event("failed", "leases", str(error))
+            return False
+        return True
+
+    def _wake_times(self, now: float) -> Iterable[float]:
+        for candidate in self._candidates.values():
+            if (time := candidate.election.wake_at(now)) is not None:
+                yield time
+            if candidate.deadline is not None and candidate.election.leadership is None:
+                yield now + GUARD_POLL_INTERVAL
+            process = candidate.process
+            if process and not process.report and now < process.started_at + SILENT_PROGRAM_DELAY:
+                yield process.started_at + SILENT_PROGRAM_DELAY
+
+    def _save(self, now: float) -> None:
+        """Save the replicas. A leader stops if that fails, as the next daemon would be misled."""
+        try:
+            self._write_file()
+        except StoreError as error:
+            self._agent.emit_event("failed", "leases", str(error))
+            for candidate in self._candidates.values():
+                candidate.election.stop(now)
+
+    def _write_file(self) -> None:
+        saved = {slot: _saved_replica(each) for slot, each in self._candidates.items()}
+        self._loop.store.run.save_if_changed(REPLICAS_FILE, saved)
+
+
+def _saved_replica(candidate: _Candidate) -> SavedReplica:
+    election = candidate.election
+    process = candidate.process
+    if process and process.report:
+        process = replace(process, report=_lasting_part(process.report))
+    return SavedReplica(
+        lease_name=election.name,
+        lease=election.site.lease,
+        term=election.term,
+        process=process,
+        leadership=election.leadership,
+    )
+
+
+def _lasting_part(report: Report) -> Report:
+    return Report(copy=report.copy, ready=report.ready, in_sync=report.in_sync)
+
+
+def _effective_report(
+    process: Process | None, site: Site, now: float, *, is_healthy: bool
+) -> Report | None:
+    """Return a program's report, or that of a plain hot standby if it has no use for copies."""
+    if process is None:
+        return None
+    if not site.has_volumes:
+        return Report(ready=process.report.ready if process.report else True)
+    is_silent = is_healthy and now >= process.started_at + SILENT_PROGRAM_DELAY
+    if process.report is None and is_silent:
+        return Report()
+    return process.report
+
+
+def _workload_key(slot: str) -> str:
+    return slot.partition("@")[0]

@@ -1,0 +1,506 @@
+"""One replica's part in the election of its workload's leader at a site.
+
+The replicas gossip claims, and only the best candidate asks for the lease. That merely avoids
+collisions: safety comes from the lease and from `node.leader.in_sync`. With the lease, a candidate
+reads the list from the grants. It leads once it has written the list again, or else releases the
+lease. A leader never becomes a standby: its process ends first.
+"""
+
+from collections.abc import Iterable, Mapping
+from math import inf
+
+from msgspec import Struct, field
+from msgspec.structs import replace
+
+from edge.names import Slot
+from edge.trust.versions import VERSION_JUMP_MAX
+from node.leader import in_sync, messages
+from node.leader.in_sync import NO_LIST, VoterNotes
+from node.leader.messages import LeaderClaim, Priority, Report, Role
+from node.lease import copy_notes
+from node.lease.copy_notes import CopyNote, InSyncList, ListedCopy
+from node.lease.manager import DesiredLease, LeaseManager
+from node.lease.protocol import Lease
+
+STOP_TIMEOUT = 2.0
+"""The most seconds that a leader has to exit in a handover, before the guard kills it."""
+POSITION_WAIT = 1.0
+"""Seconds for which a candidate waits for its rivals' positions. The highest saves a rewind."""
+REREAD_INTERVAL = 30.0
+"""Seconds until an unlisted replica reads the list again, in case it has missed a leader."""
+READ_REQUEST = CopyNote(in_sync=NO_LIST)
+"""Marks a request as one for a leader's lease. It precedes all notes, so no voter stores it."""
+
+
+class Local(Struct, frozen=True, kw_only=True):
+    """The state of this device's replica."""
+
+    process: str | None = ""
+    """Identifies the container's process; "" if there is none, and None while that is unknown."""
+    report: Report | None = None
+    """None until the program is known either to have copies, or to be a plain hot standby."""
+    is_healthy: bool = False
+    is_eligible: bool = False
+    """Whether the device and the container are fit to begin leading."""
+    is_reluctant: bool = False
+    wants_handover: bool = False
+    is_guarded: bool = False
+    """Whether the lease guard will kill the process when the lease ends."""
+    history: int = 0
+    is_chosen: bool = False
+    saved_note: CopyNote | None = None
+    """The note on this device's disk."""
+
+    @property
+    def copy(self) -> str | None:
+        return self.report.copy if self.report else None
+
+
+class Site(Struct, frozen=True, kw_only=True):
+    """The workload's settings, and its other replicas."""
+
+    lease: float
+    min_copies: int = 1
+    has_volumes: bool = True
+    replicas: frozenset[str] = frozenset()
+    """The devices that the site's failover plan gives a replica."""
+    claims: Mapping[str, LeaderClaim] = {}
+    """The claims of the reachable neighbours, by device ID."""
+
+
+class Leadership(Struct, frozen=True, kw_only=True):
+    """The appointment of one process. It survives a restart of the daemon."""
+
+    process: str
+    fence: int
+    copy: str | None
+    recorded: InSyncList = NO_LIST
+    """The last list that is known to be on a majority of the voters."""
+    stop_at: float | None = None
+    """When the guard kills the process, once it has to stop."""
+
+
+class ElectionWait(Struct, frozen=True):
+    """Why a standby does not lead. The code is that of the condition ``no-leader``."""
+
+    code: str = "electing"
+    devices: tuple[int, ...] = ()
+    """The hashes of the devices that it waits for."""
+
+
+class LeaderElection(Struct, kw_only=True):
+    """Decides what a replica asks of ``leasing``. Save the voter before sending its messages."""
+
+    name: Slot
+    """The name of the lease."""
+    leasing: LeaseManager
+    site: Site
+    local: Local = field(default_factory=Local)
+    term: int = 0
+    leadership: Leadership | None = None
+    note: CopyNote | None = None
+    """The note that this device writes; None while it only reads."""
+    obstacle: ElectionWait = field(default_factory=ElectionWait)
+    refusal: str = ""
+    """Why the program's proposal was not accepted, or ""."""
+    vacant_since: float | None = None
+    """Since when the site has had no leader; None while it has one."""
+    _is_bidding: bool = False
+    _read: CopyNote | None = None
+    """The newest note that the voters have returned."""
+    _reread_at: float = -inf
+    _rivals: frozenset[str] = frozenset()
+
+    @property
+    def me(self) -> str:
+        return self.leasing.me
+
+    @property
+    def role(self) -> Role:
+        if self.leadership is None:
+            return "standby"
+        return "leader" if self.leadership.stop_at is None else "stopping"
+
+    @property
+    def known_list(self) -> InSyncList:
+        """Return the newest list that this device has seen. It may be outdated."""
+        stored = self.leasing.voter.copy_notes.get(self.name)
+        return in_sync.list_of(in_sync.newest_note((stored, self._read)))
+
+    @property
+    def wait_for(self) -> tuple[str, ...]:
+        """Return the other copies for which a leader's commits must wait."""
+        if self.leadership is None:
+            return ()
+        awaited = in_sync.awaited_copies(self.leadership.recorded, in_sync.list_of(self.note))
+        return tuple(sorted(each.copy for each in awaited - {self._own_copy}))
+
+    @property
+    def is_settled(self) -> bool:
+        """Return False while a voter's reply may change the decision."""
+        if self.leadership is None:
+            return not self._is_bidding
+        is_recorded = self.leadership.recorded.copies == in_sync.list_of(self.note).copies
+        return is_recorded and not self._is_term_outdated()
+
+    def step(self, local: Local, site: Site, now: float) -> None:
+        """Decide with new inputs, and set the lease that this device wants."""
+        self.local = local
+        self.site = site
+        if self.leadership and local.process == "":
+            self.end()
+        elif self.leadership:
+            self._lead(self.leadership, now)
+        else:
+            self._stand_by(now)
+        self._request_lease()
+
+    def stop(self, now: float) -> None:
+        """Make the leader stop. Its lease is no longer renewed, and is released after its exit."""
+        if self.leadership and self.leadership.stop_at is None:
+            stop_at = min(now + STOP_TIMEOUT, self.kill_time(now) or now)
+            self.leadership = replace(self.leadership, stop_at=stop_at)
+            self._request_lease()
+
+    def end(self) -> None:
+        """Forget the leadership or the bid of a process that has ended."""
+        self.leadership = None
+        self.refusal = ""
+        self.vacant_since = None
+        self._withdraw()
+        self._request_lease()
+
+    def resume(self, leadership: Leadership, lease: Lease, now: float) -> None:
+        """Continue a leadership after a restart of the daemon, with the note from the disk."""
+        self.leadership = leadership
+        self.leasing.restore(lease, self.site.lease)
+        stored = self.leasing.voter.copy_notes.get(self.name)
+        if stored and stored.term == leadership.fence:
+            self.note = stored
+        elif leadership.recorded.voters:
+            self.stop(now)  # it may have proposed copies for which commits must wait
+        self._request_lease()
+
+    def has_other_copy(self, copy: str | None) -> bool:
+        """Return whether a leader reports other data than it was elected with."""
+        if self.leadership is None or copy == self.leadership.copy:
+            return False
+        return self.leadership.copy != "" or copy is None
+
+    def kill_time(self, now: float) -> float | None:
+        """Return when the guard must kill the process, or None if it neither leads nor is next."""
+        if self.leadership and self.leadership.stop_at is not None:
+            return self.leadership.stop_at
+        holder = self.leasing.holders.get(self.name)
+        lease = holder.valid_lease(now) if holder else None
+        is_next = self._is_bidding and (self.note is not None or not self.site.has_volumes)
+        return lease.container_kill_time if lease and (self.leadership or is_next) else None
+
+    def record_position(self, committed: int) -> None:
+        """Have the next renewal record a position that every listed copy has reached."""
+        current = in_sync.list_of(self.note)
+        if self.role == "leader" and self.note and current.copies and committed > current.position:
+            self.note = replace(self.note, in_sync=replace(current, position=committed))
+            self._request_lease()
+
+    def can_hand_over(self) -> bool:
+        """Return whether this replica leads, and another is ready to take over."""
+        if self.leadership is None or self.leadership.stop_at is not None:
+            return False
+        lists = (self.leadership.recorded.copies, in_sync.list_of(self.note).copies)
+        return any(
+            claim.priority and claim.is_ready and not claim.is_reluctant
+            for device, claim in self.site.claims.items()
+            if all(in_sync.listed_copy(device, claim.copy or "") in each for each in lists if each)
+        )
+
+    def claim(self, now: float) -> LeaderClaim:
+        """Return what to gossip about this replica."""
+        local = self.local
+        report = local.report or Report(ready=False)
+        claim = LeaderClaim(
+            role=self.role,
+            is_reluctant=local.is_reluctant,
+            is_running=local.process != "",
+            has_reported=local.report is not None,
+            copy=report.copy,
+        )
+        if self.leadership is None:
+            position = None if self.vacant_since is None else report.position
+            is_ready = report.ready and local.is_healthy
+            return replace(
+                claim, priority=self._priority(now), position=position, is_ready=is_ready
+            )
+        recorded = self.leadership.recorded
+        has_enough = self.leadership.copy is None or len(recorded.copies) >= self.site.min_copies
+        return replace(
+            claim,
+            fence=self.leadership.fence,
+            is_ready=self.role == "leader" and report.ready and has_enough,
+            history=recorded.history,
+            listed=messages.encode_listed(*recorded.copies),
+        )
+
+    def wake_at(self, now: float) -> float | None:
+        """Return when to decide again if nothing happens; the lease has its own deadlines."""
+        promise = self.leasing.voter.promises.get(self.name)
+        holder = self.leasing.holders.get(self.name)
+        times = [self._reread_at]
+        if self.vacant_since is not None:
+            times.append(self.vacant_since + POSITION_WAIT)
+        if promise and promise.device != self.me:
+            times.append(promise.until)
+        if holder and self.role == "stopping":
+            times.append(holder.until)
+        return min((each for each in times if each > now), default=None)
+
+    @property
+    def _own_copy(self) -> ListedCopy:
+        return in_sync.listed_copy(self.me, self.local.copy or "")
+
+    @property
+    def _own_position(self) -> int:
+        """Return the position of this replica's copy, or -1 if it has none."""
+        report = self.local.report
+        return report.position if report and report.copy and report.position is not None else -1
+
+    def _is_chosen(self, current: InSyncList) -> bool:
+        """Return whether an operator's order for this copy has yet to replace a list."""
+        history = self.local.history
+        is_begun = history == current.history and set(current.copies) <= {self._own_copy}
+        return self.local.is_chosen and (is_begun or in_sync.supersedes(history, current.history))
+
+    def _may_lead(self, current: InSyncList) -> bool:
+        is_replaced = current.history and self.local.history not in {0, current.history}
+        return not is_replaced and in_sync.may_lead(current, self._own_copy, self._own_position)
+
+    def _priority(self, now: float) -> Priority:
+        local = self.local
+        is_unknown = local.report is None or (local.copy and self._own_position < 0)
+        if is_unknown or not (local.process and local.is_eligible):
+            return Priority.NONE
+        if self._is_chosen(self.known_list):
+            return Priority.CHOSEN
+        if not self.site.has_volumes or self._may_lead(self.known_list):
+            return Priority.LISTED
+        return Priority.UNLISTED if now >= self._reread_at else Priority.NONE
+
+    def _stand_by(self, now: float) -> None:
+        rivals = frozenset(self.site.claims)
+        has_leader = self._has_leader(now)
+        if has_leader or rivals != self._rivals:
+            self._reread_at = -inf
+            self.obstacle = ElectionWait()
+        self._rivals = rivals
+        if any(each.role == "leader" for each in self.site.claims.values()) and has_leader:
+            self.vacant_since = None
+        elif self.vacant_since is None:
+            self.vacant_since = now
+        if has_leader or not self._is_first(now):
+            self._withdraw()
+        elif not self._is_bidding or self._is_term_outdated():
+            self._begin_bid()
+        elif self.name in self.leasing.held_leases(now):
+            self._use_lease(now)
+        elif self.note:  # the lease has expired, so another leader may have changed the list
+            self._begin_bid()
+
+    def _has_leader(self, now: float) -> bool:
+        """Return whether a neighbour claims to lead, and may still have the lease."""
+        promise = self.leasing.voter.promises.get(self.name)
+        expired = promise.device if promise and promise.until <= now else ""
+        claims = self.site.claims.items()
+        return any(claim.role != "standby" and device != expired for device, claim in claims)
+
+    def _is_first(self, now: float) -> bool:
+        """Return whether no other replica should ask for the lease before this one."""
+        own = self.claim(now)
+        if not own.priority:
+            return False
+        if self.note and self._is_bidding:
+            return True
+        is_early = self.vacant_since is not None and now < self.vacant_since + POSITION_WAIT
+        for device, claim in self.site.claims.items():
+            is_undecided = is_early and bool(claim.copy) and claim.position is None
+            if claim.priority and (is_undecided or claim.rank(device) > own.rank(self.me)):
+                return False
+        return True
+
+    def _begin_bid(self) -> None:
+        """Ask for the lease in a term in which this device has written no note."""
+        voter = self.leasing.voter
+        known = in_sync.newest_note((voter.copy_notes.get(self.name), self._read))
+        fences = (each.fence for each in self.site.claims.values())
+        own = max(self.term, voter.terms.get(self.name, (0, ""))[0], known.term)
+        self.term = self._next_term(own, fences)
+        self.note = None
+        self._is_bidding = True
+        if holder := self.leasing.holders.get(self.name):
+            holder.voter_notes.clear()
+
+    def _next_term(self, own: int, heard: Iterable[int] = ()) -> int:
+        holder = self.leasing.holders.get(self.name)
+        terms = (own, holder.denied_term if holder else 0, *heard)
+        return max(each for each in terms if each <= own + VERSION_JUMP_MAX) + 1
+
+    def _is_term_outdated(self) -> bool:
+        """Return whether a voter has refused this term, because a rival once asked in it."""
+        holder = self.leasing.holders.get(self.name)
+        return holder is not None and 0 <= holder.denied_term - self.term <= VERSION_JUMP_MAX
+
+    def _withdraw(self) -> None:
+        self._is_bidding = False
+        self.note = None
+
+    def _voter_notes(self) -> VoterNotes:
+        """Return the notes that the voters have saved. This device's vote precedes its save."""
+        holder = self.leasing.holders.get(self.name)
+        returned = holder.voter_notes if holder else {}
+        notes = {e: note for e, note in returned.items() if e in self.leasing.voter.voters}
+        saved = self.local.saved_note
+        if (own := notes.get(self.me)) and (saved is None or saved.order != own.order):
+            notes[self.me] = saved
+        return notes
+
+    def _use_lease(self, now: float) -> None:
+        """Read the list and write it again; begin to lead once a majority has saved it."""
+        if not self.site.has_volumes:
+            self._appoint()
+        elif self.note is None:
+            self._read_list(now)
+        elif self._is_note_recorded(self.note) and not self._list_first_copy():
+            self._appoint()
+
+    def _appoint(self) -> None:
+        if self.local.is_guarded and self.local.process:
+            self.leadership = Leadership(
+                process=self.local.process,
+                fence=self.term,
+                copy=self.local.copy,
+                recorded=in_sync.list_of(self.note),
+            )
+            self._is_bidding = False
+            self.obstacle = ElectionWait()
+
+    def _read_list(self, now: float) -> None:
+        voter = self.leasing.voter
+        notes = self._voter_notes()
+        self._read = in_sync.newest_note(notes.values())
+        current = in_sync.list_of(self._read)
+        if self._read.term >= self.term:
+            self._begin_bid()
+        elif self._is_chosen(current):
+            copies = (self._own_copy,) if self.local.copy else ()
+            self._write(InSyncList(copies=copies, history=self.local.history))
+        elif not in_sync.is_proven(notes, voter.voters, voter.version):
+            silent = voter.voters - notes.keys()
+            self.obstacle = ElectionWait("voters", (*map(in_sync.short_hash, sorted(silent)),))
+        elif not self._may_lead(current) and not self._is_new_deployment(current):
+            self.obstacle = ElectionWait("copy", tuple(each.device for each in current.copies))
+            self._reread_at = now + REREAD_INTERVAL
+            self._withdraw()
+        elif not current.copies and (awaited := self._replicas_with_more_data()):
+            self.obstacle = ElectionWait("replicas", (*map(in_sync.short_hash, awaited),))
+        elif self._may_lead(current):
+            self._write(replace(current, is_deleted=False))
+        else:
+            self._write(NO_LIST)
+
+    def _is_new_deployment(self, current: InSyncList) -> bool:
+        """Return whether a list is that of a deleted workload, whose volumes are gone too."""
+        return current.is_deleted and not self.local.copy and not self._replicas_with_more_data()
+
+    def _replicas_with_more_data(self) -> list[str]:
+        """Return the devices that may have a better copy to begin an empty list with."""
+        if self.local.copy is None:
+            return []
+        if self.me not in self.site.replicas:  # the plan has yet to name the others too
+            return [self.me]
+        claims = {e: self.site.claims.get(e, LeaderClaim()) for e in self.site.replicas - {self.me}}
+        return sorted(
+            device
+            for device, claim in claims.items()
+            if not claim.has_reported
+            or (claim.copy and (claim.position is None or claim.position > self._own_position))
+        )
+
+    def _write(self, wanted: InSyncList) -> None:
+        """Send a new list with the lease requests.
+
+        This device stores it first, even if it is no voter, so that it never reuses the term.
+        """
+        voter = self.leasing.voter
+        voters = tuple(sorted(map(in_sync.short_hash, voter.voters)))
+        term, serial = self.note.order if self.note else (self.term, 0)
+        wanted = replace(wanted, voters=voters)
+        self.note = CopyNote(term, serial + 1, voter.version, in_sync=wanted)
+        kept = copy_notes.note_to_keep(voter.copy_notes.get(self.name), self.note)
+        voter.copy_notes[self.name] = kept or self.note
+
+    def _is_note_recorded(self, note: CopyNote) -> bool:
+        """Return whether the present voters have the note. New voters get it again."""
+        voter = self.leasing.voter
+        if note.voters != voter.version:
+            self._write(in_sync.list_of(note))
+            return False
+        return in_sync.is_recorded(note, self._voter_notes(), voter.voters)
+
+    def _list_first_copy(self) -> bool:
+        """Put this replica's copy on an empty list; return whether that was needed."""
+        current = in_sync.list_of(self.note)
+        if current.copies or not self.local.copy:
+            return False
+        history = current.history or self.local.history or in_sync.short_hash(self.local.copy)
+        self._write(InSyncList(copies=(self._own_copy,), history=history))
+        return True
+
+    def _lead(self, leadership: Leadership, now: float) -> None:
+        if self._must_stop(leadership, now):
+            self.stop(now)
+        if self.role == "stopping":
+            return
+        if self._is_term_outdated():
+            self.term = self._next_term(self.term)
+        if self.note and self._is_note_recorded(self.note):
+            recorded = replace(in_sync.list_of(self.note), position=0)
+            self.leadership = replace(leadership, recorded=recorded, copy=self.local.copy)
+            if not self._list_first_copy():
+                self.refusal = self._accept_proposal(in_sync.list_of(self.note))
+
+    def _must_stop(self, leadership: Leadership, now: float) -> bool:
+        local = self.local
+        is_outranked = any(e.priority == Priority.CHOSEN for e in self.site.claims.values())
+        return (
+            self.name not in self.leasing.held_leases(now)
+            or local.process not in {None, leadership.process}
+            or self.has_other_copy(local.copy)
+            or is_outranked
+            or (local.is_chosen and in_sync.supersedes(local.history, self.known_list.history))
+            or (local.wants_handover and self.can_hand_over())
+        )
+
+    def _accept_proposal(self, current: InSyncList) -> str:
+        """Write the list that the program proposes; return why it cannot be, or ""."""
+        proposal = self.local.report.in_sync if self.local.report else None
+        if proposal is None or not current.copies:
+            return ""
+        claims = self.site.claims.items()
+        offered = (in_sync.listed_copy(device, each.copy) for device, each in claims if each.copy)
+        known = {each.copy: each for each in (*offered, *current.copies)}
+        if unknown := sorted(set(proposal) - known.keys()):
+            return f"no replica has the copy {unknown[0]!r}"
+        proposed = {known[each] for each in proposal}
+        objection = in_sync.find_objection(current, proposed, self._own_copy, self.site.min_copies)
+        if not objection and proposed != set(current.copies):
+            self._write(replace(current, copies=tuple(sorted(proposed))))
+        return objection
+
+    def _request_lease(self) -> None:
+        wanted = self.leasing.leader_leases
+        if self.role == "stopping":
+            wanted[self.name] = None
+        elif self.leadership or self._is_bidding:
+            note = self.note or READ_REQUEST
+            wanted[self.name] = DesiredLease(term=self.term, lease=self.site.lease, note=note)
+        else:
+            wanted.pop(self.name, None)

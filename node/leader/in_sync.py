@@ -1,0 +1,102 @@
+"""The voters' list of the in-sync copies of a workload's data.
+
+**Only a copy on the voters' list may lead, and a commit waits for every listed copy.**
+
+So every listed copy has every acknowledged write. A deposed leader cannot acknowledge another one,
+because its successor is among the copies that it waits for. Tutti enforces the first half. The
+program enforces the second, with the copies that `awaited_copies` names.
+
+- The list is in the `CopyNote` of the lease requests. A voter saves it before it grants.
+- A list counts once a majority has it. Until then the next leader may find either list, so commits
+  wait for the copies on both.
+- A new leader writes the list again in its own term before it leads. That makes the unfinished
+  lists of its predecessors obsolete.
+- A voter without a list proves nothing: it may be new, or have lost its disk.
+- A restored disk has its copy's ID, but not its writes. The list therefore has a recent position
+  that every listed copy has reached. A restore is not noticed if the copy is still past the
+  position that the answering voters know.
+"""
+
+from collections.abc import Iterable, Mapping
+from collections.abc import Set as AbstractSet
+from zlib import crc32
+
+from edge.quorum import quorum_size
+from node.lease.copy_notes import CopyNote, InSyncList, ListedCopy
+
+NO_LIST = InSyncList()
+HISTORY_COUNTER_SHIFT = 32
+"""The bits of `InSyncList.history` from here on count an operator's promotions and restores."""
+
+VoterNotes = Mapping[str, CopyNote | None]
+"""Device ID → the note that a voter has returned with its grant."""
+
+
+def short_hash(text: str) -> int:
+    """Return a short form of a device's or a copy's ID, for notes and gossip."""
+    return crc32(text.encode())
+
+
+def listed_copy(device: str, copy: str) -> ListedCopy:
+    return ListedCopy(short_hash(device), copy)
+
+
+def newest_note(notes: Iterable[CopyNote | None]) -> CopyNote:
+    """Return the newest note with a list, or one that precedes all others."""
+    with_list = (each for each in notes if each and each.in_sync)
+    first = CopyNote(in_sync=NO_LIST)
+    return max(with_list, key=lambda each: (each.order, list_of(each).position), default=first)
+
+
+def list_of(note: CopyNote | None) -> InSyncList:
+    return note.in_sync if note and note.in_sync else NO_LIST
+
+
+def is_proven(notes: VoterNotes, voters: AbstractSet[str], version: int) -> bool:
+    """Return whether no majority can have a newer list than the newest of these notes.
+
+    ``version`` is that of the list of ``voters``.
+    """
+    informed = {voter for voter, note in notes.items() if note and note.in_sync}
+    if notes.keys() >= voters and not any(list_of(each).copies for each in notes.values()):
+        return True  # no leader has listed a copy yet
+    if len(voters - informed) >= quorum_size(len(voters)):
+        return False
+    newest = newest_note(notes.values())
+    if version - newest.voters <= 1:
+        return True
+    # Only the majorities of consecutive versions overlap.
+    former = list_of(newest).voters
+    return len({*map(short_hash, informed)}.intersection(former)) >= quorum_size(len(former))
+
+
+def is_recorded(note: CopyNote, notes: VoterNotes, voters: AbstractSet[str]) -> bool:
+    """Return whether a majority of the voters has saved a note."""
+    saved = [each for each in map(notes.get, voters) if each and each.order == note.order]
+    return len(saved) >= quorum_size(len(voters))
+
+
+def may_lead(current: InSyncList, copy: ListedCopy, position: int) -> bool:
+    """Return whether a copy has every acknowledged write, according to a list."""
+    return not current.copies or (copy in current.copies and position >= current.position)
+
+
+def awaited_copies(recorded: InSyncList, proposed: InSyncList) -> frozenset[ListedCopy]:
+    """Return the copies for which a commit must wait while a proposal is not yet recorded."""
+    return frozenset((*recorded.copies, *proposed.copies))
+
+
+def find_objection(
+    current: InSyncList, proposed: AbstractSet[ListedCopy], leader: ListedCopy, min_copies: int
+) -> str:
+    """Return why a leader may not replace the list's copies, or ""."""
+    if leader not in proposed:
+        return "the list must include the leader's copy"
+    if len(proposed) < min_copies and not proposed >= set(current.copies):
+        return f"the list cannot shrink below min_copies, which is {min_copies}"
+    return ""
+
+
+def supersedes(history: int, other: int) -> bool:
+    """Return whether a history began with a later promotion or restore than another."""
+    return history >> HISTORY_COUNTER_SHIFT > other >> HISTORY_COUNTER_SHIFT

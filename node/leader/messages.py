@@ -1,0 +1,117 @@
+"""What a program and its device exchange on the leader socket, and what replicas gossip."""
+
+from enum import IntEnum
+from typing import Annotated, Literal
+
+import msgspec
+from msgspec import Meta, Struct
+
+from edge.names import Counter
+from edge.util import decoding
+from node.leader.in_sync import listed_copy, short_hash
+from node.lease.copy_notes import COPY_ID_MAX, IN_SYNC_MAX, ListedCopy, Position
+
+LONG_POLL_MAX = 5.0  # seconds; shorter than the age at which a report stops counting
+HASH_BYTES = 4
+
+Role = Literal["standby", "leader", "stopping"]
+CopyId = Annotated[str, Meta(pattern=r"\A[A-Za-z0-9_.-]*\Z", max_length=COPY_ID_MAX)]
+
+
+class Report(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The body of ``POST /role``. The fields are in docs/reference/leader-socket.md."""
+
+    copy: CopyId | None = None
+    position: Position | None = None
+    ready: bool = True
+    in_sync: Annotated[tuple[CopyId, ...], Meta(max_length=IN_SYNC_MAX)] | None = None
+    committed: Position | None = None
+    wait: Annotated[float, Meta(ge=0, le=LONG_POLL_MAX)] = 0.0
+    seen: int | None = None
+
+
+class ReplicaInfo(Struct, frozen=True, kw_only=True):
+    """A replica, as a program sees it."""
+
+    node: str
+    host: str
+    copy: str = ""
+    ready: bool = False
+
+
+class RoleAnswer(Struct, frozen=True, kw_only=True):
+    """The body of the socket's responses."""
+
+    version: int = 0
+    role: Role = "standby"
+    node: str = ""
+    fence: int = 0
+    leader: ReplicaInfo | None = None
+    replicas: tuple[ReplicaInfo, ...] = ()
+    in_sync: tuple[str, ...] = ()
+    wait_for: tuple[str, ...] = ()
+    min_copies: int = 1
+    refused: str = ""
+
+
+class Priority(IntEnum):
+    """How early a replica asks for the lease when there is no leader."""
+
+    NONE = 0
+    UNLISTED = 1
+    """It is not on the last list that it has seen, but the voters may have a newer one."""
+    LISTED = 2
+    CHOSEN = 3
+    """An operator has promoted or restored its copy."""
+
+
+class LeaderClaim(Struct, frozen=True, kw_only=True, array_like=True):
+    """What a device gossips about its replica."""
+
+    role: Role = "standby"
+    fence: Counter = 0
+    priority: Priority = Priority.NONE
+    is_reluctant: bool = False
+    """Whether it should lead only if no other replica can."""
+    is_running: bool = False
+    is_ready: bool = False
+    has_reported: bool = False
+    """Whether `copy` is known."""
+    copy: CopyId | None = None
+    position: Position | None = None
+    """Set only while there is no leader, since it changes with every write."""
+    history: Position = 0
+    listed: bytes = b""
+    """A leader's recorded list: for each copy, the hashes of its device and of its ID."""
+
+    def rank(self, device: str) -> tuple[bool, bool, int, int, str]:
+        """Return a key by which the best candidate sorts highest."""
+        position = -1 if self.position is None else self.position
+        is_chosen = self.priority == Priority.CHOSEN
+        return is_chosen, not self.is_reluctant, self.priority, position, device
+
+    @property
+    def listed_devices(self) -> tuple[int, ...]:
+        starts = range(0, len(self.listed), 2 * HASH_BYTES)
+        return tuple(int.from_bytes(self.listed[at : at + HASH_BYTES], "big") for at in starts)
+
+    def lists(self, device: str, copy: str | None) -> bool:
+        """Return whether a device's copy is on this leader's list."""
+        if not copy:
+            return False
+        return encode_listed(listed_copy(device, copy)) in self.listed
+
+
+def encode_listed(*copies: ListedCopy) -> bytes:
+    """Return `LeaderClaim.listed`. The IDs themselves would not fit into a gossip entry."""
+    hashes = (number for each in copies for number in (each.device, short_hash(each.copy)))
+    return b"".join(each.to_bytes(HASH_BYTES, "big") for each in hashes)
+
+
+def encode_claim(claim: LeaderClaim) -> bytes:
+    return msgspec.msgpack.encode(claim)
+
+
+def decode_claim(body: bytes) -> LeaderClaim | None:
+    claim: LeaderClaim | None = decoding.try_decode(body, LeaderClaim, codec=decoding.MSGPACK)
+    return claim

@@ -1,0 +1,145 @@
+"""Describes a site's election to the program, to the rest of the daemon, and to the hub."""
+
+from collections.abc import Iterable, Mapping
+from zlib import crc32
+
+import msgspec
+from msgspec import Struct
+from msgspec.structs import replace
+
+from edge import conditions
+from edge.model import Condition
+from edge.names import workload_of
+from node.desired.site_decision import LeaderState
+from node.leader import in_sync
+from node.leader.election import LeaderElection
+from node.leader.messages import LeaderClaim, ReplicaInfo, RoleAnswer
+
+REMOVED_DEVICE = "(removed)"
+PROBLEMS = {
+    "electing": "electing a leader",
+    "voters": "too few voters have the list of in-sync copies",
+    "copy": "this copy may lack acknowledged writes",
+    "replicas": "the first leader is chosen once every replica has reported its data",
+}
+
+
+class SiteClaims(Struct, frozen=True):
+    """The claims of a workload's reachable replicas, including this device's."""
+
+    claims: Mapping[str, LeaderClaim]
+    names: Mapping[str, str]
+    """The names of the site's devices, by ID."""
+
+    @property
+    def leader(self) -> tuple[str, LeaderClaim]:
+        """Return the leader's device and claim, or "" and an empty claim.
+
+        A former leader that comes back may show its outdated claim for a moment.
+        """
+        led = [(each.fence, device) for device, each in self.claims.items() if each.fence]
+        device = max(led, default=(0, ""))[1]
+        is_leading = device and self.claims[device].role == "leader"
+        return (device, self.claims[device]) if is_leading else ("", LeaderClaim())
+
+    def device_names(self, hashes: Iterable[int]) -> tuple[str, ...]:
+        known = {in_sync.short_hash(device): name for device, name in self.names.items()}
+        return tuple(sorted(known.get(each, REMOVED_DEVICE) for each in hashes))
+
+
+def leader_state(site: SiteClaims, election: LeaderElection | None) -> LeaderState:
+    """Return the state of a workload; ``election`` is None on a device without a replica."""
+    device, leader = site.leader
+    has_copies = any(each.copy is not None for each in site.claims.values())
+    available = (
+        site.names[peer]
+        for peer, each in site.claims.items()
+        if each.is_running and each.is_ready and (not has_copies or leader.lists(peer, each.copy))
+    )
+    state = LeaderState(
+        device=device,
+        node=site.names.get(device, ""),
+        fence=leader.fence,
+        is_ready=leader.is_ready,
+        has_copies=has_copies,
+        in_sync=site.device_names(leader.listed_devices),
+        available=tuple(sorted(available)),
+        history=leader.history,
+    )
+    if election is None:
+        return state
+    local = election.local
+    return replace(
+        state,
+        history=leader.history or election.known_list.history,
+        is_listed=leader.lists(election.me, local.copy),
+        is_replaced=_is_replaced(election, leader),
+        is_stopping=election.role == "stopping",
+        can_hand_over=election.can_hand_over(),
+    )
+
+
+def _is_replaced(election: LeaderElection, leader: LeaderClaim) -> bool:
+    local = election.local
+    is_ordered = local.is_chosen and in_sync.supersedes(local.history, leader.history)
+    return bool(leader.history) and local.history not in {0, leader.history} and not is_ordered
+
+
+def answer(site: SiteClaims, election: LeaderElection) -> RoleAnswer:
+    """Return what the socket tells the program."""
+    device, leader = site.leader
+    if leader.history and election.local.history not in {0, leader.history}:
+        device = ""  # the program would overwrite data that must be set aside first
+        leader = LeaderClaim()
+    running = {peer: each for peer, each in sorted(site.claims.items()) if each.is_running}
+    members = {peer: _member(election, site.names[peer], each) for peer, each in running.items()}
+    listed = [
+        each.copy or "" for peer, each in site.claims.items() if leader.lists(peer, each.copy)
+    ]
+    if election.leadership:
+        listed = [each.copy for each in election.leadership.recorded.copies]
+    content = RoleAnswer(
+        role=election.role,
+        node=site.names[election.me],
+        fence=leader.fence,
+        leader=members.get(device),
+        replicas=tuple(
+            member
+            for peer, member in members.items()
+            if peer != election.me and (peer == device or running[peer].role == "standby")
+        ),
+        in_sync=tuple(sorted(listed)),
+        wait_for=election.wait_for,
+        min_copies=election.site.min_copies,
+        refused=election.refusal,
+    )
+    return replace(content, version=crc32(msgspec.json.encode(content)))
+
+
+def _member(election: LeaderElection, node: str, claim: LeaderClaim) -> ReplicaInfo:
+    host = f"{workload_of(election.name)}-{node}"
+    return ReplicaInfo(node=node, host=host, copy=claim.copy or "", ready=claim.is_ready)
+
+
+def replica_conditions(site: SiteClaims, election: LeaderElection) -> tuple[Condition, ...]:
+    """Return the conditions of this device's replica."""
+    state = leader_state(site, election)
+    own = site.claims[election.me]
+    role = conditions.create(
+        conditions.ROLE,
+        own.role,
+        ready="true" if own.is_running and own.is_ready else "",
+        leader=state.node,
+        fence=str(state.fence or ""),
+        in_sync=" ".join(state.in_sync),
+        listed="true" if state.is_listed else "",
+    )
+    if state.device or own.role != "standby":
+        return (role,)
+    obstacle = election.obstacle
+    awaited = site.device_names(obstacle.devices)
+    problem = PROBLEMS[obstacle.code]
+    if awaited:
+        problem += f"; waiting for {', '.join(awaited)}"
+    values = {"waits_for": " ".join(awaited), "problem": problem}
+    return role, conditions.create(conditions.NO_LEADER, obstacle.code, **values)
