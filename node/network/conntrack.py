@@ -21,6 +21,7 @@ RESET_PACKET_MARK = 0x5478_0000
 """Base of the packet marks of the SYNs. The low 16 bits are the source port to send from."""
 ESTABLISHED_TCP = ("--family", "ipv4", "--proto", "tcp", "--state", "ESTABLISHED")
 """IPv6 leads only to local containers, whose sockets the kernel closes when they exit."""
+ESTABLISHED_TCP_IPV6 = ("--family", "ipv6", "--proto", "tcp", "--state", "ESTABLISHED")
 UDP_IPV4, UDP_IPV6 = (("--family", each, "--proto", "udp") for each in ("ipv4", "ipv6"))
 
 
@@ -75,6 +76,7 @@ class ConnectionCleaner:
         for address in sorted(stale_connections.abandoned_addresses(before, backends)):
             # The caller's next SYN can then go to another replica, or be refused.
             delete("--proto", "tcp", "--state", "SYN_SENT", "--reply-src", address)
+        _close_after_leader_change(before, backends)
         is_stricter = not old_table or any(
             old_table[each].keys() - table[each].keys() for each in ("may_call", "may_call_any")
         )
@@ -109,6 +111,12 @@ class ConnectionCleaner:
         self._table = table
 
 
+def _close_after_leader_change(before: Backends, backends: Backends) -> None:
+    if backends.standbys.items() - before.standbys.items():
+        kinds = (ESTABLISHED_TCP, ESTABLISHED_TCP_IPV6, UDP_IPV4, UDP_IPV6)
+        _close_matching(kinds, lambda e: stale_connections.misses_leader(e, backends), backends)
+
+
 def delete(*filters: str) -> None:
     """Delete conntrack entries. If conntrack is not installed, they expire instead."""
     with suppress(RuntimeFailure):
@@ -141,7 +149,8 @@ def _close_matching(
     stale = [each for kind in kinds for each in _list(kind) if is_stale(each)]
     for filters in stale_connections.conntrack_filters(stale):
         delete(*filters)
-    _reset_callers([each for each in stale if each.protocol == "tcp"], backends)
+    # An IPv6 caller gets its reset from the kernel, when it next sends.
+    _reset_callers([e for e in stale if e.protocol == "tcp" and ":" not in e.caller], backends)
 
 
 def _reset_callers(connections: Collection[Connection], backends: Backends) -> None:

@@ -14,7 +14,7 @@ from msgspec import Struct
 
 from edge.errors import ConfigError, EdgeError, RuntimeFailure
 from edge.install import oci_hook
-from edge.names import Slot
+from edge.names import Slot, deployment_of, node_slot, workload_of
 from edge.placement import ports
 from edge.services import policy, site_dns
 from edge.services.replica_names import ReplicaNames
@@ -41,7 +41,7 @@ from node.network.dns.records import ServiceNames
 from node.network.dns.service import DnsService
 from node.network.firewall import Firewall, conntrack_warning, is_table_missing
 from node.network.inherited import InheritedBackends
-from node.network.nft_table import FunctionPort, NetworkState, NftTable
+from node.network.nft_table import FunctionPort, LeaderRoute, NetworkState, NftTable
 from node.network.overlay import OverlayNetwork
 from node.network.policy_view import PolicyView
 from node.network.stale_connections import Connection
@@ -476,7 +476,23 @@ class NetworkManager:
             allowed=allowed,
             internal=self._internal,
             function_ports=self._function_ports,
+            leaders=self._leader_routes(),
         )
+
+    def _leader_routes(self) -> dict[tuple[str, str], LeaderRoute]:
+        """Return the route of each workload with ``leader`` that has a replica at this site."""
+        agent = self._agent
+        slots = (*agent.assigned, *(each.slot for each in agent.ledger.plan_slots))
+        routes = {}
+        for key in {(deployment_of(each), workload_of(each)) for each in slots if "@" in each}:
+            name = "/".join(key)
+            workload = policy.find_workload(self._policy.deployments, name)
+            state = agent.site_decision.leaders.get(name)
+            if state and state.device:
+                routes[key] = LeaderRoute(slot=node_slot(*key, state.node), is_ready=state.is_ready)
+            elif workload and workload.leader:
+                routes[key] = LeaderRoute()
+        return routes
 
     def _is_internal(self, key: tuple[str, str]) -> bool:
         """A workload that has been deleted stays internal until its containers are gone."""

@@ -63,6 +63,19 @@ class FunctionPort(Struct, frozen=True, kw_only=True):
     """The function's published ports that the daemon has opened."""
 
 
+class LeaderRoute(Struct, frozen=True, kw_only=True):
+    """Where the name and the site-wide ports of a workload with ``leader`` lead."""
+
+    slot: str = ""
+    """The leader's replica ID, or "" while none is known."""
+    is_ready: bool = False
+
+    @property
+    def backend(self) -> str:
+        """Return the ID of the replica that gets new connections, or ""."""
+        return self.slot if self.is_ready else ""
+
+
 class NetworkState(Struct, frozen=True, kw_only=True):
     """A snapshot of all inputs to the nftables table."""
 
@@ -92,6 +105,8 @@ class NetworkState(Struct, frozen=True, kw_only=True):
     """Workloads that may also be called from a device's host network."""
     number: int = 0
     """The number of this device's subnet in the site's overlay network, or 0 for none."""
+    leaders: Mapping[tuple[str, str], LeaderRoute] = field(default_factory=dict)
+    """The site's workloads with ``leader``."""
     remotes: Collection[RemoteReplica] = ()
     """The replicas on other devices."""
     process_ids: Mapping[str, bytes] = field(default_factory=dict)
@@ -129,7 +144,7 @@ def _entries(state: NetworkState) -> Iterator[SetEntry]:
     """Yield the entries of the whole table."""
     remote = {key: _remote_backends(key, state) for key in state.site_ports}
     serving = {each.slot: each.ports for each in state.published if each.name in state.healthy}
-    for endpoint in state.published:
+    for endpoint in (each for each in state.published if _may_publish(each, state)):
         is_unhealthy = endpoint.name not in state.healthy
         has_others = bool(remote.get(endpoint.workload_key))
         if endpoint.address and not (is_unhealthy and has_others):
@@ -146,6 +161,13 @@ def _entries(state: NetworkState) -> Iterator[SetEntry]:
     yield from _device_entries(state)
     yield from _site_entries(state)
     yield from _load_balancing(state, remote)
+
+
+def _may_publish(endpoint: ContainerEndpoint, state: NetworkState) -> bool:
+    """Return False for a replica whose site-wide ports belong to its workload's leader."""
+    key = endpoint.workload_key
+    route = state.leaders.get(key)
+    return route is None or key not in state.site_ports or route.backend == endpoint.slot
 
 
 def _load_balancing(
@@ -173,7 +195,7 @@ def _load_balancing(
         for port in state.site_ports[workload]:
             key = f"{port.protocol} . {port.host}"
             outer = OuterPort(is_site_wide=True, is_udp=port.protocol == "udp", number=port.host)
-            chosen = addresses or _offline_backends(_remotes(workload, state), state)
+            chosen = addresses or _offline_backends(_eligible_remotes(workload, state), state)
             backends = [f"{e} . {targets.get(e, {}).get(outer, port.container)}" for e in chosen]
             if (port.container, port.protocol) == (state.http_ports.get(workload), "tcp"):
                 backends = _remote_listeners(workload, state)
@@ -209,6 +231,8 @@ def _device_entries(state: NetworkState) -> Iterator[SetEntry]:
 def _site_entries(state: NetworkState) -> Iterator[SetEntry]:
     """Yield the nftables entries for other sites."""
     for service in state.remote_services:
+        if (service.deployment, service.workload) in state.leaders:
+            continue  # another site's leader has other data
         if service.is_on_network:
             yield "elsewhere_any", service.address, ""
         for served in service.serves:
@@ -296,6 +320,8 @@ def _listening_ports(endpoint: ContainerEndpoint, state: NetworkState) -> Iterat
 def _backends(service: Service, state: NetworkState) -> list[str]:
     """Return the addresses to which a service's new connections go."""
     key = (service.deployment, service.workload)
+    if key in state.leaders and not service.replica:
+        return _leader_backends(key, state)
     own = (each for each in state.endpoints if each.workload_key == key)
     local = [e.address for e in own if e.name in state.healthy and service.replica in {"", e.slot}]
     if local and not service.is_spread:
@@ -311,6 +337,16 @@ def _backends(service: Service, state: NetworkState) -> list[str]:
     if offline or not service.is_on_network:
         return offline
     return _unready_backends(service, remotes, state)
+
+
+def _leader_backends(key: tuple[str, str], state: NetworkState) -> list[str]:
+    leader = state.leaders[key].backend
+    local = [e.address for e in state.endpoints if e.slot == leader and e.name in state.healthy]
+    return (
+        local
+        or _remote_backends(key, state)
+        or _offline_backends(_eligible_remotes(key, state), state)
+    )
 
 
 def _unready_backends(
@@ -341,7 +377,13 @@ def _offline_backends(replicas: Iterable[RemoteReplica], state: NetworkState) ->
 
 
 def _remote_backends(key: tuple[str, str], state: NetworkState) -> list[str]:
-    return _rotate((each.address for each in _remotes(key, state)), state)
+    return _rotate((each.address for each in _eligible_remotes(key, state)), state)
+
+
+def _eligible_remotes(key: tuple[str, str], state: NetworkState) -> list[RemoteReplica]:
+    """Return a workload's replicas on other devices; with ``leader``, only the ready leader."""
+    route = state.leaders.get(key)
+    return [each for each in _remotes(key, state) if route is None or each.slot == route.backend]
 
 
 def _local_listeners(key: tuple[str, str], state: NetworkState) -> list[str]:

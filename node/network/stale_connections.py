@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from msgspec import Struct, field
 
+from edge.services import addresses
 from node.containers.network import veth
 from node.network import nft_table
 from node.network.nft_table import LB_BUCKET_COUNT, LB_BUCKET_PACKET_MARK, NetworkState, NftTable
@@ -44,6 +45,8 @@ class Backends(Struct, frozen=True, kw_only=True):
     """The offline addresses that may still get new connections."""
     superseded: frozenset[str] = frozenset()
     """The live addresses whose replica is served by another container. UDP flows leave them."""
+    standbys: Mapping[str, frozenset[str | int]] = field(default_factory=dict)
+    """Address of a leader's standby → the service address and site-wide ports that it has lost."""
     is_complete: bool = False
     """False after the daemon starts, until the other devices have announced their replicas."""
     draining_dns_ports: frozenset[int] = frozenset()
@@ -82,6 +85,7 @@ def current_backends(state: NetworkState, before: Backends) -> Backends:
         offline=frozenset(offline),
         last_resorts=frozenset(each.last_resort for each in state.remotes if each.last_resort),
         superseded=frozenset(_superseded_addresses(state)),
+        standbys=dict(_standbys(state)),
         is_complete=state.has_all_remotes,
         draining_dns_ports=state.draining_dns_ports,
     )
@@ -98,6 +102,32 @@ def _superseded_addresses(state: NetworkState) -> Iterator[str]:
             yield from replica.draining
 
 
+def _standbys(state: NetworkState) -> Iterator[tuple[str, frozenset[str | int]]]:
+    """A replica keeps its connections until another one is known to lead.
+
+    So a daemon that has just started, and knows no leader, ends none.
+    """
+    for key, route in state.leaders.items():
+        if not route.slot:
+            continue
+        ports = (each.host for each in state.site_ports.get(key, ()))
+        entrances = frozenset[str | int]((addresses.service_address(*key), *ports))
+        for local in state.published:
+            if local.workload_key == key and local.slot != route.slot and local.address:
+                yield local.address, entrances
+                yield veth.ipv6_address(local.address), entrances
+        for remote in state.remotes:
+            if (remote.deployment, remote.workload) == key and remote.slot != route.slot:
+                yield from ((each, entrances) for each in remote.addresses)
+
+
+def misses_leader(connection: Connection, backends: Backends) -> bool:
+    """Return whether a connection that was made to a workload's leader leads to a standby now."""
+    entrances = backends.standbys.get(connection.backend, ())
+    is_published = not connection.destination.startswith((CONTAINER_PREFIX, SERVICE_PREFIX))
+    return (connection.port if is_published else connection.destination) in entrances
+
+
 def restarted_addresses(before: Backends, now: Backends) -> frozenset[str]:
     """Return the addresses at which a new process has replaced the old one.
 
@@ -108,7 +138,8 @@ def restarted_addresses(before: Backends, now: Backends) -> frozenset[str]:
 
 def abandoned_addresses(before: Backends, now: Backends) -> frozenset[str]:
     """Return the addresses to which a caller's repeated SYN should no longer go."""
-    return (now.offline - before.offline) | (before.last_resorts - now.last_resorts)
+    deposed = (each for each in now.standbys.keys() - before.standbys.keys() if ":" not in each)
+    return (now.offline - before.offline).union(before.last_resorts - now.last_resorts, deposed)
 
 
 def has_lost_backend(connection: Connection, backends: Backends) -> bool:
