@@ -32,7 +32,8 @@ PAUSE_HOLDS = frozenset({HOURS_HOLD, STOP_HOLD})
 """The codes of the holds that stop a replica without counting as an outage."""
 WINDOW_HOLD = "window"
 BUSY_HOLD = "busy"
-DELAY_HOLDS = frozenset({WINDOW_HOLD, BUSY_HOLD})
+COPIES_HOLD = "copies"
+DELAY_HOLDS = frozenset({WINDOW_HOLD, BUSY_HOLD, COPIES_HOLD})
 """The codes of the holds with which a site delays an update for as long as it needs."""
 HELD_PROGRAM = "held-program"
 """The replica's site keeps the program of an earlier ``revision``.
@@ -227,6 +228,10 @@ def is_paused(replica: HasConditions) -> bool:
 def is_stopped(replica: HasConditions) -> bool:
     """Return whether a replica's device knows that it is stopped at its site."""
     return find(replica, HOLD, STOP_HOLD) is not None
+
+
+def is_leader(replica: HasConditions) -> bool:
+    return find(replica, ROLE, ROLE_LEADER) is not None
 
 
 def has_passed(status: ReplicaStatus) -> bool:

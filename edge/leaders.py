@@ -6,14 +6,18 @@ replicas holds the workload's lease, and leads.
 
 from collections.abc import Iterable
 
+from edge import placement
 from edge.documents import PlanSlot
-from edge.model import Leader
+from edge.model import Leader, Workload
 from edge.names import Slot, deployment_of, site_slot, workload_of
+from edge.placement import NodeView
 
 MIN_VOTERS = 3
 """With fewer voters, the loss of one device leaves no majority."""
 MIN_DEVICES = 2
 """The fewest replicas at a site: a leader and a standby."""
+MAX_COPIES = 6
+"""The most copies that the voters' list holds."""
 
 
 def lease_name(deployment: str, workload: str, site: str) -> Slot:
@@ -35,6 +39,12 @@ def site_replicas(planned: Iterable[PlanSlot], lease: str) -> dict[str, Slot]:
     return {each.device: Slot(each.slot) for each in planned if each.slot.startswith(prefix)}
 
 
+def matching_devices(workload: Workload, nodes: Iterable[NodeView]) -> list[NodeView]:
+    """Return the approved devices that a workload selects, even those that are drained."""
+    approved = (each for each in nodes if each.ready)
+    return [e for e in approved if not placement.eligible(workload, site=e.site, labels=e.labels)]
+
+
 def min_copies(settings: Leader, copies: int) -> int:
-    """Return how many copies must have a write, at a site with this number of replicas."""
+    """Return how many copies must have a write, at a site with this number of devices."""
     return settings.min_copies or (2 if copies > MIN_DEVICES else 1)

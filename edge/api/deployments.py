@@ -132,7 +132,9 @@ class UnitRow(Struct, frozen=True, kw_only=True, gc=False):
     missing_need: Annotated[
         str, doc("a workload that it waits for, which is offline or unschedulable at its site")
     ] = ""
-    waits_for: Annotated[str, doc("`window` or `busy`, if its update waits for that")] = ""
+    waits_for: Annotated[str, doc("`window`, `busy` or `copies`, if its update waits for that")] = (
+        ""
+    )
     opens_at: Annotated[
         float | None, doc("Unix time when the window that it waits for opens, if that is known")
     ] = None

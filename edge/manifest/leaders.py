@@ -41,6 +41,10 @@ def check_leaders(workloads: Sequence[Workload], root: TomlTable, *, is_together
             problem = "cannot use `leader` with together = true"
             advice = "remove `together`; other workloads reach the leader by its name"
             raise at.at("leader").error(f"{problem}: {advice}")
+        rollout = root.content.get("rollout")
+        if isinstance(rollout, dict) and rollout.get("strategy") == "all-at-once":
+            problem = f"cannot restart all replicas of {workload.name} at once, because of `leader`"
+            raise root.place.at("rollout", "strategy").error(f'{problem}: write "rolling"')
         for error in _workload_errors(workload, at):
             raise error
 

@@ -69,7 +69,7 @@ _LIMIT_ADVICE = 'write a count, 1, or a share, "25%"'
 def read_rollout(root: TomlTable, workloads: Sequence[Workload]) -> RolloutDraft | None:
     """Return the ``[rollout]`` table, None if absent and not implied; raise `ManifestError`."""
     if "rollout" not in root:
-        if not any(each.site_needs or each.order == "start-first" for each in workloads):
+        if not any(e.site_needs or e.leader or e.order == "start-first" for e in workloads):
             return None
         root = TomlTable(content={"rollout": {}}, place=root.place)
     table = root.subtable("rollout", ROLLOUT_KEYS)
@@ -123,10 +123,13 @@ def with_site_defaults(rollout: Rollout) -> Rollout:
 
 def _has_site_waves(table: TomlTable, workloads: Iterable[Workload]) -> bool:
     dependant = next((each.name for each in workloads if each.site_needs), "")
-    default = "site" if dependant else "node"
+    electing = next((each.name for each in workloads if each.leader), "")
+    default = "site" if dependant or electing else "node"
     waves_by = table.read("waves_by", scalars.choice_parser(WAVES_BY_CHOICES), default)
-    if dependant and waves_by == "node":
+    if default == "site" and waves_by == "node":
         why = f"{dependant} needs a workload on another device, which could be in a later wave"
+        if electing:
+            why = f"the leader of {electing} is updated last, and could be in the first wave"
         raise table.error(
             "waves_by", f'cannot use waves of devices: {why}; write waves_by = "site"'
         )

@@ -248,7 +248,7 @@ class Busy(Value, frozen=True):
         return Health(http=self.http, tcp=self.tcp, command=self.command, timeout=self.timeout)
 
 
-MIN_COPIES_MAX = 6
+MIN_COPIES_MAX = 5  # one less than `edge.leaders.MAX_COPIES`
 
 
 class Leader(Value, frozen=True):
@@ -679,6 +679,13 @@ class Workload(Value, frozen=True):
     def needs_voters(self) -> bool:
         """Return whether the workload depends on a lease from its site's voters."""
         return self.failover == "strict" or self.leader is not None
+
+    @property
+    def required_lease(self) -> float:
+        """Return the seconds of the lease that the workload depends on, or 0 if it has none."""
+        if self.leader:
+            return self.leader.lease
+        return self.lease if self.failover == "strict" else 0.0
 
     @property
     def replication(self) -> Replicate | None:

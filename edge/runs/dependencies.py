@@ -223,9 +223,14 @@ def first_job_of_workflow(name: str, workloads: Mapping[str, Workload]) -> str:
 def split_site_needs(workload: Workload, workloads: Mapping[str, Workload]) -> Workload:
     """Move the dependencies that may run on another device from ``needs`` to ``site_needs``."""
     needed = {each: workloads[parse_dependency(each).workload] for each in workload.needs}
-    local = tuple(each for each in workload.needs if is_colocated(workload, needed[each]))
+    local = tuple(each for each in workload.needs if _is_local(workload, needed[each]))
     others = tuple(each for each in workload.needs if each not in local)
     return structs.replace(workload, needs=local, site_needs=others)
+
+
+def _is_local(workload: Workload, needed: Workload) -> bool:
+    """Return whether a need is met on the dependant's own device. A leader can be on any."""
+    return is_colocated(workload, needed) and needed.leader is None
 
 
 def _find_unreachable(workloads: Mapping[str, Workload]) -> DependencyProblem | None:
@@ -246,7 +251,7 @@ def _site_problem(workload: Workload, needed: Workload) -> str:
     problem = "it may be on another device than this workload"
     if workload.run and needed.run:
         return f"{problem}, and jobs pass their outputs as local files; {colocate}"
-    if needed.every != "site":
+    if needed.every != "site" and needed.leader is None:
         return f'{problem}; give {needed.name} every = "site", or {colocate}'
     # A pattern that matches the text of another pattern also matches all of that one's sites.
     if not all(matches_site(needed.sites, each) for each in workload.sites or ("*",)):

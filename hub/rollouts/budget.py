@@ -9,6 +9,7 @@
 - In `rollout undo --now`, a replica counts only until it is healthy, as in a rollback.
 - A replica is not updated before its dependencies (``needs``). If one of them was failing before
   the rollout, the replica does not count until its own update starts.
+- A leader is updated and rolled back after its standbys.
 - A replica that is down never blocks the update of its own dependencies or co-located replicas,
   because that update may repair it.
 - A replica that fails after its rollback, or waits for its operating hours, holds back only the
@@ -192,6 +193,7 @@ def _needed_by_new_revision(inputs: RolloutInput, changing: Mapping[str, float])
         and (unit.running == scope.version or unit.is_switching)
         if inputs.now < inputs.progress_deadline_from(changing.get(unit.slot, inputs.now))
         for slot in unit.needs
+        if workload_of(slot) != workload_of(unit.slot)  # a leader is last in a rollback too
     }
 
 
@@ -288,9 +290,17 @@ def _is_exempt(unit: RolloutReplica, ignored: Collection[str]) -> bool:
     return stops_nothing or unit.is_unaffected or unit.lacks_hardware or unit.slot in ignored
 
 
-def _order(scope: RolloutScope, unit: RolloutReplica) -> tuple[int, bool, int, str, int, str]:
+def _order(scope: RolloutScope, unit: RolloutReplica) -> tuple[int, bool, bool, int, str, int, str]:
     position = lot(scope.deployment, unit.node)
-    return (unit.wave, unit.healthy, position, unit.node, len(unit.needs), unit.slot)
+    return (
+        unit.wave,
+        unit.healthy,
+        unit.is_leader,
+        position,
+        unit.node,
+        len(unit.needs),
+        unit.slot,
+    )
 
 
 def _decision(

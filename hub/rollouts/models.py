@@ -52,6 +52,8 @@ class RolloutReplica(Struct, frozen=True, kw_only=True, gc=False):
     """A workload that the update needs, and that is offline or unschedulable at the site."""
     replaces: tuple[str, ...] = ()
     """The replicas that the new revision removes, and that must stop before this one starts."""
+    is_leader: bool = False
+    """Whether it leads its workload at its site. It is updated last, so it `needs` its standbys."""
     is_required: bool = False
     """Whether the replica is a run-once job, or another workload depends on it."""
     running: int = 0

@@ -38,6 +38,21 @@ def with_dependencies(
     return _with_dependants_waves([resolved[each.slot] for each in units])
 
 
+def with_standbys(units: tuple[RolloutReplica, ...]) -> tuple[RolloutReplica, ...]:
+    """Make each leader depend on its online standbys, so that it is updated after them."""
+    standbys: dict[tuple[str, str], list[str]] = {
+        (workload_of(each.slot), each.site): [] for each in units if each.is_leader
+    }
+    if not standbys:
+        return units
+    for unit in (each for each in units if each.online and not each.is_leader):
+        standbys.get((workload_of(unit.slot), unit.site), []).append(unit.slot)
+    return tuple(
+        replace(e, needs=(*e.needs, *standbys[workload_of(e.slot), e.site])) if e.is_leader else e
+        for e in units
+    )
+
+
 def _with_dependants_waves(units: Sequence[RolloutReplica]) -> tuple[RolloutReplica, ...]:
     """Move each held or stopped replica forward to the earliest wave of those that need it."""
     earliest: dict[str, int] = {}

@@ -14,7 +14,7 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from edge.conditions import UNVERIFIED_STOPPED
+from edge.conditions import COPIES_HOLD, UNVERIFIED_STOPPED
 from edge.names import workload_of
 from edge.rollout import strategies
 from edge.trust import evidence, rule_evidence
@@ -65,6 +65,8 @@ def awaits_only_sites(inputs: RolloutInput, delays: Delays) -> bool:
         return False
     if memory.doubted or awaits_manual_promotion(inputs):
         return False
+    if any(each.cause == COPIES_HOLD for each in delays.values()):
+        return False  # the site has not chosen that wait
     return _is_tested(inputs) and all(unit.slot in waiting for unit in _awaited(inputs, last))
 
 

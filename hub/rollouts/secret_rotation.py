@@ -20,6 +20,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from msgspec import Struct
 from msgspec.structs import replace
 
+from edge import conditions
 from edge import secret_rotation as rules
 from edge.documents import Assignment, Deployment, Report
 from edge.model import ReplicaPlace, ReplicaStatus
@@ -393,14 +394,15 @@ class _Step:
             admission.count_down(self.devices[node].status.site, node)
         site_ranks = self._site_ranks(rollout)
 
-        def order(device: _Device) -> tuple[tuple[int, str], int, bool, int, int, str]:
+        def order(device: _Device) -> tuple[tuple[int, str], int, bool, bool, int, int, str]:
             users = self._outdated_users(device)
             node = device.status.name
             name = self.deployment.name
             needs = min(dependencies.count_dependencies(self.workloads, e.workload) for e in users)
             wave = waves.wave_of(name, rollout, node, device.status.site)
             site_rank = site_ranks.get(device.status.site, (0, ""))
-            return site_rank, needs, not device.down, wave, waves.lot(name, node), node
+            leads = any(map(conditions.is_leader, device.reported.values()))
+            return site_rank, needs, leads, not device.down, wave, waves.lot(name, node), node
 
         delayed = (self.devices[name] for name in self.turns)
         busy_sites = {each.status.site for each in delayed if each.is_online and each.is_delayed}

@@ -23,6 +23,7 @@ from edge.conditions import (
     has_passed,
     has_restarted_recently,
     is_broken_service,
+    is_leader,
     is_restoring,
     unverified_code,
 )
@@ -44,7 +45,7 @@ from hub.rollouts.inputs import FleetSnapshot, LeavingReplicas, ReportedReplicas
 from hub.rollouts.layout_edits import held_replicas
 from hub.rollouts.models import RolloutReplica, RolloutScope, UnexpectedUpdatedReplica
 from hub.rollouts.moved_canaries import with_moved_canaries
-from hub.rollouts.needs import with_dependencies
+from hub.rollouts.needs import with_dependencies, with_standbys
 from hub.rollouts.unchanged import with_unchanged
 
 
@@ -116,7 +117,7 @@ def collect_rollout_replicas(
         has_spare_canary=bool(newest.grant) and is_pair(spec.rollout.waves[0]),
         awaits_reconnects=schemas.required_schema(newest)[0] >= schemas.SITE_SCHEMA,
         unschedulable=tuple(_unschedulable(spec, snapshot)),
-        units=with_unchanged(spec, snapshot, with_dependencies(newest, units)),
+        units=with_unchanged(spec, snapshot, with_standbys(with_dependencies(newest, units))),
         has_pinned=bool(pinned),
         strays=_strays(spec, snapshot, units),
         revoked=frozenset(each.name for each in named if each and each.is_revoked),
@@ -161,6 +162,7 @@ def status_fields_used_by_rollouts(statuses: Iterable[ReplicaStatus]) -> set[tup
             _is_paused(s),
             _is_switching(s),
             is_restoring(s),
+            is_leader(s),
             unverified_code(s),
             delay_code(s),
             fail_on_rules(s, RULES_AWAITED),
@@ -215,6 +217,7 @@ def _unit(
         is_failing=status is not None and is_replica_failing(status),
         is_broken=status is not None and is_broken_service(status),
         is_switching=status is not None and _is_switching(status),
+        is_leader=status is not None and is_leader(status),
         is_restoring=status is not None and is_restoring(status),
         delay=delay_code(status) if status else "",
         has_passed_target=status is not None and running == newest.fallback and has_passed(status),

@@ -101,7 +101,7 @@ def with_lost_tunnels(
 def has_short_lease(report: Report, history: RevisionHistory) -> bool:
     running = (each for each in report.replicas if each.state in {"starting", "running"})
     specs = (history.find_spec(e.deployment, e.version, e.slot) for e in running)
-    return any(e and e[1].failover == "strict" and e[1].lease < SLOW_RESTART for e in specs)
+    return any(e and 0 < e[1].required_lease < SLOW_RESTART for e in specs)
 
 
 def _movable_gateways(plans: Mapping[str, Plan], members: Mapping[str, DeviceStatus]) -> set[str]:

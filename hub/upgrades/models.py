@@ -4,6 +4,7 @@ from collections.abc import Mapping
 
 from msgspec import Struct, field
 
+from edge import conditions
 from edge.api.upgrades import UpgradeProgress
 from edge.documents import Report
 from edge.documents.upgrades import Upgrade, UpgradePermit, UpgradeStatus
@@ -27,6 +28,10 @@ class UpgradeDevice(Struct, frozen=True, kw_only=True, gc=False):
     """Whether traffic between sites still passes through it, and a neighbour can take that over."""
     has_short_lease: bool = False
     """Whether it runs a ``strict`` replica that needs an extended lease to survive a restart."""
+
+    @property
+    def has_leader(self) -> bool:
+        return any(map(conditions.is_leader, self.report.replicas))
 
     @property
     def is_online(self) -> bool:

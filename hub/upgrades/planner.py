@@ -158,7 +158,7 @@ class _Planner:
         return ""
 
     def _apply_site_rules(self) -> None:
-        """Hold back the voters that the majority needs, and each site's only route to the hub."""
+        """Hold back the voters that the majority needs, and the devices that go last."""
         stuck = {each.device.name for each in self.entries if each.is_stuck}
         queues: dict[str, list[_Entry]] = defaultdict(list)
         for entry in self.unfinished:
@@ -179,6 +179,11 @@ class _Planner:
                 others = (each for each in queues[device.site] if each is not entry)
                 if any(each.wave == 0 or not is_canary for each in others):
                     entry.hold = "it is its site's only route to the hub, so it goes last"
+            if device.has_leader and not (entry.hold or device.is_only_route):
+                is_canary = entry.wave == 0 and not self.is_revert
+                others = (e for e in queues[device.site] if not _goes_last(e.device))
+                if any(each.wave == 0 or not is_canary for each in others):
+                    entry.hold = "it runs a leader, so it goes last"
 
     def _block_unextended_restarts(self) -> None:
         """Hold back a restart for which a lease cannot be extended, since that needs every voter.
@@ -346,6 +351,10 @@ class _Planner:
             is_stuck=entry.is_stuck,
             is_skipped=entry.is_skipped,
         )
+
+
+def _goes_last(device: UpgradeDevice) -> bool:
+    return device.has_leader or device.is_only_route
 
 
 def _is_down(entry: _Entry) -> bool:

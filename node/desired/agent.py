@@ -82,6 +82,8 @@ class Agent:
     """Updates that stop a replica, and so must fit into the site's disruption budget."""
     update_requests: frozenset[RestartRequest] = frozenset()
     rotation_requests: frozenset[RestartRequest] = frozenset()
+    rotating_copies: frozenset[str] = frozenset()
+    """The replicas with ``leader`` whose new secret values wait only for the disruption budget."""
     restart_holds: RestartHolds = field(default_factory=dict)
     """The answers of `node.busy` to both kinds of request."""
     upgrade_reports: tuple[documents.Report, ...] = ()

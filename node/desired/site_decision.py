@@ -61,6 +61,8 @@ class LeaderState(Struct, frozen=True, kw_only=True):
     """The names of the devices with a listed copy."""
     available: tuple[str, ...] = ()
     """The names of the devices whose replica is ready, and listed if there is a list."""
+    min_copies: int = 1
+    """Known only on a device with a replica."""
     history: int = 0
     is_listed: bool = False
     """Whether this device's copy is on the present leader's list."""

@@ -487,7 +487,10 @@ class FailoverLoop:
         inputs = PermitExchangeInput(view=view, site_config=self.site_config, owners=owners)
         result = self.permits.step(inputs, messages, self.clock())
         decision = replace(self.agent.site_decision, permits=result.permits)
-        if result.permits - self.agent.site_decision.permits:
+        if granted := result.permits - self.agent.site_decision.permits:
+            if self.leaders:
+                for slot, _ in sorted(granted):
+                    self.leaders.hand_over(slot)
             self._apply_to_agent(decision)
         else:
             self.agent.site_decision = decision

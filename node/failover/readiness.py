@@ -21,6 +21,7 @@ from edge.runs.dependencies import Dependency
 from edge.sickness import Cause
 from edge.util import decoding
 from netmesh.view import MeshView
+from node.desired import leader_updates
 from node.desired.agent import Agent
 from node.desired.site_decision import DataDecision
 from node.desired.site_needs import NeedState, SiteReadiness, need_key
@@ -185,6 +186,8 @@ class ReadinessExchange:
         )
         if status is None or workload is None or status.version > place.version:
             return 0
+        if workload.leader and status.healthy and not self._is_ready_leader(place.slot):
+            status = replace(status, state="starting", healthy=False, restarts=0)
         containers = [each for each in agent.observed.containers if each.slot == place.slot]
         is_running = any(each.is_running for each in containers)
         # The revision before an update may have been skipped, or may never have been ready.
@@ -193,7 +196,8 @@ class ReadinessExchange:
             # In a rollback, the old container may be the one that has failed.
             running = (each.version for each in containers if each.is_running)
             is_broken = any(agent.rollouts.bake.has_failed(place.slot, each) for each in running)
-            return min(previous, status.version - 1) if status.old_running and not is_broken else 0
+            is_serving = status.old_running and not workload.leader
+            return min(previous, status.version - 1) if is_serving and not is_broken else 0
         if self._is_frozen_in_move(status.version, need.deployment):
             return need.deployment.version
         # An unchanged container is healthy in the new revision before its restore point is saved.
@@ -201,6 +205,11 @@ class ReadinessExchange:
         if workload.replication and (is_unchecked or place.slot in data.waits):
             return min(previous, status.version, place.version - 1)
         return status.version
+
+    def _is_ready_leader(self, slot: str) -> bool:
+        states = self._agent.site_decision.leaders
+        is_leading = leader_updates.is_leading(slot, states)
+        return is_leading and not leader_updates.is_catching_up(slot, states)
 
     def _is_frozen_in_move(self, version: int, newest: Deployment) -> bool:
         """Return whether only a failed Podman keeps a replica from a revision that moves others.

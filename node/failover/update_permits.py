@@ -111,7 +111,10 @@ class UpdatePermitExchange(Struct, kw_only=True):
         previous_waits = self.wait_reasons_by_replica
         updates = [(Slot(slot), e.version) for slot, e in self.agent.disruptive_updates.items()]
         ready = dict(update for update in updates if self.agent.is_update_ready(*update))
-        self.permits.set_pending_updates(ready)
+        rotating = dict.fromkeys(
+            map(Slot, self.agent.rotating_copies), update_permits.SAME_REVISION
+        )
+        self.permits.set_pending_updates(rotating | ready)
         outcome = self.permits.step(self._permit_input(inputs), messages, now)
         GossipPublisher(self.mesh, before.intents).publish(outcome.intents)
         for device, message in outcome.messages:

@@ -275,9 +275,12 @@ class LeaderCoordinator:
         if replica is None or replica.workload.leader is None:  # it is being removed
             return replace(election.site, claims=claims)
         planned = leaders.site_replicas(self._agent.ledger.plan_slots, election.name)
+        # A drained device has no replica in the plan, but must not lower the default.
+        matching = leaders.matching_devices(replica.workload, self._loop.site_config.nodes.values())
+        copies = max(len(planned), len(matching))
         return Site(
             lease=replica.workload.leader.lease,
-            min_copies=leaders.min_copies(replica.workload.leader, len(planned)),
+            min_copies=leaders.min_copies(replica.workload.leader, copies),
             has_volumes=any(not each.read_only for each in replica.workload.volumes),
             replicas=frozenset(planned),
             claims=claims,

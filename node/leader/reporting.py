@@ -72,6 +72,7 @@ def leader_state(site: SiteClaims, election: LeaderElection | None) -> LeaderSta
     return replace(
         state,
         history=leader.history or election.known_list.history,
+        min_copies=election.site.min_copies,
         is_listed=leader.lists(election.me, local.copy),
         is_replaced=_is_replaced(election, leader),
         is_stopping=election.role == "stopping",

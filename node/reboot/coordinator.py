@@ -12,10 +12,12 @@ from edge import sickness
 from edge.disk_space import NO_RESERVE_PROBLEM
 from edge.errors import StoreError
 from edge.model import DeviceProblem
+from edge.services import policy
 from edge.sickness import DISK_CAUSES, Cause
 from node.containers import probes
 from node.containers.probes import ProbeContext, Prober
 from node.containers.replica import Container, Replica
+from node.desired import leader_updates
 from node.device.state_files import RunFolder, StateFile
 from node.failover import conflicts, downtime
 from node.failover.downtime import DowntimeNotice
@@ -33,6 +35,7 @@ HANDOVER_TIMEOUT = 120.0
 FORCED_HANDOVER_TIMEOUT = 15.0
 GATEWAY_TIMEOUT = 15.0
 ADDRESS_TIMEOUT = 5.0
+SUCCESSOR_TIMEOUT = 15.0
 LATE_JOB_TIMEOUT = 30.0
 """Seconds to wait for a job that started during the handover."""
 STOP_MARGIN = 30.0
@@ -65,6 +68,8 @@ class Coordinator(Struct, kw_only=True):
         if reboots:
             own = self._disk_blocker() or self._job_blocker() or await self._busy_blocker()
         self._step()
+        if reboots:
+            own = own or self._copies_blocker()
         return own or self._site_blocker() or self._respread_blocker()
 
     async def begin(self, *, reboots: bool, seconds: float) -> str:
@@ -170,9 +175,11 @@ class Coordinator(Struct, kw_only=True):
         if reboots:
             if (blocker := await self._hand_over()) and not self.is_forced:
                 return blocker
+            led = self._resign()
             self.site.tracker.is_stopping = True
             self._step()
             await self._wait_for(self._stop_blocker, self._stop_timeout())
+            await self._wait_for(partial(self._successor_blocker, led), SUCCESSOR_TIMEOUT)
             self.resume(seconds)  # the deadline counts from now
         return ""
 
@@ -193,7 +200,30 @@ class Coordinator(Struct, kw_only=True):
         if self.is_forced:
             return ""
         blocker = await self._wait_for(self._job_blocker, LATE_JOB_TIMEOUT)
-        return blocker or await self._busy_blocker() or self._site_blocker()
+        blocker = blocker or await self._busy_blocker()
+        return blocker or self._copies_blocker() or self._site_blocker()
+
+    def _copies_blocker(self) -> str:
+        """Wait while a workload with ``leader`` cannot spare this device's replica."""
+        agent = self.failover.agent
+        leaders = {} if self._cause_to_repair else agent.site_decision.leaders
+        blockers = (leader_updates.stop_blocker(slot, leaders) for slot in sorted(agent.assigned))
+        return next(filter(None, blockers), "")
+
+    def _resign(self) -> list[str]:
+        """Begin the handover of each lease that this device leads with; return those replicas."""
+        leaders = self.failover.failover_loop.leaders
+        slots = sorted(self.failover.agent.assigned)
+        return [slot for slot in slots if leaders and leaders.hand_over(slot)]
+
+    def _successor_blocker(self, resigned: list[str]) -> str:
+        """Stay up until the successors are ready, because their election may need this vote."""
+        leaders = self.failover.agent.site_decision.leaders
+        for slot in resigned:
+            state = leader_updates.state_for(slot, leaders)
+            if state and (leader_updates.is_leading(slot, leaders) or not state.is_ready):
+                return f"{slot} has no successor yet"
+        return ""
 
     def _site_blocker(self) -> str:
         inputs = self.site.inputs
@@ -202,7 +232,16 @@ class Coordinator(Struct, kw_only=True):
         if self._current_downtime not in {"", self.purpose}:
             return f"waiting for the end of this device's {self._current_downtime}"
         blocker = rules.neighbour_blocker(inputs, tracker.me, now)
-        return blocker or rules.quorum_blocker(inputs, tracker.me, now, self.site.peak_lease)
+        leases = self._leader_leases()
+        return blocker or rules.quorum_blocker(
+            inputs, tracker.me, now, self.site.peak_lease, leases
+        )
+
+    def _leader_leases(self) -> list[float]:
+        agent = self.failover.agent
+        names = agent.site_decision.leaders
+        workloads = (policy.find_workload(agent.ledger.deployments, each) for each in names)
+        return [each.leader.lease for each in workloads if each and each.leader]
 
     def _respread_blocker(self) -> str:
         return "" if self._cause_to_repair else rules.respread_blocker(self.site.inputs)

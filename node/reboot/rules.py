@@ -1,6 +1,6 @@
 """The rules for when a device may go down. Each returns the reason to wait, or ""."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from msgspec import Struct
 
@@ -35,13 +35,21 @@ def respread_blocker(inputs: FailoverInput) -> str:
     return f"waiting for {moving[0]} to move" if moving else ""
 
 
-def quorum_blocker(inputs: FailoverInput, me: str, now: float, peak_lease: float = 0.0) -> str:
+def quorum_blocker(
+    inputs: FailoverInput,
+    me: str,
+    now: float,
+    peak_lease: float = 0.0,
+    leader_leases: Iterable[float] = (),
+) -> str:
     """Let a voter go only if the others can renew leases.
 
     After a boot they abstain for a lease, which a restart may have extended to ``peak_lease``.
     """
     voters = inputs.voters.voters if inputs.voters else ()
     leases = [e.workload.lease for e in inputs.movable.values() if e.is_strict]
+    subject = "strict replicas" if leases else "the site's leaders"
+    leases += leader_leases
     if not leases or me not in voters or len(voters) < MIN_VOTERS_TO_SPARE_ONE:
         return ""
     abstention = max(peak_lease, *leases)
@@ -52,7 +60,7 @@ def quorum_blocker(inputs: FailoverInput, me: str, now: float, peak_lease: float
     missing = [each for each in voters if each != me and not can_vote(inputs.view.peers.get(each))]
     if 2 * (len(voters) - 1 - len(missing)) > len(voters):
         return ""
-    return f"strict replicas need the vote of {' or '.join(map(inputs.peer_name, missing))}"
+    return f"{subject} need the vote of {' or '.join(map(inputs.peer_name, missing))}"
 
 
 class BusyWait(Struct, frozen=True):

@@ -22,7 +22,7 @@ from edge.sickness import Cause
 from node.containers.actions import Action, ProvideSecrets, Start
 from node.containers.container_spec import HostSettings
 from node.containers.replica import Replica, RuntimeSnapshot
-from node.desired import active_hours
+from node.desired import active_hours, leader_updates
 from node.desired.agent import Agent
 from node.desired.observed import ObservedState
 from node.desired.site_decision import FailoverDecision
@@ -417,7 +417,8 @@ class ReconcilerCore(Struct, kw_only=True):
 
     def _bake_sample(self, status: ReplicaStatus, plan: ReconcilePlan, now: float) -> HealthSample:
         """Let a paused replica pass if the revision has not changed it since it last worked."""
-        sample = self._health_sample(status, plan)
+        leaders = self.agent.site_decision.leaders
+        sample = self._health_sample(leader_updates.as_evidence(status, leaders), plan)
         record = (self._verifications or {}).get(status.slot)
         if self.agent.sickness.can_break_replicas:  # the revision is not at fault
             sample = replace(

@@ -51,7 +51,9 @@ PULL_KEY_PREFIX = "pull "
 WIPE_KEY_PREFIX = "wipe "
 STANDBY_KEY_PREFIX = "spare "
 UNWANTED_CONTAINER_SUBJECT = "unwanted"
-EXPLAINED_HOLDS = frozenset({"needs", "secret", "busy-probe", conditions.BUSY_HOLD})
+EXPLAINED_HOLDS = frozenset(
+    {"needs", "secret", "busy-probe", conditions.BUSY_HOLD, conditions.COPIES_HOLD}
+)
 TRANSITIONAL_STATES = frozenset({"pulling", "starting", "stopping"})
 """Replica states during which no containers are pre-created for a possible failover."""
 

@@ -15,15 +15,17 @@ from edge.model import ReplicaStatus
 from node.containers import container_spec
 from node.containers.container_spec import HostSettings
 from node.containers.replica import Container, Replica
-from node.desired import desired_replicas, restart_requests
+from node.desired import desired_replicas, leader_updates, restart_requests
 from node.desired.agent import Agent
 from node.desired.restart_requests import PROBE_HOLD, RestartRequest
+from node.desired.stages.update_holds import PERMIT_HOLD
 from node.device import pinned_secrets
 from node.device.state_files import StateFile
 from node.device.store import MAX_STATE_FILE_BYTES
 from node.reconcile.health import ProbeState
 from node.reconcile.planner import PlannerInput, ReconcilePlan
 from node.rollout.secret_rotation import RotationSample, SecretPin, SecretRotation, SecretVersions
+from node.rollout.update_permits import SAME_REVISION
 
 STATE_FILE = StateFile(
     "secret-pins.json", dict[str, SecretPin], on_damage="ignore", max_bytes=MAX_STATE_FILE_BYTES
@@ -63,6 +65,7 @@ class SecretRotator(Struct, kw_only=True):
         stored = self.agent.device.secret_versions() if services else {}
         newest = [_with_versions(each, stored) for each in services.values()]
         self._request_restarts(newest)
+        self._protect_copies(newest)
         if not services:
             return blues, replicas
         for replica in newest:
@@ -88,7 +91,10 @@ class SecretRotator(Struct, kw_only=True):
         statuses = {each.slot: each for each in plan.statuses}
         services = (each for each in replicas if not each.workload.run)
         if self.rotation.pins:
-            samples = [_sample(e, statuses[e.slot], observed, plan, probes) for e in services]
+            samples = [
+                _sample(e, self._as_evidence(statuses[e.slot]), observed, plan, probes)
+                for e in services
+            ]
             newest = agent.device.secret_versions()
             self.rotation.advance(samples, agent.ledger.deployments, newest, now)
         if self.rotation.pins == self._announced:
@@ -107,6 +113,9 @@ class SecretRotator(Struct, kw_only=True):
         newest = self.agent.device.secret_versions()
         return tuple(self.rotation.annotate(each, newest) for each in statuses)
 
+    def _as_evidence(self, status: ReplicaStatus) -> ReplicaStatus:
+        return leader_updates.as_evidence(status, self.agent.site_decision.leaders)
+
     def _request_restarts(self, replicas: Iterable[Replica]) -> None:
         """Ask `node.busy` about the replicas that new values restart, and note which must wait."""
         agent = self.agent
@@ -116,14 +125,32 @@ class SecretRotator(Struct, kw_only=True):
         holds = {e.slot: agent.restart_holds.get(e, PROBE_HOLD) for e in agent.rotation_requests}
         self.rotation.delays = {slot: hold for slot, hold in holds.items() if hold}
 
-    def _must_ask(self, newest: Replica) -> bool:
-        """Return whether a ``busy`` probe can delay new values. A correction never waits."""
+    def _protect_copies(self, replicas: Iterable[Replica]) -> None:
+        """Delay the restart of each replica with ``leader`` until its site can spare it."""
+        site = self.agent.site_decision
+        delays = self.rotation.delays
+        asking = set()
+        for slot in (e.slot for e in replicas if e.workload.leader and self._restarting_values(e)):
+            if slot in delays or leader_updates.is_catching_up(slot, site.leaders):
+                continue
+            if hold := leader_updates.restart_hold(slot, site.leaders):
+                delays[slot] = hold
+            elif (slot, SAME_REVISION) not in site.permits:
+                delays[slot] = PERMIT_HOLD
+                asking.add(slot)
+        self.agent.rotating_copies = frozenset(asking)
+
+    def _restarting_values(self, newest: Replica) -> list[tuple[str, int]]:
+        """Return the new versions that would restart a replica. A correction never waits."""
         pin = self.rotation.pins.get(newest.slot)
-        if pin is None or pin.problem:
-            return False
+        if pin is None or pin.problem or not rules.recreates_container(newest.workload):
+            return []
         versions = newest.secret_versions.items()
-        changed = [(name, e) for name, e in versions if pin.in_use.get(name, e) != e]
-        if not changed or not rules.recreates_container(newest.workload):
+        return [(name, e) for name, e in versions if pin.in_use.get(name, e) != e]
+
+    def _must_ask(self, newest: Replica) -> bool:
+        """Return whether a ``busy`` probe can delay new values."""
+        if not (changed := self._restarting_values(newest)):
             return False
         if any(self.agent.ledger.is_emergency_secret(*each) for each in changed):
             return False

@@ -51,6 +51,8 @@ UNUSED_PERMIT_TTL = 10.0
 """Seconds after which an unused permission to stop a replica is released."""
 PERMIT_RETRY_DELAY = 60.0
 """Seconds before a permission to stop a replica that went unused is requested again."""
+SAME_REVISION = 0
+"""Takes the place of the revision in the permit for a restart with new secret values."""
 WAITING_FOR_PERMIT_STATUS = "waiting for neighbours: requesting permission to update"
 
 
@@ -179,9 +181,13 @@ class UpdatePermits(Struct, kw_only=True):
         replica = inputs.replicas.get(slot)
         if replica is None:
             return None
+        if (
+            grant.version == SAME_REVISION
+        ):  # it covers the time until the replica is seen to be down
+            return grant if now - grant.at < UNUSED_PERMIT_TTL else None
         if replica.version == grant.version:
             grant = replace(grant, is_used=True)
-        wanted = self._wants.get(slot, grant.version)
+        wanted = self._wants.get(slot) or grant.version
         if grant.is_used and not replica.is_up_to_date and wanted != grant.version:
             # A newer revision arrived while it is down; that needs no extra budget.
             grant = replace(grant, version=wanted)

@@ -88,3 +88,17 @@ def test_lease_has_only_the_replicas_of_its_workload() -> None:
     ]
     lease = leaders.lease_of("shop/db@n1", "lab")
     assert leaders.site_replicas(planned, lease) == {"a": "shop/db@n1"}
+
+
+def test_need_for_a_leader_is_met_at_the_site_even_beside_a_replica() -> None:
+    web = '[workload.web]\nimage = "h:1/web:1"\nevery = "*"\nneeds = ["db"]'
+    text = f'name = "shop"\n[workload.db]\nimage = "h:1/db:1"\nevery = "*"\nleader = true\n{web}'
+    dependant = manifest.parse(text).workloads[1].template
+    assert (dependant.needs, dependant.site_needs) == ((), ("db",))
+
+
+@pytest.mark.parametrize("key", ['strategy = "all-at-once"', 'waves_by = "node"'])
+def test_rollout_that_cannot_take_the_leader_last_is_refused(key: str) -> None:
+    with pytest.raises(ManifestError) as caught:
+        workload('every = "*"\nleader = true', f"rollout = {{ {key} }}")
+    assert caught.value.path == f"rollout.{key.split(maxsplit=1)[0]}"

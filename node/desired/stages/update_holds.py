@@ -1,8 +1,8 @@
 """Stage 4: decides which updates must wait, and keeps those replicas at their interim revision.
 
 An update waits for its maintenance window, its dependencies, a secret, a move of its data, a busy
-application, or the site's disruption budget. These holds are found here because they decide which
-revision is saved.
+application, the other copies of a leader's data, or the site's disruption budget. These holds are
+found here because they decide which revision is saved.
 `node.reconcile.holds` has the holds that block a start or stop a replica.
 """
 
@@ -15,7 +15,7 @@ from edge.model import ReplicaPlace
 from edge.rollout import replacement
 from edge.runs import dependencies
 from node.containers.replica import Hold
-from node.desired import desired_replicas, restart_requests, update_order
+from node.desired import desired_replicas, leader_updates, restart_requests, update_order
 from node.desired.inputs import DesiredStateInput
 from node.desired.resolved import ReplicaRevision, ResolvedReplica
 from node.desired.restart_requests import PROBE_HOLD, RestartRequest
@@ -64,7 +64,13 @@ def hold_updates(
             request = RestartRequest(slot, "update", place.version)
             hold = inputs.restart_holds.get(request, PROBE_HOLD)
             decision.restart_requests.add(request)
-        if hold is None and _needs_permit(update.replica, inputs):
+        stops_copy = _stops_copy(update, inputs)
+        if hold is None and stops_copy:
+            site = inputs.site
+            hold = leader_updates.update_hold(
+                slot, place.version, site.leaders, site.ownership.recorded
+            )
+        if hold is None and _needs_permit(update.replica, inputs, stops_copy=stops_copy):
             decision.disruptive_updates[slot] = place
             hold = None if (slot, place.version) in inputs.site.permits else PERMIT_HOLD
         if hold:
@@ -147,8 +153,26 @@ def _must_ask_if_busy(update: ProposedUpdate, inputs: DesiredStateInput) -> bool
     return not replacement.can_keep_container(before.workload, after.workload, rules.device)
 
 
-def _needs_permit(replica: ResolvedReplica, inputs: DesiredStateInput) -> bool:
+def _stops_copy(update: ProposedUpdate, inputs: DesiredStateInput) -> bool:
+    """Return whether an update or a rollback restarts a working replica with ``leader``."""
+    before = update.replica.present
+    after = update.replica.chosen
+    if before is None or before.version == after.version or update.is_stopped:
+        return False
+    if not (before.workload and after.workload and before.workload.leader):
+        return False
+    observed = inputs.observed
+    is_running = any(e.slot == before.place.slot and e.is_running for e in observed.containers)
+    if observed.is_complete and not is_running:
+        return False
+    device = inputs.rollback_policy.limits.device
+    return not replacement.can_keep_container(before.workload, after.workload, device)
+
+
+def _needs_permit(replica: ResolvedReplica, inputs: DesiredStateInput, *, stops_copy: bool) -> bool:
     """Return whether an update stops a replica and so counts against the disruption budget."""
+    if stops_copy or (replica.chosen.workload and replica.chosen.workload.leader):
+        return stops_copy
     if replica.present is None or inputs.rollback_policy.is_unaffected(replica.chosen.place):
         return False
     bake = inputs.rollback_policy.bake

@@ -170,7 +170,7 @@ def with_current_sites(deployment: Deployment, fleet: Sequence[RolloutDevice]) -
     A wave whose selector no longer matches gets one other site, so that there is still a canary.
     """
     rollout = deployment.rollout or DEFAULT_ROLLOUT
-    if rollout.waves_by == "node" and any(each.site_needs for each in deployment.workloads):
+    if rollout.waves_by == "node" and any(e.site_needs or e.leader for e in deployment.workloads):
         rollout = with_site_defaults(rollout)
     if not rollout.written_waves:
         return deployment
