@@ -6,10 +6,11 @@ from collections.abc import Iterator, Sequence
 from edge import conditions
 from edge.api.nodes import ReplicaRow
 from edge.documents import Deployment
-from edge.health import jobs, recovery, replicas
+from edge.health import jobs, leaders, recovery, replicas
 from edge.health.problems import Kind, Problem, Subject, deployment_subject
 from edge.health.rows import FleetRows
 from edge.placement.volumes import named_volumes
+from edge.status import leadership
 from edge.status.rollout_status import ROLLBACK_PHASES
 from edge.util.text_utils import join_truncated, pluralise
 
@@ -72,11 +73,16 @@ def check_outages(rows: FleetRows) -> Iterator[Problem]:
         for row in workload.replicas:
             if row.site:
                 by_site[row.site].append(row)
-        if len(by_site) > 1 and not (workload.spec and workload.spec.reach == "fleet"):
-            for site, group in sorted(by_site.items()):
-                yield from _outage(rows, group, f" at {site}")
-        else:
-            yield from _outage(rows, workload.replicas, "")
+        spec = workload.spec
+        is_fleet_wide = spec is not None and spec.reach == "fleet" and not spec.leader
+        groups: dict[str, Sequence[ReplicaRow]] = {"": workload.replicas}
+        if len(by_site) > 1 and not is_fleet_wide:
+            groups = {f" at {site}": group for site, group in sorted(by_site.items())}
+        for at_site, group in groups.items():
+            outages = list(_outage(rows, group, at_site))
+            yield from outages
+            if spec and spec.leader and not outages:
+                yield from _missing_leader(rows, group, at_site)
 
 
 def _unmatched_workloads(rows: FleetRows) -> Iterator[Problem]:
@@ -115,6 +121,27 @@ def _outage(rows: FleetRows, group: Sequence[ReplicaRow], at_site: str) -> Itera
         f"{name} has no healthy replica{at_site}: {cause}",
         _outage_advice(rows, first),
         replicas=wanted,
+    )
+
+
+def _missing_leader(
+    rows: FleetRows, group: Sequence[ReplicaRow], at_site: str
+) -> Iterator[Problem]:
+    """Yield the outage of a workload with ``leader`` whose replicas run, but have no leader."""
+    wanted = [row for row in group if leaders.is_meant_to_run(rows, row)]
+    if not wanted or (state := leadership.read_leadership(wanted)).is_ready:
+        return
+    first = wanted[0]
+    age = rows.now - rows.ledger.deployments[first.deployment].issued_at
+    is_new = all(row.revision <= 1 for row in wanted) and abs(age) < FIRST_START_MAX
+    name = state.workload + at_site
+    yield Problem(
+        Kind.WORKLOAD_STARTING if is_new else Kind.WORKLOAD_DOWN,
+        Subject(name, site=state.site, deployment=first.deployment, workload=first.workload),
+        "error",
+        f"{name}: {state.summary}",
+        leaders.outage_advice(state),
+        replicas=tuple(wanted),
     )
 
 

@@ -92,15 +92,13 @@ def check_voters(rows: FleetRows) -> Iterator[Problem]:
         if site in voters:
             yield from _check_quorum(rows, site, voters[site].voters, is_used=site in strict_sites)
         else:
-            summary = (
-                f"site {site} has no voters (quorum), so replicas with strict failover cannot run"
-            )
+            summary = f"site {site} has no voters (quorum), so no strict replica or leader can run"
             advice = f"edgectl site voters {site} --set N1,N2,N3"
             yield Problem(Kind.NO_VOTERS, site_subject(site), "error", summary, advice)
 
 
 def _strict_sites(rows: FleetRows) -> set[str]:
-    strict = (each for each in rows.workloads if each.spec and each.spec.failover == "strict")
+    strict = (each for each in rows.workloads if each.spec and each.spec.needs_voters)
     return {row.site for workload in strict for row in workload.replicas if row.site}
 
 

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 from edge.api.deployments import RolloutRow, UnitRow
 from edge.api.nodes import ReplicaRow
-from edge.conditions import BUSY_HOLD, UNVERIFIED_HARDWARE, WINDOW_HOLD
+from edge.conditions import BUSY_HOLD, COPIES_HOLD, UNVERIFIED_HARDWARE, WINDOW_HOLD
 from edge.documents import Deployment
 from edge.names import workload_of
 from edge.rollout.shapes import Rollout
@@ -109,6 +109,8 @@ def failed_run_once_jobs(newest: Deployment, rows: Iterable[ReplicaRow]) -> list
 def describe_delays(causes: Iterable[str]) -> str:
     """Return what a rollout waits for, given the ``waits_for`` of its replicas."""
     codes = set(causes)
+    if COPIES_HOLD in codes:
+        return "the other copies of a leader's data"
     if BUSY_HOLD not in codes:
         return "its update window"
     return "update windows and busy applications" if WINDOW_HOLD in codes else "a busy application"

@@ -1,7 +1,9 @@
 """Reboots devices."""
 
+from collections.abc import Sequence
 from contextlib import closing
 
+from edge import conditions
 from edge.ctl.actions import devices
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.exits import node_not_found
@@ -20,6 +22,14 @@ def prepare_reboots(fleet: Fleet, names: tuple[str, ...]) -> list[str]:
             raise node_not_found(device.name)
         lines += reboot.describe_downtime(fleet, rows[device.name], rows.values())
     return lines
+
+
+def choose_next(fleet: Fleet, names: Sequence[str]) -> str:
+    """Return the device to reboot next: the first that has no leader, so that one moves once."""
+    if len(names) == 1:
+        return names[0]
+    leading = {row.node for row in fleet.hub.replicas() if conditions.is_leader(row)}
+    return min(names, key=leading.__contains__)
 
 
 def submit_reboot(fleet: Fleet, name: str, *, now: bool) -> None:

@@ -167,4 +167,4 @@ def _longest_lease(fleet: Fleet, site: str) -> float:
     placed = {row.deployment for row in fleet.snapshot.replicas() if row.site in {site, ""}}
     deployments = (each for each in fleet.snapshot.deployments().values() if each.name in placed)
     workloads = (workload for each in deployments for workload in each.workloads)
-    return max((each.lease for each in workloads if each.failover == "strict"), default=0.0)
+    return max((each.required_lease for each in workloads), default=0.0)

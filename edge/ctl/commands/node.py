@@ -186,6 +186,9 @@ def drain(
             problem = f"this older hub would move {join_truncated(plan.staying)} without its data"
             advice = f"upgrade the hub, or {LEAVE_DATA_HINT}"
             raise CommandExit(ExitCode.ROLLOUT_FAILED, f"cannot drain: {problem}; {advice}")
+        views = snapshot.nodes.values()
+        if problem := drain_status.find_copies_problem(rows, views, ledger.deployments, names):
+            raise CommandExit(ExitCode.ROLLOUT_FAILED, f"cannot drain: {problem}")
         versions = _submit_drain(fleet, devices, node_rows, modes, leave_data=leave_data)
         _describe_drain(snapshot, rows, modes, plan)
         if wait:
@@ -231,7 +234,10 @@ def reboot(opts: GlobalOptions, names: tuple[str, ...], *, now: bool) -> None:
     with open_fleet(opts.context) as fleet:
         for line in reboots.prepare_reboots(fleet, names):
             terminal.print_message(line)
-        for name in dict.fromkeys(names):
+        remaining = list(dict.fromkeys(names))
+        while remaining:
+            name = reboots.choose_next(fleet, remaining)
+            remaining.remove(name)
             reboots.submit_reboot(fleet, name, now=now)
 
 

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
+from edge import conditions
 from edge.ctl.compose import privileges
 from edge.ctl.compose.selection import NODE_LABEL, ComposeOptions
 from edge.ctl.deploy.fitting import host_labels, steps
@@ -18,6 +19,7 @@ from edge.ctl.deploy.previews import builder, manifest_warnings, seed_plan
 from edge.ctl.deploy.previews.layout_edits import remounts
 from edge.ctl.deploy.previews.plan import without_compose_defaults
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
+from edge.ctl.deploy.revisions import leader_rules
 from edge.ctl.deploy.revisions.layout_edits import reused_names
 from edge.ctl.deploy.revisions.older_releases import outdated_sites
 from edge.ctl.fleet.fleet import Fleet
@@ -107,7 +109,7 @@ def prepare_deploy(
     if not draft.plan.is_new_version:
         return draft
     site_exceptions.check_stops(fleet, draft.running, draft.deployment)
-    problem = _reused_name_problem(fleet, draft)
+    problem = _leader_edit_problem(fleet, draft) or _reused_name_problem(fleet, draft)
     if not problem and (is_manifest or _mounts_other_volumes(draft)):
         inputs = replace(draft.impact_input, before=draft.running)
         problem = remounts.separated_volume_problem(inputs, draft.plan.changes)
@@ -119,6 +121,11 @@ def prepare_deploy(
         nodes = planned.scheduling.nodes
         problem = outdated_sites.outdated_site_problem(draft.deployment, nodes, hosts)
     if not problem:
+        inputs_with_voters = planned.failover.inputs
+        problem = leader_rules.find_site_problem(
+            draft.before, inputs_with_voters, planned.current_nodes
+        )
+    if not problem:
         return draft
     problem = f"cannot deploy {request.name}: {problem}"
     if not request.is_dry:
@@ -129,6 +136,20 @@ def prepare_deploy(
 def _mounts_other_volumes(draft: PreparedDeploy) -> bool:
     before = volumes.all_named_volumes(draft.before.workloads if draft.before else ())
     return before != volumes.all_named_volumes(draft.deployment.workloads)
+
+
+def _leader_edit_problem(fleet: Fleet, draft: PreparedDeploy) -> str:
+    """Compare with all revisions in use, because an offline device skips the ones in between."""
+    after = draft.deployment
+    rows = [row for row in fleet.snapshot.replicas() if row.deployment == after.name]
+    known = [each for each in (draft.before, draft.running) if each]
+    has_leader = any(w.leader for each in (after, *known) for w in each.workloads)
+    if not (has_leader or any(conditions.find(row, conditions.ROLE) for row in rows)):
+        return ""
+    in_use = {after.fallback, *(row.revision for row in rows), *(row.wanted for row in rows)}
+    numbers = sorted(in_use - {0, *(each.version for each in known)})
+    older = (old_revisions.fetch_unverified_revision(fleet, after.name, each) for each in numbers)
+    return leader_rules.find_edit_problem([*known, *filter(None, older)], after)
 
 
 def _reused_name_problem(fleet: Fleet, draft: PreparedDeploy) -> str:

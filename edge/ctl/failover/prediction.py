@@ -12,9 +12,10 @@ from functools import cached_property
 import msgspec
 from msgspec.structs import replace
 
+from edge import leaders
 from edge.ctl.failover.takeovers import FailureSimulator, SiteSnapshot
 from edge.documents import Deployment
-from edge.model import Workload
+from edge.model import Leader, Workload
 from edge.names import NodeName, Slot, deployment_of, replica_of, workload_of
 from edge.placement import Held, NodeView, ports, slot_kinds, volumes
 from edge.quorum import quorum_size
@@ -164,7 +165,12 @@ def _describe_workload(
 ) -> Iterator[Prediction]:
     owner = replicated_data.replicating_workload(inputs.deployment, workload)
     settings = owner.replication if owner else None
-    if placed and slot_kinds.is_per_device(workload):
+    if workload.leader:
+        for simulator, slots in placed:
+            at = f"at {simulator.site.name}, " if len(placed) > 1 else ""
+            on_site = _describe_election(simulator.site, workload, workload.leader, len(slots))
+            yield replace(on_site, text=at + on_site.text, site=simulator.site.name)
+    elif placed and slot_kinds.is_per_device(workload):
         yield Prediction("runs on every matching device, so it does not fail over")
     elif placed and (services := _volume_sharers(inputs.deployment, workload)):
         yield Prediction(f"runs where {join_truncated(services)} runs, because they share a volume")
@@ -179,6 +185,29 @@ def _describe_workload(
             on_site = _on_site(simulator.site, moves.text, workload, can_move=moves.can_move)
             risk = _risk(simulator.site, workload, is_stuck=moves.is_stuck)
             yield replace(on_site, text=at + on_site.text, site=simulator.site.name, risk=risk)
+
+
+def _describe_election(
+    site: SiteSnapshot, workload: Workload, settings: Leader, replicas: int
+) -> Prediction:
+    """Describe the failover of a workload with ``leader``, and the risk of a single copy."""
+    if replicas < leaders.MIN_DEVICES:
+        return Prediction(f"{NO_FAILOVER_MESSAGE}: it has no standby", risk=NO_FAILOVER_MESSAGE)
+    moves = f"one of {replicas} replicas leads, and a standby takes over if its device goes down"
+    if site.lost_voters:
+        return replace(_describe_lost_voters(site, moves), risk="has lost a voter")
+    text = _describe_strict(site, moves, can_move=False)
+    if not volumes.writable_mount_sources(workload):
+        return Prediction(text)
+    min_copies = leaders.min_copies(settings, len(leaders.matching_devices(workload, site.nodes)))
+    if min_copies > 1:
+        return Prediction(f"{text}; each write needs {min_copies} copies")
+    advice = "use three devices" if replicas == leaders.MIN_DEVICES else "write min_copies = 2"
+    warning = (
+        f"with min_copies = 1, the leader of {workload.name} goes on alone while no standby is in"
+        f" sync, and those writes are lost if its disk then fails; {advice} to prevent that"
+    )
+    return Prediction(text, warning, risk="may have a write on one disk only")
 
 
 def _risk(site: SiteSnapshot, workload: Workload, *, is_stuck: bool) -> str:

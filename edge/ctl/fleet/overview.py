@@ -14,7 +14,7 @@ from edge.api.series import SeriesRow
 from edge.ctl.output import tables
 from edge.documents import Deployment
 from edge.documents.operator_signed import ALL_WORKLOADS
-from edge.health import FleetRows, Kind, Problem
+from edge.health import FleetRows, Kind, Problem, leaders
 from edge.health.addresses import SiteAddress, format_holders, list_addresses
 from edge.health.deployments import is_stopped
 from edge.health.devices import DOWN_STATES, INTENDED_STATES
@@ -22,6 +22,7 @@ from edge.health.expiry import is_reminder
 from edge.health.recovery import failover_delay, is_original_lost
 from edge.health.sites import check_reachability
 from edge.status import rollout_status
+from edge.status.leadership import Leadership, read_leadership
 from edge.status.rollout_status import format_health
 from edge.util.text_utils import join_truncated, pluralise, truncate
 from edge.util.units import format_duration
@@ -97,6 +98,7 @@ class Overview(Struct, frozen=True, kw_only=True):
     """The deployments that have a replica with the condition ``unverified``."""
     held_sites: tuple[HeldSite, ...] = ()
     stopped_sites: tuple[StoppedSite, ...] = ()
+    leaders: tuple[Leadership, ...] = ()
 
 
 def summarise(
@@ -156,6 +158,7 @@ def summarise(
             for name, stops in rows.ledger.stops.items()
             for site, stop in stops.items()
         ),
+        leaders=tuple(map(read_leadership, leaders.site_groups(rows))),
     )
 
 
@@ -190,6 +193,10 @@ def format_overview(overview: Overview, columns: int) -> str:
         lines += (_shorten(line, columns) for line in _list_items(listed, command, limit))
     if holders := format_holders(overview.addresses):
         lines.append(_shorten(f"{'Addresses:':13}{holders}", columns))
+    states = sorted(overview.leaders, key=lambda each: each.is_ready)
+    summaries = (f"{each.workload} at {each.site}: {each.summary}" for each in states)
+    if text := join_truncated(summaries, separator="; "):
+        lines.append(_shorten(f"{'Leaders:':13}{text}", columns))
     lines += (_shorten(line, columns) for line in _list_site_exceptions(overview))
     if sites := overview.silenced_sites:
         silenced = f"Alerts are silenced at {pluralise(len(sites), 'site')}: {', '.join(sites)}"

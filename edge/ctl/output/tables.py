@@ -16,6 +16,7 @@ from edge.api.nodes import NodeRow, ReplicaRow
 from edge.documents import Scope
 from edge.events.query import happened_at
 from edge.names import APPROVAL_LABEL
+from edge.status import leadership
 from edge.util import units
 from edge.util.text_utils import escape_unprintable, pluralise, replace_unprintable, without_advice
 
@@ -90,6 +91,14 @@ def pick_fields(row: object, fields: Iterable[str]) -> dict[str, Any]:
 
 def replica_to_json(row: ReplicaRow) -> dict[str, Any]:
     """Return a replica's row for `edgectl ps -o json`; some kinds of replica add fields."""
+    fields = _replica_fields(row)
+    if role := conditions.find(row, conditions.ROLE):
+        in_sync = role.values.get("in_sync", "").split()
+        fields |= {"role": role.code if row.state != "unknown" else "unknown", "in_sync": in_sync}
+    return fields
+
+
+def _replica_fields(row: ReplicaRow) -> dict[str, Any]:
     if row.rotation not in {"", "current"}:
         return pick_fields(row, (*PS_FIELDS, "reason", "rotation"))
     if row.job is None and conditions.find(row, conditions.LOG_FORWARDING):
@@ -235,12 +244,13 @@ def _replica_note(row: ReplicaRow, *, is_brief: bool) -> str:
     if row.healthy and row.state not in IDLE_JOB_STATES:
         is_rotating = row.rotation not in {"", "current"}
         is_degraded = any(each.kind in DEGRADED_CONDITIONS for each in row.conditions)
-        is_delayed = conditions.delay_code(row) == conditions.BUSY_HOLD
+        is_delayed = conditions.delay_code(row) in {conditions.BUSY_HOLD, conditions.COPIES_HOLD}
         note = row.reason if is_rotating or is_degraded or is_delayed else row.scale
     left = f"it left data behind on {row.data_left_on}" if row.data_left_on else ""
     data = "" if row.data_note in note else row.data_note
     held_at = conditions.find_value(row, conditions.HELD_PROGRAM, "revision")
-    return "; ".join(filter(None, (note, data, left, held_at and f"held on revision {held_at}")))
+    held = held_at and f"held on revision {held_at}"
+    return "; ".join(filter(None, (leadership.describe_role(row), note, data, left, held)))
 
 
 def format_replica_state(row: ReplicaRow) -> str:

@@ -5,7 +5,7 @@ from collections.abc import Collection, Generator, Iterable, Iterator
 
 from msgspec.structs import replace
 
-from edge import disk_space
+from edge import conditions, disk_space
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.failover.takeovers import FailureSimulator, SiteSnapshot
 from edge.ctl.fleet import device_rows
@@ -38,7 +38,10 @@ def describe_downtime(fleet: Fleet, node: NodeRow, rows: Collection[NodeRow]) ->
         workload = workloads.get((row.deployment, row.workload))
         if row.node != node.name or workload is None or workload.run:
             continue
-        if volumes.writable_mount_sources(workload) or row.slot in image_volumes:
+        if workload.leader:
+            step = "hands over, and " if conditions.is_leader(row) else ""
+            yield f"{node.name}: {row.slot} {step}stops once enough other copies are in sync"
+        elif volumes.writable_mount_sources(workload) or row.slot in image_volumes:
             yield f"{node.name}: {row.slot} has data here, and is down until the device is back"
             if old and workload.failover != "none":
                 yield f"warning: {old[0]} runs an older Tutti, and may start it without its data"

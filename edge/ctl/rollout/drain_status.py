@@ -9,13 +9,14 @@ from types import MappingProxyType
 
 from msgspec.structs import replace
 
-from edge import control_labels, placement, substitution
+from edge import conditions, control_labels, leaders, placement, substitution
 from edge.api.nodes import ReplicaRow
 from edge.documents import Deployment
 from edge.model import Failover
 from edge.names import Slot, deployment_of, workload_of
 from edge.placement import Held, NodeView, colocation, replica_counts, slot_kinds, volumes
-from edge.services import log_policy
+from edge.services import log_policy, policy
+from edge.status import leadership
 from edge.util.text_utils import join_truncated, pluralise
 
 DRAIN_MESSAGES: Mapping[Failover, str] = {
@@ -60,6 +61,29 @@ def describe_drain(
             loss = f"may not forward the last log lines of {join_truncated(producers)}"
             notes.append(f"warning: {subject} {loss}")
     return tuple(notes)
+
+
+def find_copies_problem(
+    rows: Iterable[ReplicaRow],
+    nodes: Collection[NodeView],
+    deployments: Mapping[str, Deployment],
+    names: Collection[str],
+) -> str:
+    """Return why a workload with ``leader`` cannot spare the replicas on these devices, or ""."""
+    drained = {*names, *(each.name for each in nodes if each.scheduling == "drained")}
+    for group in leadership.group_by_site(rows):
+        state = leadership.read_leadership(group)
+        workload = policy.find_workload(deployments, state.workload)
+        current = {row.node for row in group if leadership.is_current(row, state)}
+        if workload is None or workload.leader is None or current.isdisjoint(names):
+            continue
+        copies = sum(e.site == state.site for e in leaders.matching_devices(workload, nodes))
+        required = leaders.min_copies(workload.leader, copies) if state.in_sync else 1
+        if (left := len(current - drained)) < required:
+            problem = f"{state.workload} would have {left} of {required} copies at {state.site}"
+            advice = f"wait for the others, add a device, or run `edgectl stop --site {state.site}`"
+            return f"{problem} ({state.summary}); {advice}"
+    return ""
 
 
 def _log_producers(
@@ -227,6 +251,8 @@ def format_replica(row: ReplicaRow) -> str:
 
 
 def _drain_behaviour(row: ReplicaRow, deployments: Mapping[str, Deployment]) -> str:
+    if conditions.is_leader(row):
+        return "hands over to a standby, and stops"
     if "@" in row.slot:
         return PER_DEVICE_DRAIN_MESSAGE
     deployment = deployments.get(row.deployment)

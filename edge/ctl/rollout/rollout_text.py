@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from msgspec.structs import replace
 
 from edge.api.deployments import Revision
-from edge.conditions import BUSY_HOLD, UNVERIFIED_HARDWARE
+from edge.conditions import BUSY_HOLD, COPIES_HOLD, UNVERIFIED_HARDWARE
 from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
 from edge.ctl.output import tables
 from edge.ctl.rollout.outcome import failed_replicas, ignored_rule_warnings, updating_replicas
@@ -172,6 +172,8 @@ def format_delays(rollout: RolloutView) -> tuple[str, ...]:
         first.setdefault(unit.site or unit.node, unit)
     waits = names_by_reason((site, _describe_delay(unit)) for site, unit in first.items())
     lines = (f"{', '.join(sites)}: {wait}" for wait, sites in waits.items())
+    if all(each.waits_for == COPIES_HOLD for each in waiting):
+        return tuple(lines)
     command = "rollout undo --now" if rollout.phase in ROLLBACK_PHASES else "deploy --now"
     return (*lines, f"`edgectl {command}` updates without waiting")
 
@@ -179,6 +181,8 @@ def format_delays(rollout: RolloutView) -> tuple[str, ...]:
 def _describe_delay(unit: RolloutReplicaView) -> str:
     if unit.waits_for == BUSY_HOLD:
         return "waits until its application is not busy"
+    if unit.waits_for == COPIES_HOLD:
+        return "waits for the other copies of a leader's data; see `edgectl ps`"
     if unit.opens_at:
         return f"waits for its update window, at {tables.format_time(unit.opens_at)} UTC"
     return f"waits for its update window; if it is open, check the clock of {unit.node}"

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from msgspec import Struct
 
+from edge import conditions
 from edge.api.hub import HubWord
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.documents import Deployment, Voters
@@ -161,9 +162,10 @@ def find_impacts(fleet: RebootInput, rebooting: set[str], deadline: float) -> It
     }
     for row, workload in (each for each in rows if each[0].job is None):
         name = f"{row.deployment}/{row.replica}"
-        if row.node in rebooting and _colocation_group(fleet, row) in with_data:
+        has_data = _colocation_group(fleet, row) in with_data
+        if row.node in rebooting and has_data and not workload.leader:
             yield Impact(node=row.node, kind="data", subject=name, max_seconds=limit)
-        if workload.failover == "strict":
+        if workload.failover == "strict" or conditions.is_leader(row):
             for voter in sorted(rebooting.intersection(needed.get(row.site, ()))):
                 yield Impact(node=voter, kind="strict", subject=name, max_seconds=limit)
     has_tunnels = len(sites) > 1 and bool(policy.fleet_wide_services(fleet.deployments))
@@ -192,7 +194,7 @@ def find_short_leases(fleet: RebootInput, restarting: set[str]) -> Iterator[str]
         (name, workload.name)
         for name, deployment in fleet.deployments.items()
         for workload in deployment.workloads
-        if workload.failover == "strict" and workload.lease < SLOW_RESTART
+        if 0 < workload.required_lease < SLOW_RESTART
     }
     sites = _online_devices_by_site(fleet)
     needed = {site: _essential_voters(fleet, site, sites[site]) for site in sites}

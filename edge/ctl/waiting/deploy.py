@@ -21,7 +21,7 @@ from edge.documents import Deployment, schemas
 from edge.model import Workload
 from edge.names import Slot, matches_site, workload_of
 from edge.placement import slot_kinds
-from edge.status import rollout_status, rotation_status
+from edge.status import leadership, rollout_status, rotation_status
 from edge.util.text_utils import join_truncated
 
 SETTLE_POLL_INTERVAL = 0.25  # seconds, while the outcome depends on the time
@@ -210,6 +210,9 @@ class Update(RevisionStep, kw_only=True):
         if left := self._reconnect_time_left(view, elapsed):
             line = "the hub is back; waiting for devices to reconnect"
             return Progress("running", lines=[line], recheck_in=left)
+        waits = list(_election_waits(self.deployment, status, self.changed_site))
+        if waits and not self.is_staged:  # in a rollout, the bake time has checked that
+            return Progress("running", lines=waits)
         if self.tracker is None:
             return Progress("done", outcome.format_rollout_success(view))
         problem = outcome.stuck_replicas_problem(view)
@@ -266,6 +269,20 @@ def _has_no_deadline(row: ReplicaRow) -> bool:
     return conditions.delay_code(row) == conditions.BUSY_HOLD and row.state != "unknown"
 
 
+def _election_waits(deployment: Deployment, status: Status, site: str) -> Iterator[str]:
+    """Yield the online sites without a ready leader, and the standbys that cannot take over."""
+    electing = {each.name for each in deployment.workloads if each.leader}
+    replicas = (e for e in status.replicas if e.workload in electing and site in {"", e.site})
+    for group in leadership.group_by_site(e for e in replicas if not conditions.is_paused(e)):
+        online = [row for row in group if row.state != "unknown"]
+        state = leadership.read_leadership(group)
+        subject = f"{state.workload} at {state.site}"
+        if online and not state.is_ready:
+            yield f"{subject}: {state.summary}"
+        elif behind := [row.node for row in online if not leadership.is_current(row, state)]:
+            yield f"{subject}: waiting for the standby on {join_truncated(behind)}"
+
+
 def _exclusivity_warnings(status: Status) -> list[str]:
     return [
         f"warning: {row.replica} is {problem}"
@@ -317,6 +334,31 @@ class Scheduling(RevisionStep, kw_only=True):
             return Progress("failed", f"cannot schedule all of {status.name}: {why}")
         runs_nowhere = status.unplaced and not any(e.node and e.wanted for e in status.replicas)
         return Progress("done", notices=[OFFLINE_HINT] if runs_nowhere else [])
+
+
+class Election(RevisionStep, kw_only=True):
+    """Each online site still has a ready leader, and each online standby could take over."""
+
+    changed_site: str = ""
+    """As in `Update`."""
+
+    def progress(self, rows: DeploymentRows, _elapsed: float, /) -> Progress:
+        lines = list(_election_waits(self.deployment, rows.status, self.changed_site))
+        return Progress("running" if lines else "done", lines=lines)
+
+    @property
+    def subject(self) -> str:
+        return f"a leader and its standbys for {self.deployment.name}"
+
+    @property
+    def advice(self) -> str:
+        return f"`edgectl ps {self.deployment.name}` shows what they wait for"
+
+    @property
+    def default_timeout(self) -> float:
+        """Leave a standby as much time for its copy as a rollout does."""
+        rollout = self.deployment.rollout
+        return rollout.progress_deadline if rollout else DEFAULT_TIMEOUT
 
 
 class Reassignment(RevisionStep, kw_only=True):
@@ -457,6 +499,8 @@ def deploy_steps(  # noqa: PLR0913 - three are flags
         ),
         Scheduling(deployment=deployment, allow_unplaced=allow_unplaced, explained=explained),
     ]
+    if any(each.leader for each in deployment.workloads):
+        steps.append(Election(deployment=deployment, changed_site=changed_site))
     is_handover = before is not None and before.scope != deployment.scope
     if (is_compose or is_handover) and secret_rotation.services_with_secrets(deployment):
         # The replicas of an unchanged revision may fail until they have a corrected value.

@@ -67,7 +67,10 @@ def _summarise(
 ) -> DeploymentSummary:
     badges = count_badges(each.badge for each in replicas)
     badge, state = _rollout_state(newest, replicas, rollout)
-    failover_modes = (FAILOVER_LABELS[each.failover] for each in newest.workloads)
+    failover_modes = (
+        "leader election" if each.leader else FAILOVER_LABELS[each.failover]
+        for each in newest.workloads
+    )
     return DeploymentSummary(
         name=newest.name,
         version=rollout.target_revision if rollout else newest.version,

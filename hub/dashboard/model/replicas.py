@@ -14,6 +14,7 @@ from edge.api.alerts import AlertRow
 from edge.api.nodes import ReplicaRow
 from edge.health import Kind, Problem
 from edge.health.replicas import FAILURE_KINDS
+from edge.status import leadership
 from hub.dashboard.model.badges import DEVICE_BADGES, REPLICA_BADGES, Badge
 
 REPLICA_LABELS: dict[Badge, str] = {
@@ -51,6 +52,11 @@ class ReplicaSummary(Struct, frozen=True, kw_only=True, gc=False):
         if self.badge == "offline" and conditions.find(self.row, conditions.MAY_SERVE):
             return "unknown"
         return "not verified" if self.is_unverified else REPLICA_LABELS[self.badge]
+
+    @property
+    def role(self) -> str:
+        """Return the replica's part in a leader election, with the current copies, or ""."""
+        return leadership.describe_role(self.row)
 
     @property
     def is_unverified(self) -> bool:

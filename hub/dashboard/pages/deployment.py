@@ -6,10 +6,12 @@ from collections.abc import Iterator, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
+from edge import conditions
 from edge.api.deployments import Revision, RolloutRow, UnitRow
 from edge.documents import Deployment
 from edge.names import replica_of, site_and_number
 from edge.placement.volumes import all_named_volumes
+from edge.status.leadership import Leadership, group_by_site, read_leadership
 from edge.status.rollout_status import MAX_SITES_IN_DETAIL, ROLLBACK_PHASES, describe_delays
 from edge.util.text_utils import join_truncated, pluralise
 from hub.api import rollout_rows
@@ -87,6 +89,8 @@ class DeploymentPage(Struct, frozen=True, kw_only=True):
     more_replicas: int
     copies: Sequence[VolumeCopy]
     more_copies: int
+    leaders: Sequence[Leadership]
+    more_leaders: int
     differences: Sequence[DiffRow]
     steps: Sequence[SuggestedAction]
     machines: Sequence[str]
@@ -120,6 +124,7 @@ def build_page(
     if len(placed) > PAGE_SIZE:  # otherwise rows keep their order while jobs run
         placed.sort(key=lambda each: WORST_FIRST.index(each[1].badge))
     copies = sorted(_list_copies(snapshot, name), key=lambda e: WORST_FIRST.index(e.badge))
+    leaders = _list_leaders(newest, replicas)
     changes = differences.diff_rows(history.deployment(name, before), newest) if before else ()
     scheduled = [each for each in replicas if each.row.node]
     if len(scheduled) > REPLICAS_SHOWN_MAX:
@@ -140,6 +145,8 @@ def build_page(
         more_replicas=len(scheduled[REPLICAS_SHOWN_MAX:]),
         copies=copies[:PAGE_SIZE],
         more_copies=len(copies[PAGE_SIZE:]),
+        leaders=leaders[:PAGE_SIZE],
+        more_leaders=len(leaders[PAGE_SIZE:]),
         differences=changes,
         steps=tuple(_steps(row)) if is_staged else (),
         machines=[f"{name}/{each.name}" for each in newest.workloads if each.disk],
@@ -249,6 +256,14 @@ def _worst_of_each_site(pending: list[PendingReplica]) -> list[PendingReplica]:
             others = counts.pop(replica.site, 1) - 1
             rows.append(replace(replica, more_at_site=others))
     return rows
+
+
+def _list_leaders(newest: Deployment, replicas: Sequence[ReplicaSummary]) -> list[Leadership]:
+    """Return the leader of each site. Sites without one, or with the fewest copies, come first."""
+    electing = {each.name for each in newest.workloads if each.leader}
+    rows = (each.row for each in replicas if each.row.workload in electing)
+    states = map(read_leadership, group_by_site(e for e in rows if not conditions.is_paused(e)))
+    return sorted(states, key=lambda each: (each.is_ready, len(each.in_sync)))
 
 
 def _list_copies(snapshot: DashboardSnapshot, name: str) -> Iterator[VolumeCopy]:

@@ -1,0 +1,65 @@
+"""Copies that a workload with ``leader`` lacks. `deployments` reports a site without a leader."""
+
+from collections.abc import Iterator, Sequence
+
+from edge import conditions, leaders
+from edge.api.nodes import ReplicaRow
+from edge.health.devices import DOWN_STATES, REPLACE_ADVICE
+from edge.health.problems import Kind, Problem, device_subject, site_subject
+from edge.health.rows import FleetRows
+from edge.status import leadership
+from edge.status.leadership import Leadership
+from edge.util.text_utils import pluralise
+
+
+def is_meant_to_run(rows: FleetRows, row: ReplicaRow) -> bool:
+    return bool(row.node and row.wanted) and not (rows.is_to_stop(row) or conditions.is_paused(row))
+
+
+def site_groups(rows: FleetRows) -> Iterator[Sequence[ReplicaRow]]:
+    """Yield the replicas of each workload with ``leader``, at each site where it should run."""
+    electing = {
+        e.replicas[0].full_workload_name for e in rows.workloads if e.spec and e.spec.leader
+    }
+    for (name, _), group in rows.replicas_at_site.items():
+        if name in electing and (wanted := [e for e in group if is_meant_to_run(rows, e)]):
+            yield wanted
+
+
+def check_copies(rows: FleetRows) -> Iterator[Problem]:
+    """Yield the devices whose replica could not take over, and the sites with too few voters."""
+    for group in site_groups(rows):
+        state = leadership.read_leadership(group)
+        yield from _check_voters(rows, state)
+        for row in group:
+            device = rows.devices.get(row.node)
+            if device is None or not state.is_ready or leadership.is_current(row, state):
+                continue
+            is_down = device.state in DOWN_STATES
+            yield Problem(
+                Kind.REDUNDANCY_LOST,
+                device_subject(device),
+                "notice",
+                f"the replica of {state.workload} on {row.node} cannot take over ({state.summary})",
+                REPLACE_ADVICE.format(name=row.node) if is_down else f"edgectl logs {row.slot}",
+                can_start_alert=row.node not in rows.upgrading,
+            )
+
+
+def _check_voters(rows: FleetRows, state: Leadership) -> Iterator[Problem]:
+    voters = rows.ledger.voters.get(state.site)
+    if voters and len(voters.voters) < leaders.MIN_VOTERS:
+        has = f"site {state.site} has only {pluralise(len(voters.voters), 'voter')}"
+        summary = f"{has}, so {state.workload} has no leader if one goes down"
+        advice = f"edgectl site voters {state.site} --add NODE"
+        yield Problem(Kind.VOTER_GONE, site_subject(state.site), "warning", summary, advice)
+
+
+def outage_advice(state: Leadership) -> str:
+    """Return what helps a site that has no ready leader."""
+    deployment = state.workload.partition("/")[0]
+    if not state.waits_for:
+        return f"edgectl ps {deployment}"
+    devices = " or ".join(state.waits_for)
+    promote = f"`edgectl volumes promote {deployment}/VOLUME@NODE`"
+    return f"bring {devices} back; if its data is lost for good, {promote} continues without it"
