@@ -11,6 +11,7 @@ from edge.sim.device.node import SimDevice
 from edge.sim.device.sickness import SICKNESS_KINDS, SicknessKind
 from edge.sim.device.volumes import SimFiles
 from edge.sim.event_loop import SimEventLoop
+from edge.sim.leader_monitor import LeaderMonitor
 from edge.sim.monitor import InvariantMonitor
 from edge.sim.network import DirectedLink, LinkQuality, SimNetwork
 from edge.sim.operator import SimOperator
@@ -40,6 +41,7 @@ class SimFaultInjector:
     operator: SimOperator
     monitor: InvariantMonitor
     data_monitor: DataMonitor
+    leaders: LeaderMonitor
     promoter: SimPromoter
     link_quality: LinkQuality
     """The quality of the network while no fault affects it."""
@@ -180,6 +182,7 @@ class SimFaultInjector:
         node.restore_disk()
         self.monitor.on_disk_restored(node)
         self.data_monitor.on_disk_restored(node.name)
+        self.leaders.on_disk_restored(node.name)
 
     def _damage_disk(self, node: SimDevice) -> None:
         """Restore an old backup, or corrupt the failover state on the disk."""

@@ -22,6 +22,7 @@ from edge.sim.device.runtime import ContainerRun
 from edge.sim.event_loop import SimEventLoop, SimTrace, TraceEntry
 from edge.sim.fault_injector import SimFaultInjector
 from edge.sim.hub import SimHub
+from edge.sim.leader_monitor import LeaderMonitor
 from edge.sim.monitor import InvariantMonitor
 from edge.sim.network import SimNetwork
 from edge.sim.operator import SimOperator
@@ -51,6 +52,7 @@ class Simulation:
     promoter: SimPromoter = field(init=False)
     injector: SimFaultInjector = field(init=False)
     oracle: DataOracle = field(init=False)
+    leaders: LeaderMonitor = field(init=False)
     nodes: dict[str, SimDevice] = field(default_factory=dict)
     container_runs: list[ContainerRun] = field(default_factory=list)
     monitor: InvariantMonitor = field(default_factory=InvariantMonitor)
@@ -68,6 +70,7 @@ class Simulation:
         self.hub = SimHub(kernel=self.kernel, broker=self.broker, trace=self.trace)
         self.oracle = DataOracle(kernel=self.kernel)
         data_monitor = DataMonitor(oracle=self.oracle, hub=self.hub, nodes=self.nodes)
+        self.leaders = LeaderMonitor(oracle=self.oracle, nodes=self.nodes)
         self._build(data_monitor)
         self.operator = SimOperator(
             scenario=scenario, hub=self.hub, nodes=self.nodes, signed=self.monitor.signed
@@ -84,6 +87,7 @@ class Simulation:
             operator=self.operator,
             promoter=self.promoter,
             data_monitor=data_monitor,
+            leaders=self.leaders,
             monitor=self.monitor,
             link_quality=scenario.link_quality,
             log=self.log,
@@ -164,6 +168,7 @@ class Simulation:
             folder=self.folder,
             oracle=self.oracle,
             check_start=data_monitor.check_start,
+            start_program=self.leaders.start_program,
             job_failure_rate=self.scenario.job_failure_rate,
             probes_tunnels=any(each.kind == "tunnels" for each in self.scenario.faults),
         )

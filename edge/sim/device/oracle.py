@@ -55,7 +55,7 @@ class DataOracle:
         self.writes.append(AcknowledgedWrite(volume, run, self.kernel.now))
         self.rows[volume].add(row)
         self.surviving.add(row)
-        target.files = SimFiles((*target.files.rows, row))
+        target.files = SimFiles((*target.files.rows, row), copy=target.files.copy)
 
     def copied_rows(self, volume: SiteVolume) -> set[int]:
         """Return a volume's rows that have reached a copy, and are still on some disk."""

@@ -29,10 +29,12 @@ class SimFiles:
     """The readable writes. Each has a number that is unique in the simulation."""
     is_corrupt: bool = False
     """Whether the workload crashes on these files. The driver must not look at this."""
+    copy: str = ""
+    """With ``leader``: the ID that the program has given this copy."""
 
     @property
     def is_empty(self) -> bool:
-        return not self.rows and not self.is_corrupt
+        return not (self.rows or self.is_corrupt or self.copy)
 
 
 @dataclass(slots=True, kw_only=True)

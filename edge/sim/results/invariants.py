@@ -14,6 +14,8 @@
 * Tutti never removes the last instance of a write (`edge.sim.device.oracle`).
 * A replica never starts empty or from outdated data, and the writes that it lacks are reported
   (`edge.sim.data_monitor`).
+* With ``leader``, one replica leads at a time, every listed copy has every acknowledged write, and
+  connected devices agree on the leader (`edge.sim.leader_monitor`).
 * No data structure grows without bound.
 """
 

@@ -1,0 +1,126 @@
+"""Runs the programs of workloads with ``leader``, and checks what their clients would see.
+
+* ``two-leaders``: a program was promoted while another one at its site still led.
+* ``lost-write``: a program was promoted although it lacks an acknowledged write.
+* ``listed-without-write``: a copy on a leader's list lacks an acknowledged write.
+* ``disagreement``: two connected devices name different leaders for too long.
+"""
+
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, field
+from itertools import combinations
+
+from edge.sim.device.leader_program import LeaderProgram
+from edge.sim.device.node import SimDevice
+from edge.sim.device.oracle import DataOracle
+from edge.sim.device.runtime import ContainerRun
+
+POLL_INTERVAL = 1.0
+AGREEMENT_TIMEOUT = 15.0
+"""Seconds for two devices to agree: enough to find each other again, and to exchange gossip."""
+Election = tuple[str, str]
+"""A site, and a workload with its deployment."""
+
+
+@dataclass(slots=True, kw_only=True, repr=False)
+class LeaderMonitor:
+    """Adds its violations to the oracle's."""
+
+    oracle: DataOracle
+    nodes: Mapping[str, SimDevice]
+    acknowledged: dict[Election, dict[int, float]] = field(
+        default_factory=lambda: defaultdict(dict)
+    )
+    """Each row that a leader has acknowledged, with the time."""
+    _programs: dict[Election, dict[str, LeaderProgram]] = field(default_factory=dict)
+    _promoted: set[str] = field(default_factory=set)
+    _restored: set[str] = field(default_factory=set)
+    _disagreeing: dict[tuple[Election, str, str], float] = field(default_factory=dict)
+
+    def start_program(self, run: ContainerRun) -> None:
+        device = self.nodes[run.node]
+        program = LeaderProgram(
+            device=device, run=run, on_promotion=self._check_promotion, on_commit=self._commit
+        )
+        if not self._programs:
+            self.oracle.kernel.after(POLL_INTERVAL, self._poll)
+        self._programs.setdefault(program.key, {})[run.node] = program
+        device.environment.programs[*program.key, run.node] = program
+        self.oracle.kernel.after(0.0, program.step)
+
+    def leader(self, site: str, workload: str) -> LeaderProgram | None:
+        """Return the program that leads ``DEPLOYMENT/WORKLOAD`` at a site."""
+        programs = self._programs.get((site, workload), {}).values()
+        return next((each for each in programs if each.is_leading), None)
+
+    def allow_loss(self, node: str) -> None:
+        """Let a device lead once without some writes, as after a promotion or a restore."""
+        self._promoted.add(node)
+
+    def on_disk_restored(self, node: str) -> None:
+        """Excuse a listed copy until it has caught up. It must still not lead."""
+        self._restored.add(node)
+
+    def _commit(self, program: LeaderProgram, rows: Collection[int]) -> None:
+        self.acknowledged[program.key].update(dict.fromkeys(rows, self.oracle.kernel.now))
+
+    def _missing_rows(self, program: LeaderProgram) -> set[int]:
+        return self.acknowledged[program.key].keys() - program.files.rows
+
+    def _check_promotion(self, program: LeaderProgram) -> None:
+        node = program.run.node
+        slot = program.run.slot
+        program.device.log("leads", "is promoted", slot)
+        for other in self._programs[program.key].values():
+            if other is not program and other.is_leading:
+                self.oracle.report(node, "two-leaders", f"{slot} and {other.run.slot} both lead")
+        missing = self._missing_rows(program)
+        if missing and node not in self._promoted:
+            self.oracle.report(node, "lost-write", f"{slot} leads without {len(missing)} writes")
+        self._promoted.discard(node)
+        for row in missing:
+            del self.acknowledged[program.key][row]
+
+    def _poll(self) -> None:
+        now = self.oracle.kernel.now
+        for election in self._programs:
+            self._check_list(election)
+        current = [(each, *pair) for each in self._programs for pair in self._disagreements(each)]
+        self._disagreeing = {key: self._disagreeing.get(key, now) for key in current}
+        for key, since in self._disagreeing.items():
+            if now - since >= AGREEMENT_TIMEOUT:
+                self._disagreeing[key] = float("inf")  # report it once
+                (_, workload), one, other = key
+                self.oracle.report(one, "disagreement", f"{other} has another leader of {workload}")
+        self.oracle.kernel.after(POLL_INTERVAL, self._poll)
+
+    def _check_list(self, election: Election) -> None:
+        leader = self.leader(*election)
+        listed = leader.answer.in_sync if leader and leader.answer else ()
+        for node, program in self._programs[election].items():
+            if program.device is not self.nodes[node] or program.files.copy not in listed:
+                continue
+            if leader and program is not leader and program.files.copy == leader.files.copy:
+                continue  # the leader's files were restored from this copy's backup
+            if not self._missing_rows(program):
+                self._restored.discard(node)
+            elif node not in self._restored:
+                self.on_disk_restored(node)  # report it once
+                self.oracle.report(node, "listed-without-write", f"{program.run.slot} is behind")
+
+    def _disagreements(self, election: Election) -> Iterator[tuple[str, str]]:
+        """Yield the connected devices that name different leaders, which they could both reach."""
+        site, workload = election
+        named = {}
+        for name, node in sorted(self.nodes.items()):
+            if node.spec.site == site and node.daemon and node.is_working:
+                state = node.daemon.agent.site_decision.leaders.get(workload)
+                if state is not None:
+                    named[name] = state.node
+        for one, other in combinations(named, 2):
+            network = self.nodes[one].environment.network
+            involved = sorted({one, other, named[one], named[other]} - {""})
+            is_connected = all(network.is_connected(*pair) for pair in combinations(involved, 2))
+            if named[one] != named[other] and is_connected:
+                yield one, other
