@@ -88,6 +88,9 @@ class LostVolume(Struct, frozen=True, kw_only=True):
     slot: Annotated[str, doc("the replica that used the volume")]
     node: Annotated[str, doc("the name of the revoked device")]
     from_image: Annotated[bool, doc("whether the volume was for an image's VOLUME path")] = False
+    is_promotion: Annotated[
+        bool, doc("whether `node` was instead promoted with an outdated copy of a leader's data")
+    ] = False
 
 
 class LostVolumes(Struct, frozen=True, kw_only=True):

@@ -13,9 +13,19 @@ def check_losses(rows: FleetRows) -> Iterator[Problem]:
         losses = {f"{each.deployment}/{each.volume}": each for each in device.lost_volumes}
         for volume, loss in losses.items():
             name = f"{volume}@{device.name}"
+            accept = f"run `edgectl volumes accept-loss {name}`"
+            subject = deployment_subject(name, device.site)
+            if loss.is_promotion:
+                summary = (
+                    f"{volume} lacks acknowledged writes, because an outdated copy was promoted;"
+                    " if a device returns with them, `edgectl volumes` lists its data as diverged"
+                )
+                advice = f"to go on without those writes, {accept}"
+                yield Problem(Kind.VOLUME_LOST, subject, "error", summary, advice)
+                continue
             summary = (
                 f"the data of {name} was lost with the revoked device {loss.node};"
-                f" to go on without it, run `edgectl volumes accept-loss {name}`"
+                f" to go on without it, {accept}"
             )
             deployment = rows.ledger.deployments.get(loss.deployment)
             if data_moves.is_excluded_from_backup(deployment, loss.volume):
@@ -27,5 +37,4 @@ def check_losses(rows: FleetRows) -> Iterator[Problem]:
                 summary += f"; if `edgectl volumes` lists an earlier backup, run `{command}`"
             has_volume = any(f"{e.deployment}/{e.volume}" == volume for e in device.volumes or ())
             advice = f"edgectl volumes restore FILE {name}{' --replace' if has_volume else ''}"
-            subject = deployment_subject(name, device.site)
             yield Problem(Kind.VOLUME_LOST, subject, "error", summary, advice)

@@ -234,11 +234,13 @@ def repository_warnings(workloads: Sequence[Workload]) -> Iterator[str]:
 def _placeholder_problem(workload: Workload, address: str) -> str:
     marks = substitution.LABEL_PLACEHOLDER_PATTERN.findall(address)
     keys = {key for escape, key in marks if not escape}
-    if slot_kinds.is_per_device(workload):
+    if slot_kinds.is_per_device(workload) and not workload.leader:
         problem = "cannot back up every device to one repository: put @{node} into its path"
         return "" if NODE_LABEL in keys else problem
     if workload.every and SITE_LABEL not in keys:
         return "cannot back up every site to one repository: put @{site} into its path"
+    if NODE_LABEL in keys and workload.leader:
+        return "cannot use @{node}, because all leaders of a site use one repository: remove it"
     if NODE_LABEL in keys:
         return "cannot use @{node}, because the replica can move to another device: remove it"
     if not workload.every and SITE_LABEL in keys:

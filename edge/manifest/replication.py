@@ -54,7 +54,7 @@ def read_replicate(table: TomlTable) -> Replicate | None:
 
 def check_replication(workloads: Sequence[Workload], root: TomlTable, *, is_together: bool) -> None:
     """Raise `ManifestError` if a workload cannot have its ``replicate`` or ``backup``."""
-    for owner in (each for each in workloads if each.replication):
+    for owner in (each for each in workloads if each.replicate or each.backup):
         jobs = (each for each in workloads if volumes.services_sharing_volume((owner,), each))
         unit = workloads if is_together else (owner, *jobs)
         errors = (

@@ -140,6 +140,10 @@ class DataStatus(Value, frozen=True):
     lineage_generation: Counter = 0
     has_local_copy: bool = False
     """For the original: whether it keeps its own restore points, and needs no standby."""
+    is_blank: bool = False
+    """With ``leader``: whether the device's copy has never been complete."""
+    loss: Short = ""
+    """With ``leader``: identifies the promotion that gave up acknowledged writes, or ""."""
 
     @property
     def rank(self) -> tuple[int, int]:

@@ -691,9 +691,11 @@ class Workload(Value, frozen=True):
     def replication(self) -> Replicate | None:
         """Return the replication settings in effect; ``backup`` alone means no standbys.
 
+        So does ``leader`` with a named volume, because the program makes its own copies.
         A workload that has any stays with its data, and gets restore points.
         """
-        return self.replicate or (WITHOUT_STANDBYS if self.backup else None)
+        has_copies = self.leader and any(not e.source.startswith("/") for e in self.volumes)
+        return self.replicate or (WITHOUT_STANDBYS if self.backup or has_copies else None)
 
     @property
     def has_deploy_keys(self) -> bool:

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from edge import conditions
 from edge.conditions import Promotion
-from edge.model import Condition, Workload
+from edge.model import Condition, VolumeStatus, Workload
 from edge.model.replication import DataStatus
 from edge.names import NodeName, deployment_of, site_and_number, workload_of
 from edge.placement import data_moves, volumes
@@ -115,6 +115,18 @@ def describes(status: DataStatus, slot: str, names: Collection[str]) -> bool:
         return slot in status.slots
     is_same_deployment = deployment_of(status.slots[0]) == deployment_of(slot)
     return is_same_deployment and any(name in names for name in status.volumes)
+
+
+def may_have_copy(
+    data: Iterable[DataStatus], stored: Iterable[VolumeStatus], slot: str, names: Collection[str]
+) -> bool:
+    """Return whether a device of the site may have a complete copy of a ``leader``'s volumes.
+
+    It reports no unit just after a boot, nor while it has no replica, so its volumes count then.
+    """
+    if statuses := [each for each in data if describes(each, slot, names)]:
+        return not all(each.is_blank for each in statuses)
+    return any(e.deployment == deployment_of(slot) and e.volume in names for e in stored)
 
 
 def find_holders(reports: Iterable[Holder], slot: str, names: Collection[str]) -> list[Holder]:

@@ -5,7 +5,7 @@ from functools import lru_cache
 
 from msgspec.structs import replace
 
-from edge import conditions
+from edge import conditions, leaders
 from edge.api.nodes import ReplicaRow
 from edge.model import Run
 from edge.model.backup_status import BackupStatus
@@ -45,9 +45,12 @@ def _with_backup(
     enabled_at = max(deployment.issued_at, view.join_time(device))
     unreported = VolumeBackup(volume="", record=None, at=enabled_at)
     reported = device.report.backups if device.report else ()
-    status = next((e for e in reported if e.slot == row.slot), BackupStatus(row.slot, ()))
+    slot = leaders.lease_of(row.slot, device.site) if workload.leader else row.slot
+    if workload.leader and all(each.slot != slot for each in reported):
+        return row  # a standby makes no backups
+    status = next((e for e in reported if e.slot == slot), BackupStatus(slot, ()))
     names = sorted(data_moves.backed_up_volumes(deployment, workload)) or status.volumes
-    known = (newest.get(backup_records.volume_key(row.slot, name), unreported) for name in names)
+    known = (newest.get(backup_records.volume_key(slot, name), unreported) for name in names)
     oldest = min(known, key=lambda each: each.at, default=unreported)
     stale_at = _stale_at(workload.backup.at, workload.backup.zone, oldest.at // MINUTE * MINUTE)
     condition = conditions.create(

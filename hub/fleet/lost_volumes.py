@@ -9,6 +9,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from msgspec import Struct, json
 from msgspec.structs import replace
 
+from edge import leaders
 from edge.api.nodes import LostVolume
 from edge.documents import Report
 from edge.model import VolumeStatus
@@ -27,7 +28,7 @@ class LossLog(Struct, frozen=True):
     """The losses that are neither restored nor accepted."""
 
     examined: frozenset[str] = frozenset()
-    """The IDs of the revoked devices whose losses have been determined."""
+    """The IDs of the revoked devices, and of the promotions, whose losses have been determined."""
     volumes: tuple[LostVolume, ...] = ()
     unrestored: tuple[LostVolume, ...] = ()
     """The volumes that exist only in a backup. They are lost if its table is removed."""
@@ -58,10 +59,12 @@ def update_log(
     missing = _without_restored(log.unrestored, ledger, reports)
     missing += (e for device in sorted(revoked) for e in _find_losses(device, ledger, reports))
     unrestored = _with_backup(missing, ledger, backups)
-    lost = (*log.volumes, *(each for each in missing if each not in unrestored))
+    promotions = {k: v for k, v in _find_promotions(reports) if k not in log.examined}
+    lost = [*log.volumes, *(each for each in missing if each not in unrestored)]
+    lost += (loss for losses in promotions.values() for loss in losses)
     current = [each for each in dict.fromkeys(lost) if each.deployment in ledger.deployments]
     updated = LossLog(
-        examined=log.examined | revoked,
+        examined=log.examined.union(revoked, promotions),
         volumes=tuple(current[-REMEMBERED_MAX:]),
         unrestored=tuple(unrestored)[-REMEMBERED_MAX:],
     )
@@ -107,7 +110,8 @@ def losses_of_newcomers(
 
     Those joined the site after the old device's last report, and never restore its backup.
     """
-    per_device = [each for each in (*log.volumes, *log.unrestored) if "@" in each.slot]
+    unrestored = (each for each in log.unrestored if not _has_leader(each.slot, ledger))
+    per_device = [each for each in (*log.volumes, *unrestored) if "@" in each.slot]
     if not per_device:
         return
     last_seen: dict[str, tuple[str, float]] = {}
@@ -146,6 +150,20 @@ def _current_slots(loss: LostVolume, ledger: Ledger) -> list[str]:
     return [f"{loss.deployment}/{each.name}{separator}{suffix}" for each in owners]
 
 
+def _find_promotions(
+    reports: Mapping[str, ReceivedReport],
+) -> Iterator[tuple[str, list[LostVolume]]]:
+    """Yield the ID and the volumes of each promotion that gave up acknowledged writes."""
+    for report in (each.report for each in reports.values()):
+        for status in (each for each in report.data if each.loss):
+            slot = status.slots[0]
+            name = deployment_of(slot)
+            loss = LostVolume(
+                deployment=name, volume="", slot=slot, node=report.node, is_promotion=True
+            )
+            yield f"{name}/{status.loss}", [replace(loss, volume=e) for e in status.volumes]
+
+
 def _find_losses(
     device: str, ledger: Ledger, reports: Mapping[str, ReceivedReport]
 ) -> Iterator[LostVolume]:
@@ -158,7 +176,11 @@ def _find_losses(
     originals = {(each.deployment, each.volume): each for each in used}
     copies = {(each.deployment, each.volume): each for each in _replicated_volumes(report, ledger)}
     for volume in (copies | originals).values():
-        if not _has_copy(volume, survivors):
+        if _has_leader(volume.slot, ledger):
+            is_lost = _was_last_copy(volume, device, ledger, reports)
+        else:
+            is_lost = not _has_copy(volume, survivors)
+        if is_lost:
             yield LostVolume(
                 deployment=volume.deployment,
                 volume=volume.volume,
@@ -166,6 +188,27 @@ def _find_losses(
                 from_image=volume.from_image,
                 node=report.node,
             )
+
+
+def _has_leader(slot: str, ledger: Ledger) -> bool:
+    deployment = ledger.deployments.get(deployment_of(slot))
+    workload = deployment.workloads_by_name.get(workload_of(slot)) if deployment else None
+    return workload is not None and workload.leader is not None
+
+
+def _was_last_copy(
+    volume: VolumeStatus, device: str, ledger: Ledger, reports: Mapping[str, ReceivedReport]
+) -> bool:
+    """Return whether a revoked device had a copy of a leader's volume, and no other has one."""
+    site = ledger.site_of(device)
+    names = replicated.replicated_volumes(ledger.deployments[volume.deployment], volume.slot)
+    holders = [
+        key
+        for key, each in reports.items()
+        if ledger.site_of(key) == site
+        if replicated.may_have_copy(each.report.data, each.report.volumes or (), volume.slot, names)
+    ]
+    return device in holders and all(map(ledger.is_revoked, holders))
 
 
 def _replicated_volumes(report: Report, ledger: Ledger) -> Iterator[VolumeStatus]:
@@ -193,8 +236,13 @@ def _without_restored(
     if not losses:
         return []
     survivors = (each.report for key, each in reports.items() if not ledger.is_revoked(key))
-    originals = (e for report in survivors for e in report.data if e.role == "primary")
-    present = {volume_key(each.slots[0], name) for each in originals for name in each.volumes}
+    present = {
+        volume_key(_backup_slot(status.slots[0], ledger.site_of(report.device), ledger), name)
+        for report in survivors
+        for status in report.data
+        if status.role == "primary" and not status.is_blank
+        for name in status.volumes
+    }
     return [each for each in losses if present.isdisjoint(_backup_keys(each, ledger))]
 
 
@@ -213,7 +261,12 @@ def _backup_keys(loss: LostVolume, ledger: Ledger) -> set[str]:
         deployment=loss.deployment, volume=loss.volume, slot=loss.slot, from_image=loss.from_image
     )
     names = data_moves.backup_names(ledger.deployments.get(loss.deployment), volume)
-    return {volume_key(loss.slot, name) for name in names}
+    slot = _backup_slot(loss.slot, ledger.site_of(ledger.names.get(loss.node, "")), ledger)
+    return {volume_key(slot, name) for name in names}
+
+
+def _backup_slot(slot: str, site: str, ledger: Ledger) -> str:
+    return leaders.lease_of(slot, site) if _has_leader(slot, ledger) else slot
 
 
 def _covers(slot: str, names: Collection[str], volume: VolumeStatus) -> bool:

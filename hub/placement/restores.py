@@ -10,11 +10,12 @@ A replicated unit without backups gets a permit only for new volumes
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 
+from edge import leaders
 from edge.documents import Assignment, schemas
-from edge.model import ReplicaPlace
+from edge.model import ReplicaPlace, Workload
 from edge.model.backup_status import RestorePermit
 from edge.names import Slot, parts_of
-from edge.placement import data_moves, replicated
+from edge.placement import data_moves, filters, replicated
 from hub.fleet import backup_records
 from hub.fleet.backup_records import VolumeBackup
 from hub.fleet.devices import DeviceStatus
@@ -63,6 +64,9 @@ class RestorePlanner:
             if spec is None or spec[1].backup is None:
                 continue
             names = data_moves.backed_up_volumes(*spec)
+            if spec[1].leader:
+                yield from self._leader_permits(device, place, spec[1], names)
+                continue
             if _reports_data(device, place, names):
                 continue
             is_awaited = place.slot in self._current.former_owners
@@ -70,6 +74,25 @@ class RestorePlanner:
                 continue
             if permit := self._find_permit(device, place, names):
                 yield permit
+
+    def _leader_permits(
+        self, device: DeviceStatus, place: ReplicaPlace, workload: Workload, names: Collection[str]
+    ) -> Iterator[RestorePermit]:
+        """Yield a permit for one device of a site without a copy. The others copy its data."""
+        site = [each for each in self._sites[device.site] if not each.is_revoked]
+        slot = place.slot
+        if any(_may_have_copy(each, slot, names) for each in site):
+            return
+        lease = leaders.lease_of(slot, device.site)
+        keys = sorted(backup_records.volume_key(lease, name) for name in names)
+        known = [self._newest[key] for key in keys if key in self._newest]
+        record = backup_records.newest(known).record if known else None
+        candidates = [each for each in site if _can_restore(each, workload)]
+        # A replica that has started is still copying, and does not look for a backup any more.
+        waiting = [each for each in candidates if not _reports_data(each, place, names)]
+        chosen = min((waiting if record else candidates), key=lambda e: e.name, default=None)
+        if chosen is device:
+            yield RestorePermit(slot=slot, term=place.term, record=record)
 
     def _waiting_takeovers(self, device: DeviceStatus) -> Iterator[ReplicaPlace]:
         """Yield takeovers during a restore, which the hub adopts only once the replica runs.
@@ -133,6 +156,16 @@ class RestorePlanner:
         for device in self._current.statuses.values():
             sites.setdefault(device.site, []).append(device)
         return sites
+
+
+def _may_have_copy(device: DeviceStatus, slot: str, names: Collection[str]) -> bool:
+    data = device.data if device.is_reporting else None  # a blank copy may be complete by now
+    return replicated.may_have_copy(data or (), device.volumes or (), slot, names)
+
+
+def _can_restore(device: DeviceStatus, workload: Workload) -> bool:
+    is_selected = not filters.eligible(workload, site=device.site, labels=device.labels)
+    return is_selected and device.is_reporting
 
 
 def _reports_data(device: DeviceStatus, place: ReplicaPlace, names: Collection[str]) -> bool:

@@ -294,8 +294,9 @@ class BackupManager(OptionalService):
     def _source(self, target: BackupTarget) -> str:
         """Return `SnapshotTags.source`."""
         source = f"{self._agent.ledger.fleet}-{target.backup.fleet_id}/{target.deployment}"
-        if not target.workload.every:
+        workload = target.workload
+        if not (workload.every or workload.leader):
             return source
         device = self._agent.device_status()
-        is_per_site = target.workload.every == slot_kinds.ONE_REPLICA_PER_SITE
+        is_per_site = workload.leader or workload.every == slot_kinds.ONE_REPLICA_PER_SITE
         return f"{source}/{device.site if is_per_site else device.name}"

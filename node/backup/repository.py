@@ -39,6 +39,8 @@ class LocalCopy(Struct, frozen=True, kw_only=True):
     folder: str
     history: str
     revision: int
+    term: int = 0
+    """With ``leader``: the term in which this device leads."""
 
 
 class UnitRepository(Struct, frozen=True, kw_only=True):
@@ -71,11 +73,11 @@ class UnitRepository(Struct, frozen=True, kw_only=True):
         listing = await self.read_listing(await self._open_or_initialise())
         own = self._own_snapshots(listing)
         size = await self.restic.measure(copy.folder)
-        self._record_attempt(own, copy.history)
+        counter = self._record_attempt(own, copy)
         tags = SnapshotTags(
             source=self.source,
             history=retention.choose_history(own, copy.history, self.state.branch),
-            counter=self.state.attempted,
+            counter=counter,
             device=self.device,
             volumes=self.target.volumes,
             revision=copy.revision,
@@ -201,10 +203,11 @@ class UnitRepository(Struct, frozen=True, kw_only=True):
             raise failures.shared_repository(other)
         return own
 
-    def _record_attempt(self, own: list[BackupSnapshot], history: str) -> None:
+    def _record_attempt(self, own: list[BackupSnapshot], copy: LocalCopy) -> int:
         """Reserve a counter, and note any snapshot with data that this device never had or lost."""
         state = self.state
-        counter = self._highest_counter(own) + 1
+        history = copy.history
+        counter = self._next_counter(own, copy.term)
         other = state.other_history if any(e.id == state.other_history for e in own) else ""
         has_started_empty = state.has_started_empty and state.history in {"", history}
         if has_started_empty:
@@ -216,11 +219,24 @@ class UnitRepository(Struct, frozen=True, kw_only=True):
             other = forgotten.id
         self.store.update(
             self.target,
-            attempted=counter,
+            attempted=max(counter, state.attempted),
             branch=counter if forgotten else state.branch,
             has_started_empty=has_started_empty,
             other_history=other,
         )
+        return counter
+
+    def _next_counter(self, own: list[BackupSnapshot], term: int) -> int:
+        """Return the counter of a new snapshot.
+
+        A leader adds its term to the highest stored counter. So an upload that a deposed leader
+        finishes late has a lower counter than all of its successor's, and is not restored instead.
+        """
+        if not term:
+            return self._highest_counter(own) + 1
+        records = (each.counter for each in (self.state.last, self.state.expected) if each)
+        known = min(max(records, default=0), RECORD_COUNTER_MAX)
+        return max([known, *(each.tags.counter for each in own)]) + term
 
     def _highest_counter(self, own: list[BackupSnapshot]) -> int:
         state = self.state

@@ -66,8 +66,8 @@ class LeaderState(Struct, frozen=True, kw_only=True):
     history: int = 0
     is_listed: bool = False
     """Whether this device's copy is on the present leader's list."""
-    is_replaced: bool = False
-    """Whether the leader's data is of another history than this device's copy."""
+    is_blocked: bool = False
+    """Whether there is no leader, and this device's replica has found that it may not lead."""
     is_stopping: bool = False
     """Whether this device's replica has led, and must exit."""
     can_hand_over: bool = False

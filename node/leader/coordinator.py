@@ -140,6 +140,8 @@ class LeaderCoordinator:
         if (states, reported) != (self.states, self._conditions):
             self._loop.request_report()
             self._loop.on_owner_change()
+        if self._loop.data and states != self.states:
+            self._loop.wakeup.set()  # the rules for data have run before the elections
         self.states = states
         self._conditions = reported
         self.on_step()

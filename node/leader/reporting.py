@@ -12,7 +12,7 @@ from edge.model import Condition
 from edge.names import workload_of
 from node.desired.site_decision import LeaderState
 from node.leader import in_sync
-from node.leader.election import LeaderElection
+from node.leader.election import ElectionWait, LeaderElection
 from node.leader.messages import LeaderClaim, ReplicaInfo, RoleAnswer
 
 REMOVED_DEVICE = "(removed)"
@@ -74,16 +74,10 @@ def leader_state(site: SiteClaims, election: LeaderElection | None) -> LeaderSta
         history=leader.history or election.known_list.history,
         min_copies=election.site.min_copies,
         is_listed=leader.lists(election.me, local.copy),
-        is_replaced=_is_replaced(election, leader),
+        is_blocked=not device and election.obstacle != ElectionWait(),
         is_stopping=election.role == "stopping",
         can_hand_over=election.can_hand_over(),
     )
-
-
-def _is_replaced(election: LeaderElection, leader: LeaderClaim) -> bool:
-    local = election.local
-    is_ordered = local.is_chosen and in_sync.supersedes(local.history, leader.history)
-    return bool(leader.history) and local.history not in {0, leader.history} and not is_ordered
 
 
 def answer(site: SiteClaims, election: LeaderElection) -> RoleAnswer:

@@ -68,8 +68,9 @@ def choose_final_backups(
     """Return the replicas to back up before these devices are revoked."""
     if not (is_requested or can_ask):
         return []
-    rows = [row for row in fleet.snapshot.replicas() if row.node in nodes]
-    replicas = list(backup_calls.find_replicas(fleet.snapshot.deployments().values(), rows))
+    deployments = fleet.snapshot.deployments().values()
+    candidates = backup_calls.find_replicas(deployments, fleet.snapshot.replicas())
+    replicas = [each for each in candidates if each.row.node in nodes]
     question = f"Back up {join_truncated(each.title for each in replicas)} first?"
     if not (is_requested or (replicas and fleet.ui.confirm(question))):
         return []

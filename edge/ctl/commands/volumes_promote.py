@@ -17,14 +17,15 @@ from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.remote import call_client, data_holders, volumes
 from edge.ctl.remote.data_holders import DataHolder
 from edge.ctl.rollout import current_revision
-from edge.ctl.volumes import users, versions
+from edge.ctl.volumes import leader_copies, users, versions
 from edge.ctl.volumes.rows import FleetVolumes
 from edge.ctl.waiting import watch
 from edge.ctl.waiting.moves import Move, MoveTracker
 from edge.ctl.waiting.promotion import PromotionTracker
 from edge.documents import Deployment
+from edge.model import Workload
 from edge.placement import data_moves, replicated, slot_kinds
-from edge.placement.volumes import all_named_volumes
+from edge.placement.volumes import all_named_volumes, workloads_owning_volume
 from edge.remote.bodies import PromoteVolumeRequest, VolumeRequest
 from edge.util import units
 from edge.util.units import MIB
@@ -73,6 +74,9 @@ def prepare_promotion(fleet: Fleet, request: PromoteVolumeRequest, node: str) ->
     refuse_sick_device(fleet.snapshot.nodes(), node, problem)
     listing = volumes.list_volumes(fleet, [node], has_sizes=False)
     deployment, rows = fetch_volume_revision(fleet, request, node)
+    for owner in workloads_owning_volume(deployment.workloads, request.volume):
+        if owner.leader:
+            return _prepare_leader(request, node, owner, rows)
     holders = data_holders.find_holders(fleet, request, node, deployment)
     refuse_kept_replicas(rows.nodes, [slot for each in holders for slot in each.slots], problem)
     notes = _describe_choice(_without_unrestored(listing, rows.replicas), request, node, holders)
@@ -124,6 +128,25 @@ def prepare_promotion(fleet: Fleet, request: PromoteVolumeRequest, node: str) ->
         is_job=workload.run is not None,
         services=frozenset(tracker.moving),
         draft=draft,
+    )
+
+
+def _prepare_leader(
+    request: PromoteVolumeRequest, node: str, owner: Workload, status: FleetStatus
+) -> PreparedPromotion:
+    """Check that a copy which is not on the voters' list may become the leader."""
+    device = next(row for row in status.nodes if row.name == node)
+    key = (request.deployment, owner.name, device.site)
+    replicas = [e for e in status.replicas if (e.deployment, e.workload, e.site) == key]
+    leader_copies.refuse_if_led(request, node, replicas)
+    notes = tuple(leader_copies.describe_promotion(request, device, replicas))
+    own = next(row for row in replicas if row.node == node)
+    return PreparedPromotion(
+        request=replace(request, slots=(own.slot,)),
+        node=node,
+        notes=notes,
+        slot=own.slot,
+        tracker=PromotionTracker.for_unit([owner], [own]),
     )
 
 

@@ -17,7 +17,7 @@ from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.remote import data_holders, volumes
 from edge.ctl.remote.data_holders import DataHolder
-from edge.ctl.volumes import users, versions
+from edge.ctl.volumes import leader_copies, users, versions
 from edge.ctl.volumes.rows import FleetVolumes, VersionRow, VolumeRow
 from edge.ctl.waiting.promotion import PromotionTracker
 from edge.errors import EdgeError
@@ -175,6 +175,8 @@ def _prepare(
         if each.hold
     ]
     notes += _standby_warnings(request, unit)
+    if unit.owner.leader:
+        notes.append(leader_copies.REPLACES_OTHERS)
     if not unit.replicas:
         notes.append(f"{unit.owner.name} is stopped, and stays stopped")
         return PreparedPromotion(request=request, node=node, notes=tuple(notes))

@@ -5,6 +5,7 @@ from contextlib import ExitStack
 
 from msgspec import Struct
 
+from edge import conditions
 from edge.api.nodes import ReplicaRow
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.remote import call_client, fanout
@@ -50,9 +51,19 @@ def find_replicas(
         for workload in (each for each in deployment.workloads if each.backup):
             names = data_moves.backed_up_volumes(deployment, workload)
             excluded = workload.excluded_from_backup
-            for row in rows:
-                if (row.deployment, row.workload) == (deployment.name, workload.name):
-                    yield BackedUpReplica(row=row, volumes=names, excluded=excluded)
+            key = (deployment.name, workload.name)
+            own = [row for row in rows if (row.deployment, row.workload) == key]
+            for row in _one_for_each_site(own) if workload.leader else own:
+                yield BackedUpReplica(row=row, volumes=names, excluded=excluded)
+
+
+def _one_for_each_site(rows: Iterable[ReplicaRow]) -> list[ReplicaRow]:
+    """Return each site's leader, or else a standby, whose device then gives the reason."""
+
+    def rank(row: ReplicaRow) -> tuple[bool, bool]:
+        return row.state != "unknown", conditions.find(row, conditions.BACKUP) is not None
+
+    return list({row.site: row for row in sorted(rows, key=rank)}.values())
 
 
 def call_devices(

@@ -13,6 +13,7 @@ from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.remote import call_client, fanout
 from edge.ctl.rollout import current_revision
+from edge.ctl.volumes import leader_copies
 from edge.ctl.volumes.rows import (
     STATE_REASONS,
     BackupRow,
@@ -78,6 +79,8 @@ def list_volumes(fleet: Fleet, nodes: Collection[str], *, has_sizes: bool) -> Fl
     result = replace(result, errors={**result.errors, **dict.fromkeys(sick, "it is sick")})
     listing = merge_device_volume_lists(result, offline, ledger, fleet.now())
     listing = mark_held(listing, rows)
+    if any(w.leader for each in ledger.deployments.values() for w in each.workloads):
+        listing = leader_copies.mark_roles(listing, fleet.hub.replicas())
     if all(each.state != "unused" for each in listing.volumes):
         return listing
     replicas = fleet.hub.replicas()

@@ -122,7 +122,8 @@ def find_update_points(
     listing: FleetVolumes, deployment: Deployment, sites: Mapping[str, str]
 ) -> list[UpdatePoints]:
     """Return the points of each unit at each site; ``sites`` maps devices to their sites."""
-    per_device = all_named_volumes(filter(slot_kinds.is_per_device, deployment.workloads))
+    independent = (each for each in deployment.workloads if not each.leader)
+    per_device = all_named_volumes(filter(slot_kinds.is_per_device, independent))
     by_volume: dict[tuple[str, str], list[PointRow]] = {}
     for point in listing.restore_points:
         if point.deployment == deployment.name and point.before == "update":

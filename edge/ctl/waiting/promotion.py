@@ -11,12 +11,13 @@ from msgspec import field
 from msgspec.structs import replace
 
 from edge.api.nodes import NodeRow, ReplicaRow
+from edge.ctl.volumes.leader_copies import leader_fence
 from edge.ctl.waiting.moves import MoveProgress, MoveTracker
 from edge.ctl.waiting.stability import SETTLE_AFTER_RESTART_SECONDS
 from edge.model import Workload
 
-ReportKey = tuple[str, str, float]
-"""A replica, its device, and when its state or health last changed."""
+ReportKey = tuple[str, str, float | str]
+"""A replica, its device, and when its state or health last changed; for a leader, its fence."""
 
 
 class PromotionTracker(MoveTracker, kw_only=True):
@@ -25,6 +26,8 @@ class PromotionTracker(MoveTracker, kw_only=True):
     owner: str
     """The replica that mounts the promoted volume, and therefore has to restart."""
     is_replicated: bool
+    has_leader: bool = False
+    """Whether the owner must also become a new leader that is ready."""
     _outdated: Collection[ReportKey] = ()
     _first_seen: dict[ReportKey, float] = field(default_factory=dict)
 
@@ -39,6 +42,7 @@ class PromotionTracker(MoveTracker, kw_only=True):
             jobs=[owner.slot] if owner.workload in jobs else [],
             owner=owner.slot,
             is_replicated=any(each.replication for each in unit),
+            has_leader=any(each.leader for each in unit),
         )
 
     def ignore_reports(self, replicas: Iterable[ReplicaRow]) -> None:
@@ -63,6 +67,7 @@ class PromotionTracker(MoveTracker, kw_only=True):
             for row in replicas
             if row.wanted and self.target in {"", row.node}
             if row.node in originals or not self.is_replicated
+            if row.slot != self.owner or not self.has_leader or leader_fence(row)
             if row.slot in self.jobs or (row.healthy and _key(row) not in self._outdated)
         ]
         self._first_seen = {key: self._first_seen.get(key, elapsed) for key in ready}
@@ -72,4 +77,4 @@ class PromotionTracker(MoveTracker, kw_only=True):
 
 
 def _key(row: ReplicaRow) -> ReportKey:
-    return row.slot, row.node, row.since
+    return row.slot, row.node, leader_fence(row) or row.since

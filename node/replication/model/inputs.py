@@ -126,7 +126,7 @@ class BackupInput(Struct, frozen=True, kw_only=True):
 
     slot: str = ""
     workload: Workload | None = None
-    """The replica and the workload with the `backup` table."""
+    """The replica and the workload with the `backup` table; with ``leader``, its lease."""
     due_at: float = float("inf")
     is_requested: bool = False
     """Whether an operator waits for a backup, which is then made of unhealthy replicas too."""
@@ -145,6 +145,29 @@ class BackupInput(Struct, frozen=True, kw_only=True):
     @property
     def exclude(self) -> tuple[str, ...]:
         return self.workload.excluded_from_backup if self.workload else ()
+
+
+class LeaderInput(Struct, frozen=True, kw_only=True):
+    """The state of the election, for the unit of a workload with ``leader``."""
+
+    lease: str
+    holder: str = ""
+    """The reachable device that leads, which may be this one; "" if there is none."""
+    term: int = 0
+    """The term of the lease while this device leads, and otherwise 0."""
+    history: int = 0
+    """The history in the newest known list of current copies."""
+    is_listed: bool = False
+    """Whether the copy on this device is on the holder's list."""
+    is_blocked: bool = False
+    """As in `LeaderState`."""
+    notices: tuple[Notice, ...] = ()
+    """The reachable neighbours' notices (`node.replication.rules.leaders.build_notice`)."""
+
+    @property
+    def announced(self) -> Notice:
+        """Return the notice of the neighbour that leads, or an empty one."""
+        return next((each for each in self.notices if each.role == "primary"), Notice("none"))
 
 
 class UnitInput(Struct, frozen=True, kw_only=True):
@@ -239,6 +262,16 @@ class UnitInput(Struct, frozen=True, kw_only=True):
     local_interval: float | None = None
     """For a unit without standbys: the seconds between syncs to its local copy."""
     backup: BackupInput = BackupInput()
+    leader: LeaderInput | None = None
+
+    @property
+    def is_leading(self) -> bool:
+        return self.leader is not None and self.leader.term > 0
+
+    @property
+    def is_following(self) -> bool:
+        """Return whether the workload has ``leader``, and this device does not lead."""
+        return self.leader is not None and not self.is_leading
 
     @property
     def keeps_points(self) -> bool:

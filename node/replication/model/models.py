@@ -104,7 +104,10 @@ class Marks(Struct, frozen=True, kw_only=True, omit_defaults=True):
     salt: EpochId = 0
     """Distinguishes two series of updates that began from the same workloads."""
     history: EpochId = 0
-    """With `backup`: a random number that changes when the data may lack writes of its backups."""
+    """With `backup`: a random number that changes when the data may lack writes of its backups.
+
+    With ``leader``: as in `node.leader.histories`.
+    """
 
     def with_new_series(self, salt: int) -> "Marks":
         return replace(self, salt=salt, update_series=self.update_series ^ self.salt ^ salt)

@@ -140,6 +140,11 @@ def volume_hashes(unit: Unit) -> tuple[int, ...]:
     return tuple(_volume_hash(unit.deployment, e) for e in unit.all_volumes[:MAX_VOLUME_HASHES])
 
 
+def lease_unit(unit: Unit, lease: str) -> Unit:
+    """Return the unit under whose key all devices announce the updates of a ``leader`` workload."""
+    return Unit(id=lease, slots=unit.slots)
+
+
 def encode_entries(unit: Unit, notice: Notice, details: NoticeDetails) -> dict[str, bytes]:
     while details.takeovers and len(msgspec.msgpack.encode(details)) > GOSSIP_BODY_MAX:
         details = replace(details, takeovers=details.takeovers[1:])

@@ -23,6 +23,8 @@ After a failure:
 Backups: `local_copy` decides when one is made, `backup_requests` whether a request is refused, and
 `restoring` when one is restored.
 
+`leaders` has what differs for a workload with ``leader``, which makes its own copies.
+
 `layout_edits` has the rules for an update that changes which replicas use the volumes.
 
 Results: `constraints` combines all units' decisions into the replicas that must wait or stop, and

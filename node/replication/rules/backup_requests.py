@@ -24,6 +24,8 @@ def find_refusal(inputs: UnitInput) -> str:
     """Return why this device cannot back up a unit now, or ""."""
     if not inputs.local.is_assigned:
         return "its workload is stopped, or runs on another device"
+    if inputs.is_following:
+        return "only the leader makes backups; see `edgectl ps`"
     if not (inputs.record and inputs.record.role == "primary" and inputs.local.has_volumes):
         return "its data is not on this device yet; see `edgectl ps`"
     if inputs.is_store_failing:

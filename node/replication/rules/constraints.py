@@ -49,6 +49,12 @@ def limit_replicas(
         if allowed is not None:
             later = (e for e in assigned.values() if e.deployment == name and e.version > allowed)
             waits |= {place.slot: updates.WAITING for place in later}
+    originals = [
+        (slot, each.record.history)
+        for each in stored
+        if each.leader and each.record and each.record.role == "primary"
+        for slot in each.unit.slots
+    ]
     return DataDecision(
         checked={slot: each.version for slot, each in assigned.items()},
         waits=waits | {slot: each.wait for slot, each in pairs if each.wait},
@@ -61,6 +67,8 @@ def limit_replicas(
         writers={slot: revision for each in in_use for slot, revision in _writers(each).items()},
         stored=frozenset(slot for each in stored for slot in each.unit.slots),
         dormant=frozenset(e.inputs.unit.deployment for e in decided if e.inputs.is_detached),
+        histories={slot: history.marks.history for slot, history in originals},
+        chosen=frozenset(slot for slot, history in originals if history.is_chosen),
     )
 
 
@@ -82,6 +90,7 @@ def _restored_replicas(inputs: UnitInput) -> tuple[str, ...]:
     if not inputs.backup.is_enabled:
         return ()
     is_announced = any(each.is_present and each.notice.repeats_jobs for each in inputs.peers)
+    is_announced |= inputs.leader is not None and inputs.leader.announced.repeats_jobs
     return inputs.unit.slots if is_announced or restoring.repeats_jobs(inputs) else ()
 
 

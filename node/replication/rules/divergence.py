@@ -171,7 +171,12 @@ def find_takeover(
 
 def demote_replaced(inputs: UnitInput, record: UnitRecord) -> RecordChange:
     """Give up an original in favour of the version that an operator chose."""
-    return _set_aside(_demoting(inputs, record, REPLACED).with_divergence(is_replaced=True))
+    return demote_copy(inputs, record, REPLACED)
+
+
+def demote_copy(inputs: UnitInput, record: UnitRecord, reason: str) -> RecordChange:
+    """Set volumes aside that are no fork, and that only an operator may remove."""
+    return _set_aside(_demoting(inputs, record, reason).with_divergence(is_replaced=True))
 
 
 def demote_unused(record: UnitRecord, copy: Snapshot, winner: PeerData) -> RecordChange:

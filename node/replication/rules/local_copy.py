@@ -22,6 +22,8 @@ MAX_BACKUP_DELAY = 600.0
 BACKUP_SYNC_ATTEMPTS = 3
 """A backup's sync is retried, because one failed pause may be due to a burst of writes."""
 BACKUP_SYNC_RETRY_DELAY = 3.0
+NEW_LEADER_DELAY = 15.0
+"""Seconds for which a new leader postpones routine syncs, whose pause would prolong a failover."""
 
 
 def folder_name(unit: Unit, existing: Container[str]) -> str:
@@ -69,10 +71,13 @@ class LocalCopyRules(Struct):
     _has_begun: bool = False
     _problems: tuple[str, ...] = ()
     _retry_at: float = 0.0
+    _leading_since: float = float("inf")
 
     def step(self, inputs: UnitInput, marks: Marks, schedule: StandbySchedule) -> LocalCopyPlan:
         """Plan the next sync or upload. Called while the original is in use and not moving."""
         backup = inputs.backup
+        since = min(self._leading_since, inputs.now)
+        self._leading_since = since if inputs.is_leading else float("inf")
         has_ended = self._has_begun and not backup.is_uploading
         is_obsolete = has_ended or self._exclude != backup.exclude
         if self._copy and (is_obsolete or not _may_upload(inputs, self._copy.marks, marks)):
@@ -87,6 +92,8 @@ class LocalCopyRules(Struct):
             return LocalCopyPlan(backup_problem=problem)
         backup_at = self._backup_at(inputs, marks)
         sync_at = min(backup_at, schedule.local_due_at(inputs))
+        if inputs.leader and not (backup.is_requested or is_update_waiting(inputs)):
+            sync_at = max(sync_at, self._leading_since + NEW_LEADER_DELAY)
         return LocalCopyPlan(sync_at=sync_at, is_for_backup=backup_at <= inputs.now)
 
     def record(self, sync: LocalSync, result: OrderResult, now: float) -> None:
@@ -116,7 +123,7 @@ def _may_upload(inputs: UnitInput, copied: Marks, marks: Marks) -> bool:
     local = inputs.local
     if not (inputs.backup.is_enabled and local.is_assigned and local.has_volumes):
         return False
-    if inputs.is_part or not marks.history:
+    if inputs.is_part or inputs.is_following or not marks.history:
         return False
     is_current = (copied.revision, copied.history) == (marks.revision, marks.history)
     return is_current and not (inputs.lacks_lease or inputs.primary or is_update_waiting(inputs))

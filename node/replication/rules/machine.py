@@ -23,7 +23,7 @@ from node.replication.model.orders import (
     SyncOffer,
 )
 from node.replication.model.records import MoveFailure, UnitRecord
-from node.replication.rules import divergence, outdated, standby, states, transitions
+from node.replication.rules import divergence, leaders, outdated, standby, states, transitions
 from node.replication.rules.lost_target import OwnerWatch
 from node.replication.rules.primary import PrimaryRules
 from node.replication.rules.sides import SplitOutcome
@@ -79,6 +79,8 @@ class UnitMachine(Struct, kw_only=True):
         else:
             self.unsaved_failure = None
         inputs = replace(inputs, is_boot=self.is_boot, is_busy=self.order is not None)
+        if inputs.record is None and inputs.leader and inputs.local.is_assigned:
+            return leaders.step_without_data(inputs, inputs.leader, standby.new_primary(inputs))
         if inputs.record is None:
             return standby.step_without_data(inputs, self.original)
         self.owner.observe(inputs, inputs.record)

@@ -29,7 +29,7 @@ def learn_as_primary(inputs: UnitInput, record: UnitRecord) -> History:
             newer_on="",
             newer_generation=0,
             later_owners=(),
-            is_chosen=False,
+            is_chosen=history.is_chosen and inputs.leader is not None,  # until it is listed
             unheard=_unheard(inputs, history, {each.device for each in newer}),
         )
     return _note_owners(inputs, history, generation)

@@ -34,7 +34,7 @@ from node.replication.model.orders import (
 from node.replication.model.problem_codes import NO_POINT
 from node.replication.model.records import UNKNOWN_DIVERGENCE, MoveFailure, UnitRecord
 from node.replication.older_releases.restore_point_support import is_old_release, lacks_points
-from node.replication.rules import divergence, outdated, sides, startup
+from node.replication.rules import divergence, leaders, outdated, sides, startup
 from node.replication.rules.copy_lists import CopyListWriter
 from node.replication.rules.divergence import ForkDetector
 from node.replication.rules.local_copy import LocalCopyPlan, LocalCopyRules
@@ -138,6 +138,8 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         self.start_condition = _start_condition(inputs, new)
         if new != record:
             return RecordChange(new, _describe_new_hold(record, new, self.start_condition))
+        if inputs.leader and (change := leaders.follow_history(inputs, inputs.leader, record)):
+            return change
         if owner.is_lost_without_data(inputs, record) and not record.history.vanished:
             return self._keep_unreleased(inputs, record)
         return (
@@ -261,7 +263,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         if inputs.settings:
             can_sync = not (self.move or record.peer)
             marks = updates.next_marks(inputs, record, self.schedule, can_sync=can_sync)
-        if inputs.backup.is_enabled and not marks.history:
+        if inputs.backup.is_enabled and not (marks.history or inputs.leader):
             marks = replace(marks, history=inputs.new_epoch)
         local = inputs.local
         if local.writer and (local.writer <= marks.applied or not inputs.settings):
@@ -575,6 +577,8 @@ def _with_news(inputs: UnitInput, record: UnitRecord) -> UnitRecord:
 
 def _start_condition(inputs: UnitInput, record: UnitRecord) -> UnitDecision | None:
     if inputs.local.is_running:
+        return None
+    if inputs.leader:  # the voters decide which copy is current
         return None
     if hold := startup.find_hold(inputs, record):
         return hold

@@ -9,7 +9,7 @@ from node.replication.model.inputs import RecordChange, UnitInput
 from node.replication.model.lineage import Lineage, Takeover, epoch_hash
 from node.replication.model.models import Snapshot, VolumeSpec
 from node.replication.model.records import Replacement, UnitRecord
-from node.replication.rules import divergence, outdated, primary, standby, waiting
+from node.replication.rules import divergence, leaders, outdated, primary, standby, waiting
 from node.replication.rules.machine import UnitMachine
 from node.replication.rules.standby import StandbyRules
 
@@ -18,6 +18,8 @@ BUSY = "the device is working on that data; try again shortly"
 
 def promote(machine: UnitMachine, inputs: UnitInput, request: PromoteVolumeRequest) -> RecordChange:
     """Return the change that makes the device's own data the original, in place of a lost one."""
+    if inputs.leader:
+        return leaders.promote(inputs, inputs.leader, request, standby.new_primary(inputs))
     record = inputs.record
     rival = inputs.primary
     if rival and (rival.notice.is_running or not record or record.role == "copy"):
@@ -98,6 +100,8 @@ def choose_version(
     )
     snapshot = Snapshot(unit=inputs.unit, volumes=volumes, lineage=lineage, sync=0)
     new = _as_replacement(inputs, replace(new, lineage=lineage, snapshot=snapshot, history=history))
+    if leader := inputs.leader:
+        new = leaders.choose(inputs, new, is_loss=leader.is_blocked)
     return RecordChange(new, "an operator promoted another version; the previous one is set aside")
 
 

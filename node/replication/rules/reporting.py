@@ -5,12 +5,13 @@ from msgspec.structs import replace
 from edge import conditions
 from edge.model import Condition, ReplicaStatus
 from edge.model.replication import DataStatus, EpochStatus
+from node.leader import histories
 from node.replication.model import notices
 from node.replication.model.inputs import UnitInput
 from node.replication.model.lineage import Position, epoch_hash
 from node.replication.model.notices import Notice, NoticeDetails, device_hash
 from node.replication.model.records import UnitRecord
-from node.replication.rules import local_copy, restoring
+from node.replication.rules import leaders, local_copy, restoring
 from node.replication.rules.machine import UnitMachine
 from node.replication.rules.primary import PrimaryRules
 from node.replication.rules.standby import StandbyRules
@@ -136,6 +137,10 @@ def build_status(machine: UnitMachine, inputs: UnitInput) -> DataStatus | None:
         hand_to=inputs.name(decision.hand_to),
         term=inputs.local.term or (record.term if record else 0),
     )
+    if inputs.leader:
+        history = record.history.marks.history if record else 0
+        loss = f"{history:x}" if histories.began_with_loss(history) else ""
+        status = replace(status, is_blank=not leaders.has_data(record), loss=loss)
     if record and decision.hold:
         status = _with_hold(status, machine, inputs, record)
     elif record:

@@ -118,5 +118,7 @@ def _after_transition(inputs: UnitInput, record: UnitRecord) -> RecordChange:
     if record.role == "demoting" and record.snapshot:
         has_moved = not lost_target.has_lost_peer(inputs, record)
         return RecordChange(replace(copy, peer=record.peer, has_moved=has_moved))
+    if inputs.leader:  # the program copies the leader's data into empty volumes
+        return RecordChange(None)
     # Without a record, the replicas would look like new ones, and could start empty.
     return RecordChange(copy if inputs.settings and inputs.local.is_assigned else None)

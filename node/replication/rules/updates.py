@@ -29,7 +29,8 @@ def is_update_waiting(inputs: UnitInput) -> bool:
 
 
 def _wanted_revision(inputs: UnitInput) -> int:
-    asked = (e.notice.revision for e in inputs.peers if e.notice.role != "primary")
+    notices = inputs.leader.notices if inputs.leader else [e.notice for e in inputs.peers]
+    asked = (each.revision for each in notices if each.role != "primary")
     return min(inputs.newest.number, max((inputs.local.revision, *asked)))
 
 
@@ -50,7 +51,9 @@ class UpdateGate(Struct):
         """Return the highest revision that may start on this device; None for any."""
         record = inputs.record
         primary = inputs.primary
-        if record and record.role == "primary":
+        if inputs.leader and inputs.leader.holder not in {"", inputs.me}:
+            applied = inputs.leader.announced.revision
+        elif record and record.role == "primary":
             applied = record.history.marks.applied
         else:
             applied = primary.notice.revision if primary else 0
@@ -70,6 +73,9 @@ class UpdateGate(Struct):
             number = new.number if new.has_failed else inputs.local.revision or new.number
             return replace(marks, applied=number, revision=number, spec=new.spec, is_updating=True)
         wanted = _wanted_revision(inputs)
+        if inputs.is_following and inputs.leader and inputs.leader.holder:
+            # If this device takes over before the leader has the restore point, it takes its own.
+            wanted = self.allowed_revision(inputs) or inputs.local.revision
         if wanted <= marks.applied:
             return marks
         if new.spec == marks.spec and self._has_succeeded(marks) and not new.runs_jobs:
@@ -79,8 +85,9 @@ class UpdateGate(Struct):
         schedule.expedite(self._since)
         if can_sync and not is_overdue and schedule.is_catching_up(inputs, standbys):
             return marks
-        self.lag = schedule.lag(inputs, standbys, self._since)
-        self.marked_revision = wanted
+        if inputs.keeps_points or not inputs.leader:
+            self.lag = schedule.lag(inputs, standbys, self._since)
+            self.marked_revision = wanted
         series = self._series(marks, new)
         return replace(
             marks,

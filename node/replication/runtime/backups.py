@@ -163,7 +163,7 @@ class BackupRunner(Struct):
 
     async def check_repository(self, inputs: UnitInput) -> str:
         """Return why a unit's repository cannot be used, or ""."""
-        if not _is_responsible(inputs):
+        if not (_is_responsible(inputs) or inputs.local.is_assigned):
             raise ConfigError("its workload does not run on this device")
         return await self._manager().check_repository(_target(inputs))
 
@@ -250,7 +250,10 @@ class BackupRunner(Struct):
         target = _target(inputs)
         folder = await self.host.local_copy_folder(copy.unit)
         history = _history_id(copy.marks.history)
-        local = LocalCopy(folder=str(folder), history=history, revision=copy.marks.applied)
+        term = inputs.leader.term if inputs.leader else 0
+        local = LocalCopy(
+            folder=str(folder), history=history, revision=copy.marks.applied, term=term
+        )
         try:
             is_stored = await manager.upload(target, local)
         except (OSError, EdgeError) as error:
@@ -301,6 +304,8 @@ class BackupRunner(Struct):
 
 def _is_responsible(inputs: UnitInput) -> bool:
     """Return whether this device has a backed-up unit's original, or waits for it."""
+    if inputs.is_following and inputs.record:
+        return False
     has_original = inputs.record is not None and inputs.record.role in {"primary", "promoting"}
     return inputs.backup.is_enabled and (has_original or inputs.local.is_assigned)
 

@@ -34,6 +34,7 @@ from node.replication.model.records import UnitRecord
 from node.replication.rules import (
     constraints,
     handover_log,
+    leaders,
     promotion,
     reporting,
     sync_health,
@@ -318,7 +319,7 @@ class DataCoordinator(Struct, kw_only=True):
         machines = (
             self.machines[name]
             for name, inputs in self.inputs.items()
-            if inputs.settings and inputs.unit.deployment == deployment
+            if inputs.settings and not inputs.leader and inputs.unit.deployment == deployment
         )
         return any(each.original.lost_at is not None and not each.copy for each in machines)
 
@@ -542,6 +543,10 @@ class DataCoordinator(Struct, kw_only=True):
     def _announce(self) -> None:
         bodies: dict[str, bytes] = {}
         for name, inputs in sorted(self.inputs.items()):
+            decision = self.machines[name].decision
+            if inputs.leader and (notice := leaders.build_notice(inputs, inputs.leader, decision)):
+                unit = notices.lease_unit(inputs.unit, inputs.leader.lease)
+                bodies |= notices.encode_entries(unit, notice, notices.NoticeDetails())
             if inputs.unit.is_per_device:
                 continue
             if notice := reporting.build_notice(self.machines[name], inputs):

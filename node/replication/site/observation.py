@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterator, Mapping
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import conditions
+from edge import conditions, leaders
 from edge.conditions import FAILING_STATES
 from edge.model import ReplicaStatus
 from edge.model.backup_status import RestorePermit
@@ -18,6 +18,7 @@ from netmesh.view import Peer
 from node.containers.stored_volumes import StoredVolume
 from node.desired.agent import Agent
 from node.desired.site_config import MovableReplica
+from node.desired.site_decision import LeaderState
 from node.device.sickness import SICK_AFTER, Verdict
 from node.disk.probe import PROBE_INTERVAL
 from node.failover import takeover_order
@@ -25,10 +26,17 @@ from node.failover.claims import Side, read_claim
 from node.failover.models import FailoverInput
 from node.failover.state_machine import GOSSIP_PROPAGATION_DELAY, STARTUP_WAIT, FailoverStateMachine
 from node.reconcile.holds import DATA_STOP_HOLD
-from node.replication.model.inputs import BackupInput, LocalReplicas, PeerData, UnitInput
+from node.replication.model.inputs import (
+    BackupInput,
+    LeaderInput,
+    LocalReplicas,
+    PeerData,
+    UnitInput,
+)
 from node.replication.model.models import Unit
-from node.replication.model.notices import Announcement, device_hash
+from node.replication.model.notices import Announcement, device_hash, lease_unit
 from node.replication.model.records import UnitRecord
+from node.replication.rules import leaders as leader_rules
 from node.replication.rules.waiting import MIN_UPTIME
 from node.replication.site import admission
 from node.replication.site.units import UnitSpec
@@ -74,7 +82,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         announced = self.announcements_about(spec, {owner, record.peer if record else ""})
         peers = [self._peer_data(spec, each, reachable) for each in announced]
         unseen = (each for each in view.peers.values() if each.state == "unknown")
-        return UnitInput(
+        inputs = UnitInput(
             me=ledger.me,
             now=self.now,
             unit=unit,
@@ -122,6 +130,33 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             local_interval=self._local_interval(spec),
             backup=self._backup(spec),
         )
+        return self._with_leader(inputs, spec) if spec.leader_slot else inputs
+
+    def _with_leader(self, inputs: UnitInput, spec: UnitSpec) -> UnitInput:
+        ledger = self.agent.ledger
+        lease = leaders.lease_of(spec.leader_slot, ledger.site_of(ledger.me))
+        states = self.agent.site_decision.leaders
+        state = states.get(spec.leader_slot.partition("@")[0], LeaderState())
+        key = lease_unit(inputs.unit, lease).key
+        notices = tuple(
+            each.notice
+            for each in self.announcements
+            if each.key == key and each.device in inputs.reachable
+            if each.notice.role != "primary" or each.device == state.device
+        )
+        is_leading = state.device == ledger.me and lease in self.rules.leasing.held_leases(self.now)
+        leader = LeaderInput(
+            lease=lease,
+            holder=state.device,
+            term=state.fence if is_leading else 0,
+            history=state.history,
+            is_listed=state.is_listed,
+            is_blocked=state.is_blocked,
+            notices=notices,
+        )
+        inputs = replace(inputs, leader=leader, backup=replace(inputs.backup, slot=lease))
+        interval = MAX_SYNC_INTERVAL if leader_rules.keeps_points(inputs) else None
+        return replace(inputs, local_interval=interval)
 
     def _has_renamed_copy(self, unit: Unit) -> bool:
         key = unit.key

@@ -54,6 +54,10 @@ def find_units(
         result.specs.update(grouping.parts())
         if change := grouping.next_change():
             result.regroups.append(change)
+    assigned = site.agent.assigned
+    for name in sorted({each.deployment for each in assigned.values()} & deployments.keys()):
+        absent = units.leader_units_elsewhere(deployments[name], site.agent.device.name, assigned)
+        result.specs.update((each.unit.id, each) for each in absent)
     _add_move_requests(result, site, deployments, excluded)
     result.offered.update(removals.drained_replicas(site, in_use))
     return result

@@ -53,6 +53,11 @@ class UnitSpec(Struct, frozen=True, kw_only=True):
         owner = backups.find_owner(self.workloads.values())
         return next((slot for slot, each in self.workloads.items() if each is owner), "")
 
+    @property
+    def leader_slot(self) -> str:
+        """Return the replica whose workload has ``leader``, or ""."""
+        return next((slot for slot, each in self.workloads.items() if each.leader), "")
+
     def uses_data(self, slot: str) -> bool:
         """Return False for a replica that is only co-located with those that have the volumes."""
         workload = self.workloads.get(slot)
@@ -86,6 +91,20 @@ def replicated_units(
                 spec = describe_unit(_unit(deployment, group), deployments)
                 if spec.settings and not (is_per_device and spec.settings.copies):
                     yield spec
+
+
+def leader_units_elsewhere(
+    deployment: Deployment, node: str, assigned: Collection[str]
+) -> Iterator[UnitSpec]:
+    """Yield a unit without volumes for each ``leader`` workload that has no replica on a device.
+
+    Through it, the device's other replicas, such as a migration, wait for the restore point.
+    """
+    for workload in (each for each in deployment.workloads if each.leader and each.replication):
+        slot = f"{deployment.name}/{workload.name}@{node}"
+        if slot not in assigned:
+            unit = Unit(id=f"{slot}/elsewhere", slots=(slot,))
+            yield UnitSpec(unit=unit, workloads={slot: workload}, settings=workload.replication)
 
 
 def local_units(deployments: Mapping[str, Deployment], slots: Iterable[str]) -> Iterator[UnitSpec]:

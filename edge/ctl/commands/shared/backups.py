@@ -11,6 +11,7 @@ from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.remote import archive, call_client, data_holders, volumes
 from edge.ctl.volumes import versions
 from edge.ctl.volumes.rows import BackupRow, VersionRow, VolumeRow
+from edge.placement.volumes import workloads_owning_volume
 from edge.remote.bodies import BackUpVolumeRequest, RestoreVolumeRequest, VolumeRequest
 from edge.status.older_releases import legacy_status
 from edge.util.text_utils import join_truncated
@@ -156,10 +157,16 @@ def _check_restore_target(fleet: Fleet, volume: VolumeRequest, node: str) -> boo
 
     Returns whether the original is offline or unusable, so that the data needs promotion.
     """
+    problem = f"cannot restore {volume.title} on {node}"
+    deployment = fleet.snapshot.deployments().get(volume.deployment)
+    owners = workloads_owning_volume(deployment.workloads, volume.volume) if deployment else ()
+    if any(each.leader for each in owners):
+        why = "the other copies of its `leader` workload would not get the files"
+        advice = "use `edgectl volumes restore --replace`"
+        raise CommandExit(ExitCode.FAILURE, f"{problem}: {why}; {advice}")
     holders = data_holders.find_holders(fleet, volume, node)
     if any(each.is_primary for each in holders if each.node == node):
         return False
-    problem = f"cannot restore {volume.title} on {node}"
     if any(each.hold for each in holders if each.node == node):
         return True
     if primary := data_holders.online_primary(holders):

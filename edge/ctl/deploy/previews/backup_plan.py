@@ -55,6 +55,8 @@ def _describe(inputs: ImpactInput, workload: Workload, hosts: Sequence[NodeView]
         yield f"no backup can be read without its password; save that with `{command}`"
         if backup.repository.startswith("s3:"):
             yield "restic creates a mistyped bucket if it may; use a key without s3:CreateBucket"
+    elif workload.leader:
+        yield f"the leader keeps restore points of {names} on its device"
     else:
         yield f"keeps restore points of {names} on its own device, so a failed disk loses them too"
     free = [(inputs.free_disk[e.name], e.name) for e in hosts if e.name in inputs.free_disk]
