@@ -105,16 +105,21 @@ class LeaderMonitor:
                 continue  # the leader's files were restored from this copy's backup
             if not self._missing_rows(program):
                 self._restored.discard(node)
-            elif node not in self._restored:
+            elif node not in self._restored | self._promoted:
                 self.on_disk_restored(node)  # report it once
                 self.oracle.report(node, "listed-without-write", f"{program.run.slot} is behind")
+
+    def _is_member(self, node: SimDevice) -> bool:
+        """Return whether a device works, and no neighbour ignores it because it is revoked."""
+        ledgers = (each.daemon.agent.ledger for each in self.nodes.values() if each.daemon)
+        return node.is_working and not any(each.is_revoked(node.spec.id) for each in ledgers)
 
     def _disagreements(self, election: Election) -> Iterator[tuple[str, str]]:
         """Yield the connected devices that name different leaders, which they could both reach."""
         site, workload = election
         named = {}
         for name, node in sorted(self.nodes.items()):
-            if node.spec.site == site and node.daemon and node.is_working:
+            if node.spec.site == site and node.daemon and self._is_member(node):
                 state = node.daemon.agent.site_decision.leaders.get(workload)
                 if state is not None:
                     named[name] = state.node

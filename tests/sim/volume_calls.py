@@ -44,10 +44,17 @@ def volume_calls(world: Simulation) -> Iterator[None]:
         node = world.nodes[name]
         if node.daemon is None or call not in HANDLERS:
             raise Unreachable(f"{name} cannot answer {call}")
-        task = node.daemon.thread.start_task(HANDLERS[call](world, node, request))
+
+        async def handle() -> str | EdgeError:
+            try:
+                return await HANDLERS[call](world, node, request)
+            except EdgeError as error:
+                return error
+
+        task = node.daemon.thread.start_task(handle())
         while not task.done():
             current_process().sleep(0.25)
-        if isinstance(error := task.exception(), EdgeError):
+        if isinstance(error := task.result(), EdgeError):
             raise CommandExit(ExitCode.FAILURE, str(error))
         yield _Response(task.result().encode())
 

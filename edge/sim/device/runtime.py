@@ -103,6 +103,11 @@ class ContainerRun:
     def is_running(self) -> bool:
         return self.ended_at is None
 
+    @property
+    def has_lease(self) -> bool:
+        """Return whether the container may depend on a lease, so that only the daemon starts it."""
+        return self.is_strict or bool(self.workload and self.workload.leader)
+
 
 @dataclass(frozen=True, slots=True)
 class SavedContainers:
@@ -308,7 +313,7 @@ class SimRuntime:
         if run is None:
             return
         self._exit_action(container, reason, SIGKILL_EXIT_CODE)()
-        if not (run.is_strict or run.attempt or run.was_stopped):
+        if not (run.has_lease or run.attempt or run.was_stopped):
             self.sickness.when_disk_responds(partial(self._restart_by_policy, container, run))
 
     def _restart_by_policy(self, container: str, last: ContainerRun) -> None:
@@ -374,7 +379,7 @@ class SimRuntime:
 
     def _kill_expired(self) -> None:
         for container, run in sorted(self.running.items()):
-            if run.is_strict and self.kernel.now >= self.leases.get(run.slot, NEVER):
+            if run.has_lease and self.kernel.now >= self.leases.get(run.slot, NEVER):
                 end = self._exit_action(container, "killed: its lease expired")
                 self._later(self.rng.uniform(*CONTAINER_KILL_SECONDS), end)
 
