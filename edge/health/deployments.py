@@ -140,7 +140,7 @@ def _missing_leader(
         Subject(name, site=state.site, deployment=first.deployment, workload=first.workload),
         "error",
         f"{name}: {state.summary}",
-        leaders.outage_advice(state),
+        leaders.outage_advice(rows, state, wanted),
         replicas=tuple(wanted),
     )
 

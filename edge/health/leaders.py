@@ -55,11 +55,23 @@ def _check_voters(rows: FleetRows, state: Leadership) -> Iterator[Problem]:
         yield Problem(Kind.VOTER_GONE, site_subject(state.site), "warning", summary, advice)
 
 
-def outage_advice(state: Leadership) -> str:
+def outage_advice(rows: FleetRows, state: Leadership, replicas: Sequence[ReplicaRow]) -> str:
     """Return what helps a site that has no ready leader."""
     deployment = state.workload.partition("/")[0]
     if not state.waits_for:
         return f"edgectl ps {deployment}"
     devices = " or ".join(state.waits_for)
-    promote = f"`edgectl volumes promote {deployment}/VOLUME@NODE`"
-    return f"bring {devices} back; if its data is lost for good, {promote} continues without it"
+    online = [row for row in replicas if row.state != "unknown" and row.node in rows.devices]
+    copies = [
+        (status.is_blank, row.node, min(status.volumes))
+        for row in online
+        for status in rows.devices[row.node].data or ()
+        if row.slot in status.slots and status.volumes
+    ]
+    if not copies:
+        return f"bring {devices} back"
+    is_blank, node, volume = min(copies)
+    promote = conditions.Promotion(f"{deployment}/{volume}", node, "--empty" if is_blank else "")
+    loss = "any data" if is_blank else "the last writes"
+    remedy = f"`{promote.command}` continues without {loss}"
+    return f"bring {devices} back; if the current copies are lost for good, {remedy}"

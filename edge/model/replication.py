@@ -142,6 +142,8 @@ class DataStatus(Value, frozen=True):
     """For the original: whether it keeps its own restore points, and needs no standby."""
     is_blank: bool = False
     """With ``leader``: whether the device's copy has never been complete."""
+    is_listed: bool = False
+    """With ``leader``: whether the site has a leader, and this copy is on its list."""
     loss: Short = ""
     """With ``leader``: identifies the promotion that gave up acknowledged writes, or ""."""
 

@@ -7,8 +7,10 @@ from edge.documents import Deployment
 from edge.model import VolumeStatus
 from edge.model.replication import DataStatus
 from edge.names import deployment_of, workload_of
-from edge.placement import data_moves
+from edge.placement import data_moves, replicated
+from edge.placement.volumes import workloads_owning_volume
 from edge.util import units
+from edge.util.text_utils import join_truncated
 
 
 def describe_data_loss(
@@ -20,6 +22,9 @@ def describe_data_loss(
     if device.volumes is None:
         yield "unknown: it has not reported its volumes; all that have no copy are lost"
     for volume in device.volumes or ():
+        if outcome := _describe_leader_copies(deployments.get(volume.deployment), volume, others):
+            yield f"{volume.deployment}/{volume.volume}: {outcome}"
+            continue
         unit = next((each for each in device.data or () if _has_volume(each, volume)), None)
         outcome = _describe_original(unit, others) if unit else "LOST, it has no copy"
         if not (unit and _best_holder(unit, others)):
@@ -31,6 +36,29 @@ def describe_data_loss(
             holder = _best_holder(unit, others)
             outcome = f"{_describe_holder(holder[0])} has the data" if holder else "the last copy"
             yield f"the copy and restore points of {', '.join(unit.slots)}: LOST; {outcome}"
+
+
+def _describe_leader_copies(
+    deployment: Deployment | None, volume: VolumeStatus, others: Sequence[NodeRow]
+) -> str:
+    """Return which other devices have a volume of a workload with ``leader``, or "" if none."""
+    owners = workloads_owning_volume(deployment.workloads, volume.volume) if deployment else ()
+    if not any(each.leader for each in owners):
+        return ""
+    listed = [
+        row.name
+        for row in others
+        if _is_working(row) and any(e.is_listed and _has_volume(e, volume) for e in row.data or ())
+    ]
+    if listed:
+        return f"every acknowledged write is on {join_truncated(listed)}"
+    slot = f"{volume.deployment}/{owners[0].name}"
+    holders = join_truncated(
+        row.name
+        for row in others
+        if replicated.may_have_copy(row.data or (), row.volumes or (), slot, [volume.volume])
+    )
+    return holders and f"writes are LOST unless the copy on {holders} is current; see `edgectl ps`"
 
 
 def _describe_backup(deployment: Deployment | None, volume: VolumeStatus) -> str:

@@ -140,7 +140,8 @@ def build_status(machine: UnitMachine, inputs: UnitInput) -> DataStatus | None:
     if inputs.leader:
         history = record.history.marks.history if record else 0
         loss = f"{history:x}" if histories.began_with_loss(history) else ""
-        status = replace(status, is_blank=not leaders.has_data(record), loss=loss)
+        is_blank = not leaders.has_data(record)
+        status = replace(status, is_blank=is_blank, is_listed=inputs.leader.is_listed, loss=loss)
     if record and decision.hold:
         status = _with_hold(status, machine, inputs, record)
     elif record:
