@@ -225,6 +225,10 @@ soak-unattended *ARGS:
     {{ root }} env EDGE_LAB_PODMAN="$(readlink -f .venv/bin/podman-5)" \
         python -m tests.soak.unattended {{ ARGS }}
 
+# Run the shop's `leader` database through failures, as root: `./dev soak-leader 25 --copies 2`
+soak-leader *ARGS:
+    {{ root }} python -m tests.soak.leader {{ ARGS }}
+
 # Fail the device of a `strict` replica repeatedly, as root: `./dev rounds 200`
 rounds ROUNDS="200" SEED="0":
     {{ root }} env TUTTI_ROUNDS={{ ROUNDS }} TUTTI_ROUNDS_SEED={{ SEED }} \

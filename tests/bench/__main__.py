@@ -31,7 +31,7 @@ BENCHES = {
     "schedules": "resource use of an idle device with 20 schedules and 5 functions",
     "once": "duplicate runs of a once-per-site schedule (simulated)",
     "machines": "boot time, memory overhead and shutdown time of a virtual machine",
-    "failover": "time from a device failure until clients are served, compared with keepalived",
+    "failover": "outage after a device failure, compared with keepalived, Patroni and Swarm",
     "address": "CPU use of the device that holds a floating address",
     "replication": "disk writes, traffic and pauses of volume replication, compared with rsync",
     "backup": "upload size, disk writes and memory of backups, compared with plain restic",

@@ -8,6 +8,10 @@ beside Tutti, with its defaults and a second address. The device that fails hold
 the only replica of a web server, and one of two MQTT brokers. Another web server runs on every
 device. A mosquitto_sub has been connected to each broker for 30 s.
 
+``--database-trials``: the shop's PostgreSQL runs as a `leader` workload on three devices, and its
+leader's device fails. Then Patroni and etcd run on the same devices. This also measures the latency
+of a commit and the memory use, beside a single PostgreSQL.
+
 ``--trials``: five devices run ten single-replica workloads, without a floating address. The time
 ends at the first HTTP 200 from any other device. The following applies only to these trials.
 
@@ -31,7 +35,7 @@ from edge.lab import processes
 from edge.lab.controller import LabController
 from edge.lab.layout import BROKER_MACHINE_NAME, HUB_MACHINE_NAME
 from edge.lab.network import switch
-from tests.bench import failover_client, http_probe, measure, swarm
+from tests.bench import failover_client, failover_database, http_probe, measure, swarm
 from tests.bench import fleet as fleets
 from tests.bench.fleet import Fleet
 from tests.bench.measure import BenchFailed, Measurement, Report, Target
@@ -60,6 +64,7 @@ PORTS = tuple(range(FIRST_PORT, FIRST_PORT + WORKLOADS))
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--client-trials", type=int, default=7, help="none with --strict or --loss")
+    parser.add_argument("--database-trials", type=int, default=5, help="the same")
     parser.add_argument("--trials", type=int, default=10)
     parser.add_argument("--nodes", type=int, default=NODES)
     parser.add_argument("--swarm-rounds", type=int, default=3)
@@ -69,10 +74,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run_benchmark(args: argparse.Namespace) -> Report:
-    """Run both kinds of trial, and join their reports."""
+    """Run each kind of trial, and join their reports."""
     reports = []
     if args.client_trials and not (args.strict or args.loss):
         reports.append(failover_client.run_trials(args.client_trials))
+    if args.database_trials and not (args.strict or args.loss):
+        reports.append(failover_database.run_trials(args.database_trials))
     if args.trials:
         reports.append(_measure_workloads(args))
     if not reports:

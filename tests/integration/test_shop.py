@@ -1,4 +1,4 @@
-"""docs/examples/shop at three sites, while a client on each LAN sells through the site's address.
+"""The shop's replicated.toml at three sites, while a client on each LAN sells through its address.
 
 The tests share one lab and run in order. Only the first shop has the three devices that a strict
 failover needs. All shops use the same floating address, on LANs that cannot reach each other.

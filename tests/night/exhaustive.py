@@ -16,6 +16,11 @@ RANDOM_CUTS = "upgrade_random_cuts"
 LAST_RELEASE = "7e23ebf62"
 
 FAILOVER = ("node/failover", "netmesh")
+LEADER = ("docs/examples/shop", "node/leader", "node/lease")
+LEADER_BOARD_EVENTS = (
+    "power-cut:leader,split:leader,power-cut:standby,power-cut:leader,cable:leader,split:standby,"
+    "site-power-cut,site-power-cut:leader,update,reboot"
+)
 ROLLOUTS = ("node/rollout", "node/desired", "hub/rollouts", "edge/rollout")
 REPLICATION = ("node/replication", "edge/status/replicated_data.py", "edge/placement/data_moves.py")
 NETWORK = ("node/network", "node/containers/network", "edge/services")
@@ -715,6 +720,33 @@ EXHAUSTIVE_PARTS = {
         "the example shop at three sites, through updates and failures",
         integration("shop"),
         ("docs/examples/shop", "hub/rollouts", "node/desired", "node/failover", "node/replication"),
+    ),
+    "leader-postgres": Part(
+        30,
+        "the shop's PostgreSQL with three copies: failures, updates, replacements and restores",
+        integration("leader_postgres leader_postgres_import"),
+        (*LEADER, "node/backup", "node/replication", "node/rollout"),
+    ),
+    "leader-postgres-witness": Part(
+        25,
+        "the same with two copies: outdated, blank and restored disks, and 2 GB under load",
+        integration("leader_postgres_witness"),
+        LEADER,
+    ),
+    "soak-leader-3": Part(
+        25, "a `leader` database with three copies through 25 failures", ("soak-leader 25",), LEADER
+    ),
+    "soak-leader-2": Part(
+        25, "the same with two copies and a witness", ("soak-leader 25 --copies 2",), LEADER
+    ),
+    "soak-leader-18": Part(
+        15, "ten such failures with PostgreSQL 18", ("soak-leader 10 --postgres 18",), LEADER
+    ),
+    "soak-leader-board": Part(
+        25,
+        "the outages of failures, an update and reboots on small boards",
+        (f"soak-leader {LEADER_BOARD_EVENTS} --profile board",),
+        LEADER,
     ),
     "soak-short": Part(
         10,

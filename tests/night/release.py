@@ -97,6 +97,11 @@ RELEASE_PARTS = {
         ),
     ),
     "release-shop": Part(15, "the example shop at three sites", on_labs("shop")),
+    "release-leader": Part(
+        8,
+        "the shop's PostgreSQL through a power cut and a split of its leader",
+        ("soak-leader power-cut:leader,open-split:leader",),
+    ),
     "release-soak": Part(
         10,
         "a real application through five events, and a disk that turns read-only",

@@ -88,8 +88,8 @@ def write_manifest(fleet: Fleet, report_port: int, deployment: str, settings: Se
     (folder / "nginx.conf").write_text(nginx_conf.replace("//web;", f"//{settings.name};"))
     (folder / "mosquitto.conf").write_text(MOSQUITTO_CONF + "no_option\n" * settings.is_broken)
     (folder / "broken.sql").write_text("no SQL")
-    (folder / "tutti.toml").write_text(format_manifest(manifest))
-    return folder / "tutti.toml"
+    (folder / "replicated.toml").write_text(format_manifest(manifest))
+    return folder / "replicated.toml"
 
 
 def _broker(settings: Settings) -> dict:
@@ -108,7 +108,7 @@ def _broker(settings: Settings) -> dict:
 
 def _shop(fleet: Fleet, settings: Settings) -> dict:
     """Adapt the example's manifest to a single site of any name, and apply the settings."""
-    manifest = tomli.loads((EXAMPLE / "tutti.toml").read_text())
+    manifest = tomli.loads((EXAMPLE / "replicated.toml").read_text())
     del manifest["sites"], manifest["values"]["site"]
     remove_backup(manifest)
     manifest["rollout"] |= {"waves": ["100%"], "healthy_for": "1s"}

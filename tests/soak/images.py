@@ -67,7 +67,7 @@ def push_base_images(registry: str, folder: Path, path: str, names: tuple[str, .
     def push(name: str) -> None:
         root = Path(scratch, name.partition(":")[0])
         config = writers[name](root)
-        _write_system(root)
+        write_system(root)
         defaults = {"PATH": "/usr/sbin:/usr/bin:/bin", "STOP_SIGNAL": config.stop_signal[3:]}
         config = replace(config, command=COMMANDS[name], environment=defaults | config.environment)
         layer = images.build_layer(root, root.with_suffix(".layer"))
@@ -83,9 +83,14 @@ def _write_postgres(root: Path) -> images.LabImageConfig:
     return postgres_image.write_root(root)
 
 
-def _write_python(root: Path) -> images.LabImageConfig:
-    modules = map(Path, run(PYTHON, "-IBc", LIST_MODULES, f"{shop_example.EXAMPLE}/app").split())
+def copy_python(root: Path, programs: Path) -> None:
+    """Copy Python, with the modules that the programs in a folder import."""
+    modules = map(Path, run(PYTHON, "-IBc", LIST_MODULES, str(programs)).split())
     copy_with_libraries(root, [Path(PYTHON), *(path for path in modules if path.exists())])
+
+
+def _write_python(root: Path) -> images.LabImageConfig:
+    copy_python(root, shop_example.EXAMPLE / "app")
     (root / "usr/bin/pip").write_text(PIP)
     (root / "usr/bin/pip").chmod(0o755)
     return images.LabImageConfig()
@@ -106,7 +111,7 @@ def _write_mosquitto(root: Path) -> images.LabImageConfig:
     return images.LabImageConfig(user=str(USER_ID))
 
 
-def _write_system(root: Path) -> None:
+def write_system(root: Path) -> None:
     for name in ("bin", "etc", "tmp", "backups"):
         (root / name).mkdir(exist_ok=True)
     shutil.copy("/usr/bin/busybox", root / "bin/busybox")

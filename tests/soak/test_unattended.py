@@ -100,7 +100,7 @@ def test_25_events_have_every_kind_and_enough_failovers_and_sicknesses(seed, dev
 
 
 def test_the_two_device_shop_differs_only_in_its_failover():
-    expected = tomli.loads((EXAMPLE / "tutti.toml").read_text())
+    expected = tomli.loads((EXAMPLE / "replicated.toml").read_text())
     for workload in expected["workload"].values():
         workload.pop("failover", None)
         workload.pop("lease", None)

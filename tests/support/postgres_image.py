@@ -51,7 +51,7 @@ def write_root(root: Path) -> images.LabImageConfig:
     """Write the image's files into ``root``, and return its configuration."""
     installed = max(INSTALL_DIR.glob("*/bin/postgres")).parents[1]
     _copy_postgres(installed, root)
-    _write_system(root)
+    write_system(root)
     return images.LabImageConfig(
         command=("/entrypoint",),
         environment={"PATH": f"{installed}/bin:/bin", "PGDATA": DATA},
@@ -83,7 +83,7 @@ def _copy_postgres(installed: Path, root: Path) -> None:
     shutil.copytree(shared, root / shared.relative_to("/"), ignore=unused)
 
 
-def _write_system(root: Path) -> None:
+def write_system(root: Path) -> None:
     data = root / DATA.lstrip("/")
     for folder in (root / "bin", root / "etc", data):
         folder.mkdir(parents=True, exist_ok=True)

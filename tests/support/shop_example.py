@@ -22,7 +22,10 @@ ERRORS = (OSError, http.client.HTTPException, json.JSONDecodeError)
 
 
 def copy_project(target: Path) -> Path:
-    return shutil.copytree(EXAMPLE, target, ignore=shutil.ignore_patterns("__pycache__"))
+    """Copy the example, with replicated.toml as its tutti.toml."""
+    shutil.copytree(EXAMPLE, target, ignore=shutil.ignore_patterns("__pycache__"))
+    (target / "replicated.toml").replace(target / "tutti.toml")
+    return target
 
 
 def set_version(project: Path, version: str) -> None:

@@ -27,7 +27,7 @@ from tests.support.receivers import Receiver
 SITE = "shop-1"
 DATABASE = f"shop/db~{SITE}"
 TILL_DEVICE = "n2"
-MANIFESTS = {3: "tutti.toml", 2: "two-devices.toml"}
+MANIFESTS = {3: "replicated.toml", 2: "two-devices.toml"}
 FAILOVER_AFTER = 15
 """Seconds, also of the lease. This and `MAX_LAG` are shorter than the example's, to save time."""
 MAX_LAG = 45

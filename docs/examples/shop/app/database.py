@@ -1,5 +1,6 @@
 """Connects to this shop's database, with the password in $PGPASSWORD."""
 
+import os
 import threading
 
 import psycopg2
@@ -10,7 +11,8 @@ _shared = []
 
 def connect(**options):
     """Open a connection. The name `db` leads to the database of the caller's own site."""
-    connection = psycopg2.connect(host="db", user="postgres", connect_timeout=10, **options)
+    host = os.environ.get("PGHOST", "db")
+    connection = psycopg2.connect(host=host, user="postgres", connect_timeout=10, **options)
     connection.autocommit = True
     return connection
 

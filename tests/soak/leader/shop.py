@@ -1,0 +1,220 @@
+"""The shop's tutti.toml at one lab site, with clients that keep writing."""
+
+import copy
+import os
+import shutil
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from tempfile import mkdtemp
+from typing import Any
+
+import psycopg
+import tomli
+
+from edge import conditions
+from edge.ctl.output.toml import format_manifest
+from edge.lab.controller import LabController
+from tests.soak.leader import clients
+from tests.soak.leader.clients import DirectWriter, Seller
+from tests.soak.unattended.hardware import UPLINK, Hardware
+from tests.support import labs, postgres_recipe, shop_example
+from tests.support.labs import Lab
+
+SITE = "shop-1"
+PATIENCE = 150.0
+
+
+class LeaderShop:
+    """Sets the shop up as the guide does, and inspects it without the hub."""
+
+    def __init__(self, lab: Lab, copies: int) -> None:
+        self.lab = lab
+        self.hardware = Hardware(lab, disk_mib=0)
+        self.controller = LabController(self.hardware.layout)
+        self.devices = self.hardware.devices
+        self.members = self.devices[:copies]
+        """The devices with a copy. Any other is a witness."""
+        self.min_copies = copies - 1
+        self.workload = "db"
+        self.manifest = read_manifest("tutti.toml")
+        self.manifest["workload"]["db"]["ports"] = ["5432:5432"]  # for the direct writers
+        self.address = self.hardware.layout.floating_address
+        self._certificate = shop_example.write_certificate(lab.folder / "shop.pem", self.address)
+        self.client = shop_example.ShopClient(self.address, self._certificate, clients.TIMEOUT)
+        self.seller = Seller(self.client.sell)
+        self.writers = {name: DirectWriter(name, lab.address(name)) for name in self.members}
+        self.excused: set[str] = set()
+        """The writes that a test has deliberately given up."""
+
+    def prepare(self, version: int) -> None:
+        lab = self.lab
+        postgres_recipe.push_shop(lab.registry, lab.folder, version)
+        shutil.copy(shop_example.EXAMPLE / "nginx.conf", lab.folder)
+        lab.edgectl("node", "approve", *self.devices)
+        for device in self.members:
+            lab.edgectl("node", "label", device, "db=yes")
+        lab.edgectl("site", "address", SITE, self.address)
+        lab.edgectl("secret", "set", "shop/db-password", "--site", SITE, given=clients.PASSWORD)
+        lab.edgectl("secret", "set", "shop/tls", "--site", SITE, f"--from-file={self._certificate}")
+
+    def deploy(self, code: int = 0) -> str:
+        manifest = copy.deepcopy(self.manifest)
+        for workload in manifest["workload"].values():
+            image = workload.pop("build", None) or workload["image"].rpartition("/")[2]
+            workload["image"] = f"REGISTRY/soak/{image}"
+        path = self.lab.manifest("shop", format_manifest(manifest))
+        done = self.lab.edgectl("deploy", path, "--yes", "--timeout=8m", code=code)
+        return done.stderr + done.stdout
+
+    @contextmanager
+    def selling(self) -> Iterator[None]:
+        with clients.running(self.seller.run, *(each.run for each in self.writers.values())):
+            self.wait_for_sales()
+            self.wait_for_redundancy()
+            yield
+
+    @contextmanager
+    def hub_away(self) -> Iterator[None]:
+        for machine in UPLINK:
+            self.controller.cut(machine)
+        try:
+            yield
+        finally:
+            for machine in UPLINK:
+                self.controller.heal(machine)
+
+    def wait_for_hub(self) -> None:
+        """Wait until the hub can query every device, and all replicas are healthy."""
+
+        def is_connected() -> bool:
+            listing = self.lab.rows_or_none("volumes") or {"unheard": True}
+            return not listing["unheard"] and all(row["healthy"] for row in self.lab.rows("ps"))
+
+        self.wait(is_connected, "the devices reconnect", every=2)
+
+    def find_condition(self, device: str, kind: str) -> dict[str, str]:
+        """Return the ``code`` and the values of a condition of a device's database."""
+        for replica in self.hardware.read_status(device).get("replicas", ()):
+            for condition in replica.get("conditions", ()):
+                if replica["workload"] == self.workload and condition["kind"] == kind:
+                    return {"code": condition["code"], **condition.get("values", {})}
+        return {}
+
+    def find_leaders(self) -> list[str]:
+        roles = {device: self.find_condition(device, conditions.ROLE) for device in self.members}
+        return [name for name, role in roles.items() if role.get("code") == conditions.ROLE_LEADER]
+
+    def leader(self) -> str:
+        self.wait(lambda: len(self.find_leaders()) == 1, "one leader")
+        return self.find_leaders()[0]
+
+    def standbys(self) -> list[str]:
+        leader = self.leader()
+        return [device for device in self.members if device != leader]
+
+    def is_redundant(self) -> bool:
+        """Return whether the voters list every copy, and commits wait for each."""
+        leaders = self.find_leaders()
+        if len(leaders) != 1:
+            return False
+        roles = [self.find_condition(device, conditions.ROLE) for device in self.members]
+        if not all(role.get("listed") and role.get("ready") for role in roles):
+            return False
+        listed = self.find_condition(leaders[0], conditions.ROLE).get("in_sync", "").split()
+        synchronous = "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'sync'"
+        with suppress(psycopg.Error):
+            ((count,),) = self.query(leaders[0], synchronous)
+            return sorted(listed) == self.members and count == len(listed) - 1
+        return False
+
+    def wait_for_redundancy(self, within: float = PATIENCE) -> None:
+        self.wait(self.is_redundant, "every copy is current", within=within)
+
+    def wait_for_sales(self) -> None:
+        since = time.monotonic()
+        self.wait(lambda: clients.is_steady(self.seller.writes[-50:], since), "steady sales")
+
+    def wait(self, ask: Callable[[], Any], what: str, **options: float) -> Any:
+        return labs.wait(ask, what, **{"within": PATIENCE, "every": 0.2, **options})
+
+    def query(self, device: str, statement: str) -> list[tuple]:
+        with clients.connect(self.lab.address(device)) as connection:
+            cursor = connection.execute(statement)
+            return cursor.fetchall() if cursor.description else []
+
+    def acknowledged(self) -> set[str]:
+        sources = (self.seller, *self.writers.values())
+        return {write.key for source in sources for write in list(source.writes)} - self.excused
+
+    def find_lost(self) -> set[str]:
+        """Return the acknowledged writes that any copy lacks. A standby may still replay them."""
+        acknowledged = self.acknowledged()
+        deadline = time.monotonic() + 10
+
+        def read_missing(device: str) -> set[str]:
+            return acknowledged - {key for (key,) in self.query(device, "SELECT id FROM sales")}
+
+        lost = read_missing(self.leader())
+        for device in self.standbys():
+            while (missing := read_missing(device) - lost) and time.monotonic() < deadline:
+                time.sleep(0.2)
+            lost |= missing
+        return lost
+
+    def replace(self, device: str, *options: str) -> None:
+        """Put new hardware in the place of a dead device, with `edgectl node replace`."""
+        (old_id,) = (row["id"] for row in self.lab.rows("get", "nodes") if row["name"] == device)
+        command = ("node", "replace", device, f"--old-id={old_id}")
+        self.lab.edgectl(*command, "--yes", f"--file={old_id}.toml", "--no-wait")
+        new_id = self.lab.lab("wipe", device, "--join", f"{old_id}.toml").strip()
+        self.lab.edgectl(*command, f"--new-id={new_id}", *options)
+
+    def volume(self, device: str) -> Path:
+        store = self.hardware.layout.machine(device).podman_storage_dir
+        return store / "volumes/tutti-shop_data/_data"
+
+    def save_evidence(self) -> Path:
+        """Copy the logs of the daemons and the databases to a folder that outlives the lab."""
+        folder = Path(mkdtemp(prefix="leader-evidence-"))
+        shutil.copytree(self.hardware.layout.logs, folder, dirs_exist_ok=True)
+        script = (
+            "edge-node status -o json; edge-node events -n 300;"
+            "for name in $(podman ps -aqf name=_db_); do podman logs -t $name; done"
+        )
+        for device in self.devices:
+            words = ("lab", "exec", "--name", self.lab.name, device, "--", "sh", "-c", script)
+            with suppress(OSError, subprocess.SubprocessError):
+                done = self.lab.edgectl(*words, code=None)
+                (folder / f"{device}.txt").write_text(done.stdout + done.stderr)
+        return folder
+
+
+def read_manifest(name: str) -> dict:
+    """Return a manifest of the example, without the till and the head office."""
+    manifest = tomli.loads((shop_example.EXAMPLE / name).read_text())
+    workloads = manifest["workload"]
+    del workloads["report"], workloads["till"], manifest["secret"]["receipt-key"]
+    del manifest["values"]["site"], manifest["values"]["footer"]
+    shop_example.remove_backup(manifest)
+    manifest["rollout"]["healthy_for"] = "1s"
+    return manifest
+
+
+@contextmanager
+def start_shop(folder: Path, copies: int, version: int, profile: str) -> Iterator[LeaderShop]:
+    """Start a lab with three devices, ready for the first deploy."""
+    with labs.lab(folder, "--site", f"{SITE}:3", f"--profile={profile}") as lab:
+        shop = LeaderShop(lab, copies)
+        shop.prepare(version)
+        try:
+            yield shop
+        except BaseException:
+            print(f"the logs are in {shop.save_evidence()}")
+            raise
+
+
+def log(text: str) -> None:
+    print(time.strftime("%T"), text, f"(load {os.getloadavg()[0]:.0f})", flush=True)

@@ -1,0 +1,85 @@
+"""Images for the shop's PostgreSQL recipe, built from the programs on this machine.
+
+The base has the official image's user, folders and stop signal. A lab cannot reach Debian's
+mirrors, so it already has what the recipe's Dockerfile installs.
+"""
+
+import os
+import shutil
+import sys
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from edge.lab.registry import images
+from edge.lab.servers.postgresql import INSTALL_DIR
+from tests.soak import images as soak_images
+from tests.support import image_builders, postgres_image
+from tests.support.podman_box import podman_box, run
+from tests.support.shop_example import EXAMPLE
+
+RECIPE = EXAMPLE / "postgres"
+VERSIONS = (15, 18)
+"""Debian 12's, and the newest from conda-forge."""
+PROGRAMS = (*postgres_image.PROGRAMS, "pg_basebackup", "pg_dump", "pg_rewind")
+MODULES = (*postgres_image.MODULES, "libpqwalreceiver.so")
+APT_GET = "#!/bin/sh\nexec python3 -c 'import psycopg2'\n"
+
+
+def find_programs(version: int) -> Path:
+    """Return the folder with the programs of a PostgreSQL version."""
+    for path in (
+        INSTALL_DIR / f"{version}/bin/postgres",
+        Path(sys.prefix, f"bin/postgres-{version}"),
+    ):
+        if path.exists():
+            return path.resolve().parent
+    raise AssertionError(f"PostgreSQL {version} is not installed: run this with ./dev")
+
+
+def push_base(registry: str, folder: Path, name: str, version: int) -> None:
+    """Push a substitute for the official image. It also runs as a single server."""
+    programs = find_programs(version)
+    with TemporaryDirectory(dir=folder) as scratch:
+        root = Path(scratch, "root")
+        _copy_postgres(programs, root)
+        soak_images.copy_python(root, RECIPE)
+        (root / "usr/bin/apt-get").write_text(APT_GET)
+        (root / "usr/bin/apt-get").chmod(0o755)
+        (root / "var/run/postgresql").mkdir(parents=True)
+        postgres_image.write_system(root)
+        soak_images.write_system(root)
+        shutil.chown(root / "var/run/postgresql", postgres_image.USER_ID, postgres_image.USER_ID)
+        config = images.LabImageConfig(
+            command=("/entrypoint",),
+            environment={"PATH": f"{programs}:/usr/bin:/bin", "PGDATA": postgres_image.DATA},
+            stop_signal="SIGINT",
+            volumes=(postgres_image.DATA,),
+        )
+        layer = images.build_layer(root, root.with_suffix(".layer"))
+        images.push_to_registry(registry, (layer,), name, config)
+
+
+def push_shop(registry: str, folder: Path, version: int) -> None:
+    """Build the shop's Dockerfiles as ``soak/postgres`` and ``soak/app``, and push their bases."""
+    bases = {"postgres": soak_images.POSTGRES_IMAGE, "app": soak_images.PYTHON_IMAGE}
+    soak_images.push_base_images(registry, folder, "soak", (soak_images.NGINX_IMAGE, bases["app"]))
+    push_base(registry, folder, f"soak/{bases['postgres']}", version)
+    with podman_box(f"recipe{os.getpid()}") as box:
+        podman = str(image_builders.podman_program(box, Path(f"/proc/{os.getpid()}/ns/net")))
+        for name, base in bases.items():
+            tag = f"{registry}/soak/{name}"
+            options = ("--tls-verify=false", "--network=none", f"--from={registry}/soak/{base}")
+            run(podman, "build", *options, f"--tag={tag}", str(EXAMPLE / name))
+            run(podman, "push", "--tls-verify=false", tag)
+
+
+def _copy_postgres(programs: Path, root: Path) -> None:
+    folders = run(str(programs / "pg_config"), "--pkglibdir", "--sharedir").splitlines()
+    modules, shared = map(Path, folders)
+    binaries = [*(programs / name for name in PROGRAMS), *(modules / name for name in MODULES)]
+    soak_images.copy_with_libraries(root, binaries)
+    unused = shutil.ignore_patterns("man", "contrib", "doc", "locale", "terminfo", "zoneinfo")
+    shutil.copytree(shared, root / shared.relative_to("/"), ignore=unused)
+    for zones in (Path("usr/share/zoneinfo"), shared.relative_to("/") / "zoneinfo"):
+        (root / zones).mkdir(parents=True)
+        shutil.copy("/usr/share/zoneinfo/UTC", root / zones)
