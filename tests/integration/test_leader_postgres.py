@@ -37,7 +37,7 @@ def shop(shop_lab: LeaderShop, server: restic.BackupServer) -> Iterator[LeaderSh
     shop = shop_lab
     restic.push_image(shop.lab)
     secret = "backup-password"
-    shop.lab.edgectl("secret", "set", f"shop/{secret}", "--site", SITE, given=REPOSITORY_PASSWORD)
+    shop.set_secret(secret, REPOSITORY_PASSWORD)
     shop.manifest["secret"][secret] = {"per": "site"}
     backup = {"repository": server.url("@{site}/shop"), "password_secret": secret}
     shop.manifest["workload"]["db"]["backup"] = backup

@@ -57,8 +57,13 @@ class LeaderShop:
         for device in self.members:
             lab.edgectl("node", "label", device, "db=yes")
         lab.edgectl("site", "address", SITE, self.address)
-        lab.edgectl("secret", "set", "shop/db-password", "--site", SITE, given=clients.PASSWORD)
-        lab.edgectl("secret", "set", "shop/tls", "--site", SITE, f"--from-file={self._certificate}")
+        self.set_secret("db-password", clients.PASSWORD)
+        self.set_secret("tls", self._certificate.read_text())
+
+    def set_secret(self, name: str, value: str) -> None:
+        path = self.lab.folder / name
+        path.write_text(value)
+        self.lab.edgectl("secret", "set", f"shop/{name}", "--site", SITE, f"--from-file={path}")
 
     def deploy(self, code: int = 0) -> str:
         manifest = copy.deepcopy(self.manifest)
@@ -66,7 +71,7 @@ class LeaderShop:
             image = workload.pop("build", None) or workload["image"].rpartition("/")[2]
             workload["image"] = f"REGISTRY/soak/{image}"
         path = self.lab.manifest("shop", format_manifest(manifest))
-        done = self.lab.edgectl("deploy", path, "--yes", "--timeout=8m", code=code)
+        done = self.lab.edgectl("deploy", path, "--yes", "--timeout=4m", code=code)
         return done.stderr + done.stdout
 
     @contextmanager
