@@ -122,13 +122,15 @@ class Replica:
     def _follow(self, host: str, fence: int) -> None:
         timeout = STALL_TIMEOUT if self.server.is_open() else RECOVERY_TIMEOUT
         is_stalled = not self.server.is_running() or time.monotonic() - self._progress_at > timeout
-        if fence == self._fence and not is_stalled:
+        is_recovering = bool(self._id) and not self.server.is_open()  # its position is unknown
+        if (fence == self._fence or is_recovering) and not is_stalled:
             return
         rows = server.query_once(server.conninfo(host), LEADER_STATE, str(storage.STATE))
         if not rows:
             return  # it has not been promoted yet
         _, history = storage.parse_state(rows[0][0])
-        action = self._choose_action(history, is_stalled=is_stalled and fence == self._fence)
+        is_stalled &= is_recovering or fence == self._fence  # a new leader gets its own timeout
+        action = self._choose_action(history, is_stalled=is_stalled)
         if action == Action.WAIT:
             return
         print(f"following {host}: {action.name.lower()}")
