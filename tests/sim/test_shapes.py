@@ -12,7 +12,7 @@ from tests.sim.shapes.rows import ROWS
 @pytest.mark.parametrize("row", ROWS)
 def test_promise_is_kept_or_refused(row, shape, file_format) -> None:
     refusal = ROWS[row].refusals.get(shape)
-    with open_cell(shape, file_format) as cell:
+    with open_cell(shape, file_format, has_quorum=ROWS[row].needs_quorum) as cell:
         if refusal is None:
             ROWS[row].check(cell)
             return
@@ -30,5 +30,6 @@ def test_promise_is_kept_or_refused(row, shape, file_format) -> None:
 def test_row_fails_if_the_product_is_broken(monkeypatch, row) -> None:
     shape = next(each for each in ("site", *SHAPES) if each not in ROWS[row].refusals)
     monkeypatch.setattr(*ROWS[row].mutation)
-    with pytest.raises(AssertionError), open_cell(shape, "manifest") as cell:
+    opened = open_cell(shape, "manifest", has_quorum=ROWS[row].needs_quorum)
+    with pytest.raises(AssertionError), opened as cell:
         ROWS[row].check(cell)

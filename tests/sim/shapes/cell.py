@@ -33,11 +33,13 @@ class CommandError(AssertionError):
 class Cell:
     """Containers and data are read from the devices, not from what Tutti reports about them."""
 
-    def __init__(self, shape: str, file_format: str) -> None:
+    def __init__(self, shape: str, file_format: str, *, has_quorum: bool = False) -> None:
         self.shape = columns.SHAPES[shape]
         self.file_format = file_format
+        sites = columns.SITES_WITH_QUORUM if has_quorum else columns.SITES
+        labels = columns.LABELS_WITH_QUORUM if has_quorum else columns.LABELS
         self.world = Simulation(
-            Scenario(seed=1, sites=columns.SITES, labels=columns.LABELS, deployments={}, duration=0)
+            Scenario(seed=1, sites=sites, labels=labels, deployments={}, duration=0)
         )
         self.world.environment.write_interval = WRITE_INTERVAL
         self.accepted_documents = []
@@ -112,8 +114,8 @@ class Cell:
 
 
 @contextmanager
-def open_cell(shape: str, file_format: str) -> Iterator[Cell]:
-    cell = Cell(shape, file_format)
+def open_cell(shape: str, file_format: str, *, has_quorum: bool = False) -> Iterator[Cell]:
+    cell = Cell(shape, file_format, has_quorum=has_quorum)
     with edgectl.workstation(cell.world, cell.accepted_documents.append):
         cell.world.run(DEPLOY_TIME)
         yield cell

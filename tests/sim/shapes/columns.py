@@ -14,6 +14,8 @@ VOLUME = "data"
 SITES = {"a": 2, "b": 2}
 """The devices are n1 and n2 at site a, and n3 and n4 at site b."""
 LABELS = {"n1": {"role": "till"}, "n3": {"role": "till"}}
+SITES_WITH_QUORUM = {"a": 3, "b": 3}
+LABELS_WITH_QUORUM = {name: {"role": "till"} for name in ("n1", "n2", "n4", "n5")}
 MODEL = "registry.example/model"
 BACKUP_SECRET = "backup-password"
 SECRET = "token"
@@ -70,6 +72,7 @@ class App:
     rejects: int | None = None
     """The reading of a metric whose alert rule is in ``fail_on``."""
     has_busy: bool = False
+    has_leader: bool = False
 
     @property
     def image(self) -> str:
@@ -100,6 +103,8 @@ def write_manifest(shape: Shape, app: App) -> Path:
         workloads["db"] |= ALERT_RULE
     if app.has_busy:
         workloads["db"]["busy"] = BUSY
+    if app.has_leader:
+        workloads["db"]["leader"] = True
     path = Path("shop.toml")
     top = {"name": DEPLOYMENT, **_top_level_keys(shape, app)}
     path.write_text(toml.format_manifest({**top, "workload": workloads}))
@@ -129,6 +134,8 @@ def write_compose_file(shape: Shape, app: App) -> Path:
         services["db"]["x-edge"] = services["db"].get("x-edge", {}) | ALERT_RULE
     if app.has_busy:
         services["db"]["x-edge"] = {"busy": BUSY}
+    if app.has_leader:
+        services["db"]["x-edge"] = {"leader": True}
     path = Path("compose.yaml")
     top = {"name": DEPLOYMENT, "x-edge": extension, "services": services, "volumes": {VOLUME: {}}}
     path.write_text(json.dumps(top, indent=2))  # JSON is YAML too

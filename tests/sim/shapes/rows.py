@@ -29,6 +29,8 @@ class Row:
     """A function of the product, and a broken replacement with which the check must fail."""
     refusals: Mapping[str, Refusal] = field(default_factory=dict)
     """By the name of the shape."""
+    needs_quorum: bool = False
+    """Whether each site needs three devices."""
 
 
 def lost_data_is_reported(cell: Cell) -> None:
@@ -242,6 +244,24 @@ def busy_delays_an_update(cell: Cell) -> None:
     cell.run("status")
 
 
+def failover_keeps_every_write(cell: Cell) -> None:
+    """The monitor of the simulation checks the acknowledged writes."""
+    leaders = cell.world.leaders
+    cell.deploy(App(has_leader=True))
+    cell.wait(10)
+    lost = leaders.leader("a", "shop/db")
+    other = leaders.leader("b", "shop/db")
+    written = len(leaders.acknowledged["a", "shop/db"])
+    assert written
+    lost.device.cut_power()
+    cell.wait(15)
+    assert len(leaders.acknowledged["a", "shop/db"]) > written + 1
+    assert leaders.leader("b", "shop/db") is other
+    lost.device.boot()
+    cell.wait(40)
+    cell.run("status")
+
+
 NUMBERED_SHAPES = [name for name, shape in SHAPES.items() if not shape.every]
 """Their replicas belong to no site."""
 
@@ -292,6 +312,16 @@ ROWS = {
     "busy": Row(
         busy_delays_an_update,
         mutation=("node.busy.rules.Guard.protects", lambda *_: False),
+    ),
+    "leader": Row(
+        failover_keeps_every_write,
+        mutation=("node.lease.copy_notes.note_to_keep", lambda *_: None),
+        refusals={
+            name: Refusal("deploy", ExitCode.FAILURE, "together" if shape.together else "every")
+            for name, shape in SHAPES.items()
+            if not shape.is_per_device
+        },
+        needs_quorum=True,
     ),
     "secret": Row(
         secret_rotates,
