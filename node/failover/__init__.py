@@ -29,6 +29,7 @@ What else the devices of a site exchange:
 * `update_permits`: whether a replica may stop for an update.
 * `readiness`: which dependencies are ready. `drains`: which replicas a drain has moved.
 * `sick_devices`: which devices are sick, and what they must stop.
+* `leaders`: which replica of a workload with ``leader`` leads, by the rules of `node.leader`.
 
 `guarded_containers` has a container killed when its lease expires, and `reporting` has the events
 and the status. `layout_edits` acts only when an update renames a replica or changes its failover

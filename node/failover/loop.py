@@ -74,7 +74,7 @@ from node.rollout.update_permits import UpdatePermits
 
 if TYPE_CHECKING:
     from node.failover.downtime_exchange import DowntimeExchange
-    from node.leader.coordinator import LeaderCoordinator
+    from node.failover.leaders import LeaderCoordinator
 
 IDLE_POLL_INTERVAL = 5.0
 """Seconds between iterations of the failover loop when nothing happens."""
@@ -251,7 +251,7 @@ class FailoverLoop:
     def load_leaders(self) -> "LeaderCoordinator":
         """Return the coordinator of the leader elections, loading it on first use."""
         if self.leaders is None:
-            from node.leader.coordinator import LeaderCoordinator  # noqa: PLC0415 - memory
+            from node.failover.leaders import LeaderCoordinator  # noqa: PLC0415 - memory
 
             self.leaders = LeaderCoordinator(self)
         return self.leaders

@@ -3,6 +3,8 @@
 * `in_sync` has the rules of the voters' list of in-sync copies.
 * `election` decides when a replica asks for the lease, leads and stops.
 * `messages` has the bodies of the program's socket, and the gossip between replicas.
-* `coordinator` runs the elections in the failover loop, and `reporting` describes their state.
-* `endpoint` serves the socket.
+* `reporting` describes an election's state, and `endpoint` serves the socket.
+* `histories` tells the data from before an operator's promotion or restore from that after it.
+
+`node.failover.leaders` runs the elections in the failover loop.
 """

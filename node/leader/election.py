@@ -39,11 +39,15 @@ class Local(Struct, frozen=True, kw_only=True):
     """Identifies the container's process; "" if there is none, and None while that is unknown."""
     report: Report | None = None
     """None until the program is known either to have copies, or to be a plain hot standby."""
+    reported_fence: int = 0
+    """The leadership that the program had been told of when it made that report; 0 for none."""
     is_healthy: bool = False
     is_eligible: bool = False
     """Whether the device and the container are fit to begin leading."""
     is_reluctant: bool = False
-    wants_handover: bool = False
+    is_leaving: bool = False
+    has_resigned: bool = False
+    """Whether the device is too sick to lead."""
     is_guarded: bool = False
     """Whether the lease guard will kill the process when the lease ends."""
     history: int = 0
@@ -66,6 +70,8 @@ class Site(Struct, frozen=True, kw_only=True):
     """The devices that the site's failover plan gives a replica."""
     claims: Mapping[str, LeaderClaim] = {}
     """The claims of the reachable neighbours, by device ID."""
+    resigned: frozenset[str] = frozenset()
+    """The neighbours that are too sick to lead, and may be unable to withdraw their claims."""
 
 
 class Leadership(Struct, frozen=True, kw_only=True):
@@ -110,6 +116,8 @@ class LeaderElection(Struct, kw_only=True):
     """The newest note that the voters have returned."""
     _reread_at: float = -inf
     _rivals: frozenset[str] = frozenset()
+    _lapsed: tuple[str, int] | None = None
+    """The device and fence of a leader that has let this voter's promise expire."""
 
     @property
     def me(self) -> str:
@@ -205,14 +213,19 @@ class LeaderElection(Struct, kw_only=True):
 
     def can_hand_over(self) -> bool:
         """Return whether this replica leads, and another is ready to take over."""
+        return any(each.is_ready for each in self._successors())
+
+    def _successors(self) -> list[LeaderClaim]:
+        """Return the claims of the listed replicas that are willing to replace this leader."""
         if self.leadership is None or self.leadership.stop_at is not None:
-            return False
+            return []
         lists = (self.leadership.recorded.copies, in_sync.list_of(self.note).copies)
-        return any(
-            claim.priority and claim.is_ready and not claim.is_reluctant
+        return [
+            claim
             for device, claim in self.site.claims.items()
+            if claim.priority and not claim.is_reluctant
             if all(in_sync.listed_copy(device, claim.copy or "") in each for each in lists if each)
-        )
+        ]
 
     def claim(self, now: float) -> LeaderClaim:
         """Return what to gossip about this replica."""
@@ -232,11 +245,14 @@ class LeaderElection(Struct, kw_only=True):
                 claim, priority=self._priority(now), position=position, is_ready=is_ready
             )
         recorded = self.leadership.recorded
-        has_enough = self.leadership.copy is None or len(recorded.copies) >= self.site.min_copies
+        # A standby's `ready` does not mean that it has promoted its copy.
+        is_promoted = local.reported_fence == self.leadership.fence
+        has_enough = len(recorded.copies) >= self.site.min_copies
+        may_serve = self.leadership.copy is None or (is_promoted and has_enough)
         return replace(
             claim,
             fence=self.leadership.fence,
-            is_ready=self.role == "leader" and report.ready and has_enough,
+            is_ready=self.role == "leader" and report.ready and may_serve,
             history=recorded.history,
             listed=messages.encode_listed(*recorded.copies),
         )
@@ -308,9 +324,16 @@ class LeaderElection(Struct, kw_only=True):
     def _has_leader(self, now: float) -> bool:
         """Return whether a neighbour claims to lead, and may still have the lease."""
         promise = self.leasing.voter.promises.get(self.name)
-        expired = promise.device if promise and promise.until <= now else ""
         claims = self.site.claims.items()
-        return any(claim.role != "standby" and device != expired for device, claim in claims)
+        leaders = {device: claim.fence for device, claim in claims if claim.role != "standby"}
+        # The result is kept, because this device's vote for itself replaces the promise.
+        if promise and promise.device in leaders:
+            leader = (promise.device, leaders[promise.device])
+            if promise.until <= now:
+                self._lapsed = leader
+            elif self._lapsed == leader:
+                self._lapsed = None
+        return any(e != self._lapsed and e[0] not in self.site.resigned for e in leaders.items())
 
     def _is_first(self, now: float) -> bool:
         """Return whether no other replica should ask for the lease before this one."""
@@ -395,20 +418,23 @@ class LeaderElection(Struct, kw_only=True):
         elif not in_sync.is_proven(notes, voter.voters, voter.version):
             silent = voter.voters - notes.keys()
             self.obstacle = ElectionWait("voters", (*map(in_sync.short_hash, sorted(silent)),))
-        elif not self._may_lead(current) and not self._is_new_deployment(current):
+        elif current.is_deleted and self.local.copy == "":  # its volumes may be gone on purpose
+            self._begin_list(NO_LIST)
+        elif not self._may_lead(current):
             self.obstacle = ElectionWait("copy", tuple(each.device for each in current.copies))
             self._reread_at = now + REREAD_INTERVAL
             self._withdraw()
-        elif not current.copies and (awaited := self._replicas_with_more_data()):
-            self.obstacle = ElectionWait("replicas", (*map(in_sync.short_hash, awaited),))
-        elif self._may_lead(current):
+        elif current.copies:
             self._write(replace(current, is_deleted=False))
         else:
-            self._write(NO_LIST)
+            self._begin_list(replace(current, is_deleted=False))
 
-    def _is_new_deployment(self, current: InSyncList) -> bool:
-        """Return whether a list is that of a deleted workload, whose volumes are gone too."""
-        return current.is_deleted and not self.local.copy and not self._replicas_with_more_data()
+    def _begin_list(self, empty: InSyncList) -> None:
+        """Write an empty list, unless another replica may have data to begin with."""
+        if awaited := self._replicas_with_more_data():
+            self.obstacle = ElectionWait("replicas", (*map(in_sync.short_hash, awaited),))
+        else:
+            self._write(empty)
 
     def _replicas_with_more_data(self) -> list[str]:
         """Return the devices that may have a better copy to begin an empty list with."""
@@ -476,7 +502,9 @@ class LeaderElection(Struct, kw_only=True):
             or self.has_other_copy(local.copy)
             or is_outranked
             or (local.is_chosen and in_sync.supersedes(local.history, self.known_list.history))
-            or (local.wants_handover and self.can_hand_over())
+            or (local.is_leaving and self.can_hand_over())
+            # The sickness itself may keep the standbys from being ready.
+            or (local.has_resigned and bool(self._successors()))
         )
 
     def _accept_proposal(self, current: InSyncList) -> str:

@@ -6,8 +6,10 @@ running container finds the next daemon's socket at the same path.
 
 import asyncio
 import socket
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path
+from typing import Protocol
 
 import msgspec
 
@@ -16,8 +18,7 @@ from edge.util import decoding
 from edge.util.async_events import wait_for_event
 from node.containers.container_spec import LEADER_SOCKET_NAME
 from node.lazy_service import OptionalService
-from node.leader.coordinator import LeaderCoordinator
-from node.leader.messages import Report
+from node.leader.messages import Report, RoleAnswer
 from node.telemetry import custom_metrics, endpoint
 from node.telemetry.custom_metrics import ErrorResponse
 
@@ -27,10 +28,21 @@ MIN_REQUEST_INTERVAL = 0.01  # seconds; keeps a flood from delaying the lease re
 UNKNOWN_REQUEST = ErrorResponse("send GET /role or POST /role", "404 Not Found")
 
 
+class RoleSource(Protocol):
+    """The part of `node.failover.leaders.LeaderCoordinator` that the sockets use."""
+
+    on_step: Callable[[], None]
+
+    @property
+    def slots(self) -> Iterable[Slot]: ...
+    def report(self, slot: Slot, report: Report) -> None: ...
+    def answer(self, slot: Slot, *, is_for_report: bool = True) -> RoleAnswer: ...
+
+
 class LeaderSockets(OptionalService):
     """Serves the programs of the coordinator's replicas."""
 
-    def __init__(self, folder: Path, coordinator: LeaderCoordinator) -> None:
+    def __init__(self, folder: Path, coordinator: RoleSource) -> None:
         self._folder = folder
         self._coordinator = coordinator
         self._listeners: dict[Slot, socket.socket] = {}
@@ -89,7 +101,8 @@ class LeaderSockets(OptionalService):
             deadline = loop.time() + report.wait
             while coordinator.answer(slot).version == report.seen and loop.time() < deadline:
                 await wait_for_event(self._stepped, deadline - loop.time())
-        return custom_metrics.json_response(msgspec.json.encode(coordinator.answer(slot)))
+        answer = coordinator.answer(slot, is_for_report=report is not None)
+        return custom_metrics.json_response(msgspec.json.encode(answer))
 
 
 async def _read_request(connection: socket.socket) -> Report | ErrorResponse | None:

@@ -11,6 +11,7 @@ OPTIONAL_PACKAGES = (
     "node.busy",
     "node.desired.site_needs",
     "node.diagnosis",
+    "node.failover.leaders",
     "node.failover.readiness",
     "node.leader",
     "node.images.sharing.",

@@ -1,9 +1,10 @@
 """Runs the elections of a device's replicas in the failover loop, and follows those of its site."""
 
+import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from math import inf
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -15,18 +16,20 @@ from edge.names import Slot
 from edge.quorum import quorum_size
 from netmesh.view import Peer
 from node.containers.replica import Replica
+from node.desired.agent import Agent
+from node.desired.site_config import SiteConfig
 from node.desired.site_decision import DataDecision, LeaderState
 from node.device.state_files import StateFile
 from node.failover.models import LEADER_GOSSIP_PREFIX, FailoverInput
-from node.failover.update_permits import GossipPublisher
+from node.failover.state_machine import FailoverStateMachine
+from node.failover.state_store import FailoverStore
+from node.failover.update_permits import GossipPublisher, GossipSender
 from node.leader import messages, reporting
 from node.leader.election import LeaderElection, Leadership, Local, Site
 from node.leader.messages import LeaderClaim, Priority, Report, RoleAnswer
 from node.leader.reporting import SiteClaims
+from node.lease.guard import LeaseGuard
 from node.lease.protocol import KILL_BEFORE_EXPIRY_SECONDS, Lease
-
-if TYPE_CHECKING:
-    from node.failover.loop import FailoverLoop
 
 REPORT_MAX_AGE = 10.0
 """Seconds after which a program with a copy counts as hung, and is no candidate."""
@@ -37,6 +40,25 @@ RELUCTANCE_PERIOD = 30.0
 GUARD_POLL_INTERVAL = 0.02  # seconds; the guard answers within milliseconds
 
 
+class LoopParts(Protocol):
+    """The part of `node.failover.loop.FailoverLoop` that the coordinator uses."""
+
+    agent: Agent
+    leases: LeaseGuard
+    store: FailoverStore
+    site_config: SiteConfig
+    failover: FailoverStateMachine
+    wakeup: asyncio.Event
+    clock: Callable[[], float]
+    request_report: Callable[[], None]
+    on_owner_change: Callable[[], None]
+
+    @property
+    def mesh(self) -> GossipSender: ...
+    @property
+    def data(self) -> object: ...
+
+
 class Process(Struct, frozen=True, kw_only=True):
     """One start of a replica's container, and what its program has reported."""
 
@@ -44,6 +66,8 @@ class Process(Struct, frozen=True, kw_only=True):
     pidfile: str
     started_at: float
     report: Report | None = None
+    reported_fence: int = 0
+    """See `Local.reported_fence`."""
 
 
 class SavedReplica(Struct, frozen=True, kw_only=True):
@@ -66,6 +90,8 @@ class _Candidate(Struct, kw_only=True):
     election: LeaderElection
     process: Process | None = None
     reported_at: float = -inf
+    answered_fence: int = 0
+    """The leadership of which the program has been told in answer to a report; 0 for none."""
     handover_at: float = -inf
     deadline: float | None = None
     """The deadline in the guard's file for this replica; None if there is no file."""
@@ -76,7 +102,7 @@ class _Candidate(Struct, kw_only=True):
 class LeaderCoordinator:
     """Connects the elections to the agent, the gossip, the lease guard and the programs."""
 
-    def __init__(self, loop: "FailoverLoop") -> None:
+    def __init__(self, loop: LoopParts) -> None:
         """Resume the leaderships of the previous daemon."""
         self.states: Mapping[str, LeaderState] = {}
         """By ``deployment/workload``."""
@@ -105,10 +131,13 @@ class LeaderCoordinator:
         """Step the elections. The loop then sends the lease requests, after it has saved."""
         self._claims = self._read_claims(inputs)
         replicas = {each.slot: each for each in self._agent.replicas() if each.workload.leader}
+        verdicts = inputs.verdicts.items()
+        resigned = frozenset(device for device, each in verdicts if each.gives_up(is_working=True))
         for slot in sorted({*replicas, *self._candidates}):
             candidate = self._candidate(slot)
             election = candidate.election
             site = self._site(slot, replicas.get(slot), election)
+            site = replace(site, resigned=resigned)
             local = self._local(slot, site, inputs, data)
             if slot not in replicas:
                 local = replace(local, is_eligible=False)
@@ -168,6 +197,7 @@ class LeaderCoordinator:
         candidate = self._candidate(slot)
         candidate.election.end()
         candidate.process = Process(container=container, pidfile=str(pidfile), started_at=now)
+        candidate.answered_fence = 0
         self._loop.leases.remove(slot)
         candidate.deadline = None
         self._write_file()
@@ -195,7 +225,9 @@ class LeaderCoordinator:
         is_new |= now > candidate.reported_at + REPORT_MAX_AGE and report.copy is not None
         if election.vacant_since is not None and election.leadership is None:
             is_new |= before is not None and before.position != report.position
-        candidate.process = replace(candidate.process, report=report)
+        fence = candidate.answered_fence
+        is_new |= fence != candidate.process.reported_fence
+        candidate.process = replace(candidate.process, report=report, reported_fence=fence)
         candidate.reported_at = now
         if election.site.has_volumes and election.has_other_copy(report.copy):
             election.stop(now)  # before the answer, which would tell it to lead
@@ -204,11 +236,13 @@ class LeaderCoordinator:
         if is_new:
             self._loop.wakeup.set()
 
-    def answer(self, slot: Slot) -> RoleAnswer:
-        """Return what a program is told."""
+    def answer(self, slot: Slot, *, is_for_report: bool = True) -> RoleAnswer:
+        """Return what a program is told. A request without a report may be a health check's."""
         candidate = self._candidates.get(slot)
         if candidate is None:
             return RoleAnswer(node=self._agent.device.name)
+        if is_for_report and (leadership := candidate.election.leadership):
+            candidate.answered_fence = leadership.fence
         site = self._site_claims(_workload_key(slot))
         own = {self._leasing.me: candidate.election.claim(self._loop.clock())}
         return reporting.answer(replace(site, claims={**site.claims, **own}), candidate.election)
@@ -230,6 +264,7 @@ class LeaderCoordinator:
             name=saved.lease_name, leasing=self._leasing, site=site, term=saved.term
         )
         candidate = _Candidate(election=election, process=saved.process)
+        candidate.answered_fence = saved.process.reported_fence if saved.process else 0
         self._candidates[slot] = candidate
         if guarded := self._loop.leases.read_all().get(slot):
             candidate.deadline = guarded.deadline
@@ -307,10 +342,12 @@ class LeaderCoordinator:
         return Local(
             process=process if observed.is_complete else None,
             report=report,
+            reported_fence=candidate.process.reported_fence if candidate.process else 0,
             is_healthy=is_healthy,
             is_eligible=is_fit and (is_healthy if report and report.copy is None else is_fresh),
             is_reluctant=is_unwilling or now < candidate.handover_at + RELUCTANCE_PERIOD,
-            wants_handover=(inputs.is_leaving or has_resigned) and self._has_quorum(inputs),
+            is_leaving=inputs.is_leaving and self._has_quorum(inputs),
+            has_resigned=has_resigned and self._has_quorum(inputs),
             is_guarded=candidate.deadline is not None and self._has_guard_seen(candidate, now),
             history=data.histories.get(slot, 0),
             is_chosen=slot in data.chosen,

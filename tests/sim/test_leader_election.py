@@ -1,0 +1,119 @@
+"""The device's part of leader election. `open_site` checks for two leaders and for lost writes."""
+
+import pytest
+from msgspec.structs import replace
+
+from edge import leaders
+from edge.names import Slot
+from node.leader import in_sync
+from tests.sim.leader_site import SITE, LeaderSite, open_site
+
+LEASE_NAME = leaders.lease_name("shop", "db", SITE)
+
+
+def saved_copies(site: LeaderSite, node: str) -> int:
+    note = site.world.nodes[node].daemon.site.store.leader_notes.get(LEASE_NAME)
+    return len(in_sync.list_of(note).copies)
+
+
+def test_list_does_not_shrink_until_a_majority_can_save_it() -> None:
+    with open_site(2) as site:
+        site.inject("read-only", "n3", 20)
+        site.inject("kill", site.standbys[0])
+        site.wait(1)
+        acknowledged = len(site.acknowledged)
+        site.wait(15)
+        assert saved_copies(site, "n3") == 2
+        assert len(site.acknowledged) == acknowledged
+        site.wait_for_write()
+        assert saved_copies(site, "n3") == 1
+
+
+def test_sick_leader_hands_over_although_no_standby_can_stream_from_it() -> None:
+    with open_site() as site:
+        sick = site.leader
+        site.inject("hung-disk", sick, 200)
+        site.wait_until(lambda: site.leader not in {"", sick}, 50)
+        site.wait_for_write(10)
+
+
+def test_leader_whose_event_loop_hangs_is_replaced_when_its_lease_ends(monkeypatch) -> None:
+    """Its mesh thread keeps the device alive, and its last claim stays visible."""
+    with open_site(2) as site:
+        hung = site.leader
+        loop = site.world.nodes[hung].daemon.site
+        monkeypatch.setattr(loop, "step", lambda: loop.clock() + 1)
+        monkeypatch.setattr(loop, "maintain_leases", lambda: True)
+        monkeypatch.setattr(loop, "next_lease_deadline", lambda: loop.clock() + 1)
+        site.wait_until(lambda: site.leader not in {"", hung}, 6)
+        monkeypatch.undo()
+        site.wait_until_whole()
+
+
+def test_name_leads_to_a_new_leader_only_after_its_program_has_promoted() -> None:
+    with open_site(2) as site:
+        agent = site.world.nodes["n3"].daemon.agent
+        former = site.leader
+        site.world.nodes[former].daemon.site.leaders.hand_over(Slot(f"shop/db@{former}"))
+        standby = site.world.nodes[site.standbys[0]].daemon.site.leaders
+        slot = Slot(f"shop/db@{site.standbys[0]}")
+        report = standby.report
+        standby.report = lambda slot, sent: report(slot, replace(sent, ready=True))
+        while standby.answer(slot, is_for_report=False).role != "leader":
+            site.wait(0.005)
+        assert not standby.answer(slot, is_for_report=False).leader.ready
+        site.wait_until(lambda: agent.site_decision.leaders["shop/db"].is_ready, 5)
+
+
+def test_handover_does_not_wait_for_the_lease_to_expire() -> None:
+    with open_site() as site:
+        site.settings["leader"] = {"lease": "30s"}
+        site.deploy()
+        site.cut_hub()
+        site.wait(30)  # the voters abstain for one lease after their boot
+        start = site.now
+        former = site.leader
+        assert site.world.nodes[former].daemon.site.leaders.hand_over(Slot(f"shop/db@{former}"))
+        site.wait(10)
+        site.wait_until_whole()
+        assert site.leader != former
+        assert site.longest_pause(start) < 5
+
+
+def test_leader_without_a_successor_refuses_a_handover() -> None:
+    with open_site(2) as site:
+        program = site.program
+        site.inject("kill", site.standbys[0])
+        site.wait(10)
+        coordinator = site.world.nodes[site.leader].daemon.site.leaders
+        assert not coordinator.hand_over(Slot(f"shop/db@{site.leader}"))
+        site.wait(10)
+        assert site.program is program
+
+
+def test_voter_that_has_promised_a_higher_term_votes_for_the_leader_again() -> None:
+    with open_site() as site:
+        program = site.program
+        outbid, other = site.standbys
+        voter = site.world.nodes[outbid].daemon.site.failover.voter
+        voter.terms[LEASE_NAME] = (program.answer.fence + 5, "a rival that lost")
+        site.wait(10)
+        site.inject("kill", other)
+        site.wait(20)
+        assert site.program is program
+
+
+@pytest.mark.parametrize("has_data", [True, False])
+def test_deleted_deployment_starts_again_with_or_without_its_volumes(has_data) -> None:
+    with open_site() as site:
+        rows = set(site.acknowledged)
+        site.run("delete shop --yes")
+        site.wait(5)
+        if not has_data:
+            for node in site.copies:
+                with site.world.oracle.allow_loss(node):
+                    del site.world.nodes[node].storage.volumes["shop", "data"]
+            site.acknowledged.clear()
+        site.deploy()
+        site.wait_until_whole()
+        assert (rows <= site.rows_on(site.leader)) is has_data
