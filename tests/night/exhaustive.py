@@ -69,6 +69,12 @@ EXHAUSTIVE_PARTS = {
         ("unit-long tests/node/lease/test_search.py",),
         ("node/lease",),
     ),
+    "leader-search": Part(
+        15,
+        "every order of events in small scenarios of leader election",
+        ("unit-long tests/node/leader/test_lost_writes.py",),
+        ("node/lease", "node/leader"),
+    ),
     "sim-strict-1": Part(
         30, "simulated strict leases", ("sim-strict 1000",), (*FAILOVER, "node/lease")
     ),
