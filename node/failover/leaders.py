@@ -49,10 +49,13 @@ class LoopParts(Protocol):
     site_config: SiteConfig
     failover: FailoverStateMachine
     wakeup: asyncio.Event
-    clock: Callable[[], float]
-    request_report: Callable[[], None]
-    on_owner_change: Callable[[], None]
 
+    @property
+    def clock(self) -> Callable[[], float]: ...
+    @property
+    def request_report(self) -> Callable[[], None]: ...
+    @property
+    def on_owner_change(self) -> Callable[[], None]: ...
     @property
     def mesh(self) -> GossipSender: ...
     @property
@@ -203,9 +206,9 @@ class LeaderCoordinator:
         self._write_file()
         self._loop.wakeup.set()
 
-    def hand_over(self, slot: Slot) -> bool:
+    def hand_over(self, slot: str) -> bool:
         """Stop the local leader if another replica can take over; return whether it stops."""
-        candidate = self._candidates.get(slot)
+        candidate = self._candidates.get(Slot(slot))
         if candidate and candidate.election.can_hand_over():
             candidate.handover_at = self._loop.clock()
             candidate.election.stop(candidate.handover_at)
