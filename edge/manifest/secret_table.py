@@ -54,6 +54,10 @@ def _usage_problem(name: str, per: str, workloads: list[Workload]) -> str:
     for workload in users:
         if name in workload.secrets and secret_files.is_seed_target(workload.secrets[name]):
             return "cannot use `per` for a file of a volume's seed: mount the secret as a file"
+        backup = workload.backup
+        if per == "node" and workload.leader and backup and backup.password_secret == name:
+            problem = f'cannot use per = "node": all leaders of {workload.name} use one repository'
+            return f'{problem}; write per = "site"'
         if per == "node" and not slot_kinds.is_per_device(workload):
             problem = f'cannot use per = "node": {workload.name} can move to another device'
             return f'{problem}; write per = "site", or give it every = "LABEL=VALUE"'

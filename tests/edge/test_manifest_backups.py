@@ -18,6 +18,7 @@ from tests.support import builders as a
 VOLUME = 'volumes = ["data:/data"]'
 PER_SITE = f'{VOLUME}\nevery = "site"'
 PER_DEVICE = f'{VOLUME}\nevery = "*"'
+WITH_LEADER = f"{PER_DEVICE}\nleader = true"
 ADDRESS = "rest:https://b.example/shop"
 N1 = NodeView(name="n1", site="s1")
 
@@ -154,6 +155,8 @@ def test_a_backup_does_not_hide_the_standbys_of_its_group():
         ({"keys": PER_SITE, "repository": "s3:b/@@{site}"}, "backup.repository"),
         ({"keys": PER_SITE, "repository": "s3:b/@{site}/@{node}"}, "backup.repository"),
         ({"keys": PER_DEVICE, "repository": "s3:b/@{site}"}, "backup.repository"),
+        ({"keys": WITH_LEADER}, "backup.repository"),
+        ({"keys": WITH_LEADER, "repository": "s3:b/@{site}/@{node}"}, "backup.repository"),
         ({"repository": "s3:b/@{site}"}, "backup.repository"),
         ({"repository": "s3:b/@{node}"}, "backup.repository"),
         ({"repository": "/srv/backup"}, "backup.repository"),
@@ -190,6 +193,14 @@ def test_an_unsafe_table_is_refused_at_its_place(changes, key):
 def test_a_path_that_rest_server_refuses_gets_a_warning(path, has_warning):
     parsed = parse(keys=PER_DEVICE, repository=f"rest:https://b.example/{path}")
     assert bool(parsed.notices) == has_warning
+
+
+def test_the_leaders_of_a_site_share_the_password_of_their_repository():
+    changes = {"keys": WITH_LEADER, "repository": "s3:b/@{site}"}
+    parse('secret.password.per = "site"', **changes)
+    with pytest.raises(ManifestError) as raised:
+        parse('secret.password.per = "node"', **changes)
+    assert raised.value.path == "secret.password"
 
 
 def test_rclone_needs_an_image_that_has_it():

@@ -1,6 +1,7 @@
 """Backups, restore points and promotions of a workload with ``leader``."""
 
 import json
+import tarfile
 
 import pytest
 
@@ -8,6 +9,7 @@ from edge.ctl.output.exits import ExitCode
 from edge.sim.device import restic
 from node.backup.snapshots import BackupSnapshot, oldest_first
 from tests.sim.leader_site import NODES, LeaderSite, open_site
+from tests.sim.shapes.cell import CommandError
 from tests.sim.unattended.operator import JOIN_FILE, boot_blank_device
 
 each_size = pytest.mark.parametrize("copies", [3, 2])
@@ -220,3 +222,43 @@ def test_data_survives_a_stop_and_the_replacement_of_a_device_meanwhile() -> Non
         site.run("start shop --yes")
         site.wait_until_whole()
         site.run("status")
+
+
+def test_restore_point_outlasts_the_handover_of_an_update() -> None:
+    with open_site() as site:
+        site.wait(30)
+        before = set(site.acknowledged)
+        site.settings["image"] = "registry.example/db:2"
+        assert "warning" not in site.deploy()
+        site.wait(30)
+        (point,) = listing(site)["restore_points"]
+        assert point["node"] != site.leader
+        updated_at = min(e.began_at for e in site.world.container_runs if e.version == 2)
+        later = {row for row, at in site.acknowledged.items() if at > updated_at}
+        site.run("stop shop --yes")
+        site.run(f"volumes promote shop/data --from {point['id']} --yes")
+        site.run("start shop --yes")
+        site.wait_until_whole()
+        assert before <= site.rows_on(site.leader)
+        assert later.isdisjoint(site.rows_on(site.leader))
+        assert "data-lost" not in site.alerts()
+
+
+def test_deleted_deployment_finds_its_data_again() -> None:
+    with open_site(has_backup=True) as site:
+        site.wait_until(lambda: snapshots(site), 200)
+        site.run("delete shop --yes")
+        site.wait(200)
+        site.run("secret set shop/password --from-file password --yes")
+        site.deploy()
+        site.wait_until_whole()
+        site.run("status")
+
+
+def test_archive_is_not_merged_into_a_single_copy() -> None:
+    with open_site() as site:
+        with tarfile.open("data.tar", "w") as archive:
+            archive.add("shop.toml")
+        with pytest.raises(CommandError) as caught:
+            site.run("volumes restore data.tar shop/data@n2 --merge")
+        assert "--replace" in caught.value.process.error
