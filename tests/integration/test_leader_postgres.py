@@ -13,6 +13,7 @@ from edge.ctl.output.exits import ExitCode
 from tests.soak.leader import events
 from tests.soak.leader.shop import SITE, LeaderShop, start_shop
 from tests.support import restic
+from tests.support.podman_box import run
 from tests.support.shop_example import PRICE
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
@@ -27,9 +28,11 @@ def server(shop_lab: LeaderShop) -> Iterator[restic.BackupServer]:
 
 
 @pytest.fixture(scope="module")
-def shop_lab(tmp_path_factory) -> Iterator[LeaderShop]:
+def shop_lab(request, tmp_path_factory) -> Iterator[LeaderShop]:
     with start_shop(tmp_path_factory.mktemp("leader"), 3, 15, "disk") as shop:
         yield shop
+        if request.session.testsfailed:
+            shop.save_evidence()
 
 
 @pytest.fixture(scope="module")
@@ -66,6 +69,32 @@ def test_a_power_cut_that_discards_unflushed_data_loses_no_write(shop, event: st
 @pytest.mark.parametrize("event", ["update", "reboot"])
 def test_planned_work_keeps_two_copies_and_every_write(shop: LeaderShop, event: str) -> None:
     assert not events.run_event(shop, event).lost
+
+
+def test_data_of_unknown_origin_is_kept_beside_the_clone(shop: LeaderShop) -> None:
+    device = shop.standbys()[0]
+    shop.hardware.power_off(device)
+    (shop.volume(device) / "pgdata.json").unlink()
+    shop.hardware.power_on(device)
+    shop.wait(lambda: list(shop.volume(device).glob("unrelated-*/PG_VERSION")), "the kept data")
+    shop.wait_for_redundancy()
+    assert not shop.find_lost()
+
+
+def test_a_damaged_copy_is_kept_until_its_clone_fits(shop: LeaderShop) -> None:
+    device = shop.standbys()[0]
+    shop.hardware.power_off(device)
+    control = shop.volume(device) / "pgdata/global/pg_control"
+    control.write_text("damaged")
+    ballast = shop.lab.machine(device) / "ballast"
+    run("fallocate", f"--length={shop.hardware.free_mib(device) - 100}MiB", str(ballast))
+    shop.hardware.power_on(device)
+    logs = "for name in $(podman ps -qf name=_db_); do podman logs $name 2>&1; done"
+    shop.wait(lambda: "MiB" in shop.lab.run(device, logs), "the request for space", every=2)
+    assert control.read_text() == "damaged"
+    ballast.unlink()
+    shop.wait_for_redundancy()
+    assert not shop.find_lost()
 
 
 def test_a_replaced_leader_becomes_a_copy_without_further_commands(shop: LeaderShop) -> None:
@@ -109,9 +138,9 @@ def read_prices(shop: LeaderShop, device: str) -> dict[str, int]:
 def test_one_backup_restores_a_lost_site(shop: LeaderShop, server: restic.BackupServer) -> None:
     shop.wait_for_hub()
     sold = shop.acknowledged()
-    before = server.snapshot_ids(f"{SITE}/shop")
-    shop.lab.edgectl("volumes", "backup", "shop")
-    assert len(server.snapshot_ids(f"{SITE}/shop") - before) == 1
+    (backup,) = shop.lab.rows("volumes", "backup", "shop")["backups"]
+    assert backup["node"] == shop.leader()
+    assert any(each.startswith(backup["id"]) for each in server.snapshot_ids(f"{SITE}/shop"))
 
     shop.hardware.power_off(*shop.devices)
     time.sleep(1)

@@ -15,18 +15,22 @@ from edge import conditions
 from tests.soak.leader import clients, events
 from tests.soak.leader.shop import LeaderShop, start_shop
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
 WITNESS = "n3"
+BIG_TIMEOUT = 600.0
+"""Seconds for a clone. A lab's tunnels run in user space."""
 BIG_ROWS = 2_000_000
 """With a kilobyte in each."""
 
 
 @pytest.fixture(scope="module")
-def shop(tmp_path_factory) -> Iterator[LeaderShop]:
+def shop(request, tmp_path_factory) -> Iterator[LeaderShop]:
     with start_shop(tmp_path_factory.mktemp("witness"), 2, 15, "disk") as shop:
         shop.deploy()
         with shop.selling():
             yield shop
+        if request.session.testsfailed:
+            shop.save_evidence()
 
 
 def check_waits_for(shop: LeaderShop, standby: str, leader: str) -> None:
@@ -131,13 +135,14 @@ def test_a_promoted_copy_continues_and_the_newer_data_is_kept(shop: LeaderShop) 
 
 
 def test_two_gigabytes_are_cloned_and_rewound_under_load(shop: LeaderShop) -> None:
-    leader = shop.leader()
+    """The standby misses more WAL than the leader keeps."""
+    leader, standby = find_pair(shop)
+    shop.hardware.power_off(standby)
     shop.query(leader, "CREATE TABLE big (id integer PRIMARY KEY, visits integer, filler text)")
     for first in range(0, BIG_ROWS, 20_000):
         rows = f"generate_series({first}, {first + 19_999}) AS id"
-        shop.query(shop.leader(), f"INSERT INTO big SELECT id, 0, repeat('x', 1000) FROM {rows}")  # noqa: S608
-    assert shop.query(shop.leader(), "SELECT pg_relation_size('big')")[0][0] > 2e9
-    shop.wait_for_redundancy()
+        shop.query(leader, f"INSERT INTO big SELECT id, 0, repeat('x', 1000) FROM {rows}")  # noqa: S608
+    assert shop.query(leader, "SELECT pg_relation_size('big')")[0][0] > 2e9
     updates = []
 
     def update_rows(stopping: threading.Event) -> None:
@@ -150,8 +155,10 @@ def test_two_gigabytes_are_cloned_and_rewound_under_load(shop: LeaderShop) -> No
                         updates.append(device)
 
     with clients.running(update_rows, update_rows):
-        for event in ("open-split:leader", "blank:standby", "power-cut:leader"):
-            assert not events.run_event(shop, event).lost
+        shop.hardware.power_on(standby)
+        shop.wait_for_redundancy(within=BIG_TIMEOUT)
+        for event in ("open-split:leader", "power-cut:leader"):
+            assert not events.run_event(shop, event, within=BIG_TIMEOUT).lost
     shop.wait_for_sales()
     print(f"{len(updates)} updates")
     assert set(updates) == set(shop.members)

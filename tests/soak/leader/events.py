@@ -17,7 +17,7 @@ from node.settings import Settings
 from node.upgrade.exchange import Exchange
 from node.upgrade.messages import Record
 from tests.soak.leader import clients
-from tests.soak.leader.shop import LeaderShop, log
+from tests.soak.leader.shop import PATIENCE, LeaderShop, log
 from tests.soak.session import SoakError
 from tests.soak.unattended.hardware import ROUTER
 from tests.support.podman_box import run
@@ -256,7 +256,7 @@ class Result(NamedTuple):
     lost: frozenset[str]
 
 
-def run_event(shop: LeaderShop, event: str) -> Result:
+def run_event(shop: LeaderShop, event: str, within: float = PATIENCE) -> Result:
     """Run an event, without the hub unless it is a command, and print its result."""
     action, role = parse(event)
     before = shop.leader()
@@ -266,7 +266,7 @@ def run_event(shop: LeaderShop, event: str) -> Result:
             stack.enter_context(shop.hub_away())
         outcome = action(shop, device)
         shop.wait_for_sales()
-        shop.wait_for_redundancy()
+        shop.wait_for_redundancy(within)
         shop.wait_for_sales()
         outage = clients.longest_outage(shop.seller.writes, outcome.began_at, time.monotonic())
         lost = frozenset(shop.find_lost())

@@ -171,7 +171,12 @@ class LeaderShop:
 
     def replace(self, device: str, *options: str) -> None:
         """Put new hardware in the place of a dead device, with `edgectl node replace`."""
-        (old_id,) = (row["id"] for row in self.lab.rows("get", "nodes") if row["name"] == device)
+
+        def find_dead() -> list[str]:
+            rows = (row for row in self.lab.rows("get", "nodes") if row["name"] == device)
+            return [row["id"] for row in rows if row["state"] in {"dead", "offline"}]
+
+        (old_id,) = self.wait(find_dead, f"the hub notices the loss of {device}", every=2)
         command = ("node", "replace", device, f"--old-id={old_id}")
         self.lab.edgectl(*command, "--yes", f"--file={old_id}.toml", "--no-wait")
         new_id = self.lab.lab("wipe", device, "--join", f"{old_id}.toml").strip()
@@ -181,7 +186,7 @@ class LeaderShop:
         store = self.hardware.layout.machine(device).podman_storage_dir
         return store / "volumes/tutti-shop_data/_data"
 
-    def save_evidence(self) -> Path:
+    def save_evidence(self) -> None:
         """Copy the logs of the daemons and the databases to a folder that outlives the lab."""
         folder = Path(mkdtemp(prefix="leader-evidence-"))
         shutil.copytree(self.hardware.layout.logs, folder, dirs_exist_ok=True)
@@ -194,7 +199,7 @@ class LeaderShop:
             with suppress(OSError, subprocess.SubprocessError):
                 done = self.lab.edgectl(*words, code=None)
                 (folder / f"{device}.txt").write_text(done.stdout + done.stderr)
-        return folder
+        print(f"the logs are in {folder}")
 
 
 def read_manifest(name: str) -> dict:
@@ -217,7 +222,7 @@ def start_shop(folder: Path, copies: int, version: int, profile: str) -> Iterato
         try:
             yield shop
         except BaseException:
-            print(f"the logs are in {shop.save_evidence()}")
+            shop.save_evidence()
             raise
 
 

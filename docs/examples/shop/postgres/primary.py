@@ -38,7 +38,7 @@ class Primary:
         report: dict[str, object] = {"copy": self._id, "position": self._server.position()}
         if wanted is not None and self._can_propose(wanted - listed):
             if wanted != self._proposed:
-                print("proposing the standbys", sorted(wanted))
+                print(f"proposing the standbys {sorted(wanted)}")
             self._proposed = wanted
             report["in_sync"] = sorted({self._id, *wanted})
         else:

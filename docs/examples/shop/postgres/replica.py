@@ -62,7 +62,7 @@ class Replica:
                 if answer["role"] == "standby" and answer["leader"]:
                     self._follow(answer["leader"]["host"], answer["fence"])
             except (OSError, server.DatabaseError, subprocess.CalledProcessError) as error:
-                print("retrying:", *str(error).split())
+                print(f"retrying: {' '.join(str(error).split())}")
                 self._progress_at = time.monotonic()
                 time.sleep(RETRY_INTERVAL)
         self._lead(answer)
@@ -101,7 +101,9 @@ class Replica:
 
     def _lead(self, answer: Answer) -> NoReturn:
         """Promote the server. Any error ends the program, and so causes an election."""
-        print("promoting", self._id, "with fence", answer["fence"])
+        print(f"promoting {self._id} with fence {answer['fence']}")
+        self._socket.report["ready"] = False
+        self._await_answer(0)
         promotion = Promotion(secrets.token_hex(4), answer["fence"], self.server.position())
         storage.save(self._id, [*self._history, promotion])
         self.server.promote()
