@@ -35,9 +35,9 @@ def test_a_replicated_database_moves_over_with_every_sale(tmp_path) -> None:
             shop.wait_for_redundancy()
 
             workloads |= importer
-            for client in (workloads["migrate"], workloads["web"]):
-                client["needs"] = [*(e for e in client["needs"] if e != "db"), "pg", "import"]
-                client["env"] = client.get("env", {}) | {"PGHOST": "pg"}
+            migrate = workloads.pop("migrate")
+            workloads["web"]["needs"] = ["pg", "import"]
+            workloads["web"]["env"]["PGHOST"] = "pg"
             shop.deploy()
             shop.wait_for_sales()
             assert not shop.find_lost()
@@ -45,8 +45,8 @@ def test_a_replicated_database_moves_over_with_every_sale(tmp_path) -> None:
             workloads["web"]["env"]["TZ"] = "UTC"  # any revision repeats the job
             shop.deploy()
 
-            del workloads["db"], workloads["import"], workloads["migrate"]["failover"]
-            for client in (workloads["migrate"], workloads["web"]):
-                client["needs"].remove("import")
+            del workloads["db"], workloads["import"], migrate["failover"]
+            workloads["migrate"] = migrate | {"needs": ["pg"], "env": {"PGHOST": "pg"}}
+            workloads["web"]["needs"] = ["pg", "migrate"]
             shop.deploy()
             assert not events.run_event(shop, "power-cut:leader").lost
