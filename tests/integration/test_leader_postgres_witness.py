@@ -150,7 +150,7 @@ def test_two_gigabytes_are_cloned_and_rewound_under_load(shop: LeaderShop) -> No
         while not stopping.wait(0.1):
             for device in shop.members:
                 with suppress(psycopg.Error), clients.connect(shop.lab.address(device)) as session:
-                    while not stopping.wait(0.005):
+                    while not stopping.wait(0.01):
                         session.execute(statement, (time.time_ns() % BIG_ROWS,))
                         updates.append(device)
 

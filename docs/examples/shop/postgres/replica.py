@@ -9,7 +9,7 @@ import signal
 import subprocess
 import sys
 import time
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from typing import NoReturn
 
 import decisions
@@ -48,6 +48,8 @@ class Replica:
         self._position = 0
         self._progress_at = time.monotonic()
         self._last_repair: Action | None = None
+        self._kept_wal = ExitStack()
+        """Holds the WAL that a repaired copy needs, until it has caught up."""
 
     def run(self) -> NoReturn:
         if self._id:
@@ -57,6 +59,8 @@ class Replica:
             try:
                 is_streaming = self._observe()
                 answer = self._socket.exchange(IDLE_INTERVAL if is_streaming else BUSY_INTERVAL)
+                if self._id in answer["in_sync"]:
+                    self._kept_wal.close()
                 if answer["role"] == "leader" and self._prepare_to_lead(answer):
                     break
                 if answer["role"] == "standby" and answer["leader"]:
@@ -103,7 +107,6 @@ class Replica:
         """Promote the server. Any error ends the program, and so causes an election."""
         print(f"promoting {self._id} with fence {answer['fence']}")
         self._socket.report["ready"] = False
-        self._await_answer(0)
         promotion = Promotion(secrets.token_hex(4), answer["fence"], self.server.position())
         storage.save(self._id, [*self._history, promotion])
         self.server.promote()
@@ -159,7 +162,9 @@ class Replica:
         return action
 
     def _repair(self, action: Action, host: str, history: list[Promotion]) -> None:
-        source = server.conninfo(host)
+        self._kept_wal.close()
+        self.server.stop_following()
+        source = server.repair_conninfo(host)
         if action == Action.REWIND:
             server.query_once(source, "CHECKPOINT")  # until then, pg_rewind sees the old timeline
             self._drop_id()
@@ -173,6 +178,7 @@ class Replica:
             self._clone(source)
         self._last_repair = action
         self._start_repaired(history, host)
+        self._kept_wal.enter_context(server.keeping_wal(host))
 
     def _clone(self, source: str) -> None:
         """Copy the leader's data. The outdated copy stays until then, if both fit on the disk."""

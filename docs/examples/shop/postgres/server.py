@@ -4,8 +4,9 @@ import os
 import signal
 import subprocess
 import time
+from collections.abc import Iterator
 from collections.abc import Set as AbstractSet
-from contextlib import closing
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -42,6 +43,21 @@ def conninfo(host: str) -> str:
     """Return the options for another replica. A connection to a dead one fails in about 5 s."""
     timeouts = "connect_timeout=2 tcp_user_timeout=5000 keepalives_idle=2 keepalives_interval=1"
     return f"host={host} user=postgres {timeouts}"
+
+
+def repair_conninfo(host: str) -> str:
+    """Return the options for a rewind or a clone, which must outlast a busy disk or network."""
+    server_side = "-c wal_sender_timeout=60s -c tcp_keepalives_idle=20 -c tcp_keepalives_interval=5"
+    return f"{conninfo(host)} tcp_user_timeout=20000 options='{server_side}'"
+
+
+@contextmanager
+def keeping_wal(host: str) -> Iterator[None]:
+    """Make the leader keep its WAL from its last checkpoint on, while this session lasts."""
+    slot = "SELECT pg_create_physical_replication_slot('repair_' || pg_backend_pid(), true, true)"
+    with closing(psycopg2.connect(repair_conninfo(host))) as connection:
+        _execute(connection, slot)
+        yield
 
 
 def query_once(options: str, statement: str, *parameters: object) -> list[Any]:
@@ -110,6 +126,10 @@ class Server:
 
     def follow(self, host: str, copy_id: str) -> None:
         self._upstream = f"{conninfo(host)} application_name={copy_id}"
+        self._reload()
+
+    def stop_following(self) -> None:
+        self._upstream = ""
         self._reload()
 
     def is_streaming(self) -> bool:
