@@ -131,7 +131,7 @@ class SecretRotator(Struct, kw_only=True):
         delays = self.rotation.delays
         asking = set()
         for slot in (e.slot for e in replicas if e.workload.leader and self._restarting_values(e)):
-            if slot in delays or leader_updates.is_catching_up(slot, site.leaders):
+            if slot in delays:
                 continue
             if hold := leader_updates.restart_hold(slot, site.leaders):
                 delays[slot] = hold

@@ -13,13 +13,14 @@ from msgspec.structs import replace
 
 from edge.install import oci_hook
 from edge.model import Port, Serve
+from edge.services import addresses
 from edge.services.policy import Service, ServiceRecord
 from node.containers.network.veth import ContainerEndpoint
 from node.floating.arp import ArpSocket
 from node.network import inherited, link_monitor, manager, nft_table, stale_connections
 from node.network.conntrack import ConnectionCleaner
 from node.network.firewall import Firewall
-from node.network.nft_table import NetworkState
+from node.network.nft_table import LeaderRoute, NetworkState
 from node.network.peers import RemoteReplica
 from tests.support import namespaces
 from tests.support.lan import ip
@@ -355,3 +356,36 @@ def test_writing_a_large_table_is_not_mistaken_for_a_flush(network, agent, tmp_p
 
     asyncio.run(scenario())
     agent.emit_event.assert_not_called()
+
+
+LEADER_NAME = replace(SERVICE, address=addresses.service_address("shop", "db"))
+REPLICA_NAME = replace(SERVICE, replica=SERVER.slot)
+
+
+@pytest.mark.parametrize(
+    ("machine", "address", "is_reset"),
+    [
+        ("web", (LEADER_NAME.address, 81), True),
+        ("lan", (DEVICE, 80), True),
+        ("web", (REPLICA_NAME.address, 81), False),
+    ],
+    ids=["name", "site-port", "replica-name"],
+)
+def test_caller_of_an_old_leader_is_reset_although_it_still_runs(
+    device, machine, address, is_reset
+):
+    services = (LEADER_NAME, REPLICA_NAME)
+    names = [ServiceRecord(name="db", address=each.address, service=each) for each in services]
+    key = SERVER.workload_key
+    state = replace(SERVING, allowed={("shop", "web"): names}, site_ports={key: PORTS})
+    device.apply(replace(state, leaders={key: LeaderRoute(slot=SERVER.slot, is_ready=True)}))
+    caller, server = device.connect(machine, address)
+    device.apply(replace(state, leaders={key: LeaderRoute(slot="shop/db@n2")}))
+    if is_reset:
+        with pytest.raises(ConnectionResetError):
+            caller.recv(1)
+        with pytest.raises(ConnectionRefusedError):
+            device.socket(machine).connect(address)
+    else:
+        server.send(b"x")
+        assert caller.recv(1) == b"x"

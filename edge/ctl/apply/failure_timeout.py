@@ -42,13 +42,13 @@ def known_network(fleet: Fleet, site: str) -> SiteNetwork:
 
 
 def shorter_leases(fleet: Fleet, network: SiteNetwork) -> Iterator[str]:
-    """Yield the site's ``strict`` workloads that a tolerated stall can stop."""
+    """Yield the site's workloads whose lease can expire in a tolerated stall."""
     replicas = (each for each in fleet.snapshot.replicas() if each.site == network.site)
     placed = {(each.deployment, each.workload) for each in replicas}
     for name, deployment in sorted(fleet.snapshot.deployments().items()):
         for workload in deployment.workloads:
-            is_strict = workload.failover == "strict" and (name, workload.name) in placed
-            if is_strict and workload.lease < sufficient_lease(network.failure_timeout):
+            has_lease = workload.needs_voters and (name, workload.name) in placed
+            if has_lease and workload.required_lease < sufficient_lease(network.failure_timeout):
                 yield f"{name}/{workload.name}"
 
 

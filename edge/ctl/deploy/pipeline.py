@@ -8,7 +8,6 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from edge import conditions
 from edge.ctl.compose import privileges
 from edge.ctl.compose.selection import NODE_LABEL, ComposeOptions
 from edge.ctl.deploy.fitting import host_labels, steps
@@ -144,7 +143,9 @@ def _leader_edit_problem(fleet: Fleet, draft: PreparedDeploy) -> str:
     rows = [row for row in fleet.snapshot.replicas() if row.deployment == after.name]
     known = [each for each in (draft.before, draft.running) if each]
     has_leader = any(w.leader for each in (after, *known) for w in each.workloads)
-    if not (has_leader or any(conditions.find(row, conditions.ROLE) for row in rows)):
+    current = draft.before.workloads_by_name.keys() if draft.before else set()
+    has_leftovers = any("@" in row.slot and row.workload not in current for row in rows)
+    if not (has_leader or (has_leftovers and after.workloads_by_name.keys() - current)):
         return ""
     in_use = {after.fallback, *(row.revision for row in rows), *(row.wanted for row in rows)}
     numbers = sorted(in_use - {0, *(each.version for each in known)})

@@ -4,6 +4,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from edge import conditions
 from edge.ctl.upgrade import orders
 from edge.documents.upgrades import UpgradePermit, UpgradeStatus
 from edge.rollout.shapes import Limit, Wave
@@ -143,3 +144,13 @@ def test_upgraded_gateway_without_tunnels_holds_the_upgrade_unless_its_peer_is_a
         replace(fleet, lost_tunnels={"n2": ("r1",)}),
     ):
         assert granted(planner.plan_upgrade(changed, NOW)) == {"n2"}
+
+
+def test_device_with_a_leader_goes_last() -> None:
+    role = conditions.create(conditions.ROLE, conditions.ROLE_LEADER)
+    replicas = (builders.status("shop/db@n2", conditions=(role,)),)
+    leader = device("n2", "ready", site="shop")
+    leader = replace(leader, report=replace(leader.report, replicas=replicas))
+    canary = device("n1", "committed")
+    assert not granted(plan(canary, leader, device("n3", "pending", site="shop")))
+    assert granted(plan(canary, leader, device("n3", "committed", site="shop"))) == {"n2"}

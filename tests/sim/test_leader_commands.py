@@ -1,0 +1,119 @@
+"""What `edgectl` refuses for a workload with ``leader``, and what it shows of its state."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from edge.ctl.output import toml
+from edge.ctl.output.exits import ExitCode
+from edge.health import Kind
+from hub.dashboard.model import snapshot
+from hub.dashboard.pages import router
+from tests.sim.combined import diagnosis
+from tests.sim.leader_site import open_site
+from tests.sim.sites import QUICK, newest, output_of
+from tests.sim.test_commands import deploy, run, world
+
+__all__ = ["world"]
+long = pytest.mark.long
+PLAIN = {"image": "registry.example/db:1", "every": "*", "volumes": ["data:/data"]}
+DB = PLAIN | {"leader": True}
+REFUSED = ExitCode.FAILURE
+
+
+def revision(world) -> int:
+    return newest(world).version if "shop" in world.hub.state.ledger.deployments else 0
+
+
+@pytest.mark.parametrize(
+    ("world", "settings"),
+    [
+        ({"a": 3, "b": 2}, {}),
+        ({"a": 3}, {"every": "role=db"}),
+        ({"a": 3}, {"leader": {"min_copies": 3}}),
+        ({"a": 7}, {}),
+    ],
+    indirect=["world"],
+    ids=["two-voters", "one-device", "all-copies", "seven-copies"],
+)
+def test_unsuitable_site_is_refused(world, settings: dict) -> None:
+    assert run(world, "node label n1 role=db") == ExitCode.OK
+    assert deploy(world, {"db": DB | settings}) == REFUSED
+    assert not revision(world)
+
+
+@long
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ({"db": PLAIN}, {"db": DB}),
+        ({"db": DB}, {"db": PLAIN}),
+        ({"db": DB}, {"pg": DB}),
+        ({"db": PLAIN}, {"pg": DB}),
+        ({"db": DB | {"volumes": []}}, {"pg": DB | {"volumes": []}}),
+    ],
+    ids=["on", "off", "rename", "rename-and-on", "rename-hot-standby"],
+)
+def test_edit_of_the_election_is_refused(world, before: dict, after: dict) -> None:
+    assert deploy(world, before) == ExitCode.OK
+    assert deploy(world, after) == REFUSED
+    assert revision(world) == 1
+
+
+@long
+def test_new_workload_may_replace_an_old_one_but_undo_cannot_turn_leader_off(world) -> None:
+    other = {"web": PLAIN | {"volumes": []}}
+    assert deploy(world, {"db": PLAIN} | other) == ExitCode.OK
+    assert deploy(world, other) == ExitCode.OK
+    new = {"db": DB | {"volumes": ["new:/data"]}}
+    assert deploy(world.run_for(15), new | other, rollout=QUICK) == ExitCode.OK
+    assert run(world, "rollout undo shop --to 1 --yes") == REFUSED
+    assert revision(world) == 3
+
+
+@long
+def test_revision_of_an_offline_device_counts_as_existing(world) -> None:
+    other = {"web": PLAIN | {"volumes": []}}
+    assert deploy(world, {"db": DB} | other) == ExitCode.OK
+    world.nodes["n3"].cut_power()
+    deploy(world.run_for(40), other)
+    assert revision(world) == 2
+    assert deploy(world, {"db": PLAIN} | other) == REFUSED
+
+
+@long
+@pytest.mark.parametrize(("leader", "count"), [(True, 0), ({"min_copies": 1}, 1)])
+def test_plan_states_the_risk_of_one_copy(world, leader: object, count: int) -> None:
+    content = {"name": "shop", "workload": {"db": DB | {"leader": leader}}}
+    Path("shop.toml").write_text(toml.format_manifest(content))
+    assert output_of(world, "plan shop.toml").count("min_copies = 1") == count
+
+
+@long
+def test_views_show_the_leader_its_copies_and_the_device_that_a_site_waits_for() -> None:
+    with open_site(copies=2) as site:
+        site.wait(5)
+        leader = site.leader
+        (standby,) = site.standbys
+        rows = json.loads(site.run("ps shop -o json"))
+        assert {e["node"]: e["role"] for e in rows} == {leader: "leader", standby: "standby"}
+        assert all(each["in_sync"] == ["n1", "n2"] for each in rows)
+        now = newest(site.world).issued_at + 30
+        taken = snapshot.take_snapshot(site.world.hub.state, snapshot.DashboardExtras(), now)
+        page = str(router.render_page("/deployments/shop", "", taken, now))
+        assert f">{leader}</a></td><td>n1, n2</td>" in page
+
+        site.world.nodes[standby].cut_power()
+        site.wait(60)
+        lost = [e for e in diagnosis.current_problems() if e.kind is Kind.REDUNDANCY_LOST]
+        assert {each.subject.node for each in lost} == {standby}
+        assert any(leader in each.summary for each in lost)
+        assert "workload-down" not in site.alerts()
+
+        site.world.nodes[leader].cut_power()
+        site.world.nodes[standby].boot()
+        site.wait(120)
+        (state,) = json.loads(site.run("status -o json", ExitCode.FAILURE))["leaders"]
+        assert (state["leader"], state["waits_for"]) == ("", [leader])
+        assert "workload-down" in site.alerts()
