@@ -8,6 +8,7 @@ from pathlib import Path
 from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
 from edge.sim import network
+from edge.sim.device.disk import FAKE_PATH
 from edge.sim.device.leader_program import LeaderProgram
 from edge.sim.operator import DEPLOY_TIME
 from edge.sim.scenario.faults import SimFault
@@ -27,11 +28,11 @@ BACKUP = {"repository": "rest:https://backup.example/@{site}", "password_secret"
 class LeaderSite(Cell):
     """Three devices. With two copies, n3 is a witness."""
 
-    def __init__(self, copies: int, seed: int) -> None:
+    def __init__(self, copies: int, seed: int, folder: Path = FAKE_PATH) -> None:
         self.copies = NODES[:copies]
         labels = {name: {"role": "db"} for name in self.copies}
         scenario = Scenario(seed=seed, sites={SITE: 3}, labels=labels, deployments={}, duration=0)
-        self.world = Simulation(scenario)
+        self.world = Simulation(scenario, folder)
         self.accepted_documents = []
         self.settings = {
             "image": "registry.example/db:1",
@@ -111,10 +112,18 @@ class LeaderSite(Cell):
 
 @contextmanager
 def open_site(
-    copies: int = 3, *, has_volume: bool = True, has_backup: bool = False, seed: int = 1
+    copies: int = 3,
+    *,
+    has_volume: bool = True,
+    has_backup: bool = False,
+    seed: int = 1,
+    folder: Path = FAKE_PATH,
 ) -> Iterator[LeaderSite]:
-    """Yield a site whose copies are all current. No invariant may be violated at the end."""
-    site = LeaderSite(copies, seed)
+    """Yield a site whose copies are all current. No invariant may be violated at the end.
+
+    With a ``folder`` for their files, the devices can import offline bundles.
+    """
+    site = LeaderSite(copies, seed, folder)
     with edgectl.workstation(site.world, site.accepted_documents.append), volume_calls(site.world):
         site.world.run(DEPLOY_TIME)
         if has_volume:

@@ -11,6 +11,7 @@ import pytest
 from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
 from edge.sim.device import leader_program
+from edge.sim.device.disk import FAKE_PATH
 from edge.sim.device.runtime import FAULT_VARIABLE
 from node.reboot.coordinator import Coordinator
 from tests.sim.leader_site import MANIFEST, SITE, LeaderSite, open_site
@@ -23,11 +24,15 @@ MAX_PAUSE = 5.0
 
 
 @pytest.fixture
-def site(request: pytest.FixtureRequest) -> Iterator[LeaderSite]:
-    with open_site(copies=getattr(request, "param", 3)) as opened:
+def site(request: pytest.FixtureRequest, tmp_path_factory) -> Iterator[LeaderSite]:
+    has_bundle = "bundle" in request.node.name
+    folder = tmp_path_factory.mktemp("devices") if has_bundle else FAKE_PATH
+    with open_site(copies=getattr(request, "param", 3), folder=folder) as opened:
         opened.world.environment.write_interval = 0.25
         opened.wait(40)  # the first revision passes its bake time
         yield opened
+        for node in opened.world.nodes.values():
+            node.cut_power()  # ends its updater's thread
 
 
 def write_update(site: LeaderSite, build: str, rollout: dict = QUICK, **others: dict) -> None:
