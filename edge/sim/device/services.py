@@ -114,6 +114,7 @@ class SimServices(ServiceRegistry):
         self._context = context
         self._thread = thread
         self._has_folder = not context.settings.state.is_relative_to(FAKE_PATH)
+        self._all.remove(self.leader_sockets)  # simulated programs call the coordinator
         if not self._has_folder:
             self._all = [self.replication, self.floating_address, self.busy]
 
