@@ -11,10 +11,10 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import combinations
 
-from edge.sim.device.leader_program import LeaderProgram
 from edge.sim.device.node import SimDevice
 from edge.sim.device.oracle import DataOracle
 from edge.sim.device.runtime import ContainerRun
+from edge.sim.leader_program import LeaderProgram
 
 POLL_INTERVAL = 1.0
 AGREEMENT_TIMEOUT = 15.0
@@ -39,14 +39,16 @@ class LeaderMonitor:
     _disagreeing: dict[tuple[Election, str, str], float] = field(default_factory=dict)
 
     def start_program(self, run: ContainerRun) -> None:
-        device = self.nodes[run.node]
         program = LeaderProgram(
-            device=device, run=run, on_promotion=self._check_promotion, on_commit=self._commit
+            device=self.nodes[run.node],
+            run=run,
+            find_program=lambda key, node: self._programs[key].get(node),
+            on_promotion=self._check_promotion,
+            on_commit=self._commit,
         )
         if not self._programs:
             self.oracle.kernel.after(POLL_INTERVAL, self._poll)
         self._programs.setdefault(program.key, {})[run.node] = program
-        device.environment.programs[*program.key, run.node] = program
         self.oracle.kernel.after(0.0, program.step)
 
     def leader(self, site: str, workload: str) -> LeaderProgram | None:

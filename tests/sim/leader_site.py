@@ -9,7 +9,7 @@ from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
 from edge.sim import network
 from edge.sim.device.disk import FAKE_PATH
-from edge.sim.device.leader_program import LeaderProgram
+from edge.sim.leader_program import LeaderProgram
 from edge.sim.operator import DEPLOY_TIME
 from edge.sim.scenario.faults import SimFault
 from edge.sim.scenario.scenario import Scenario

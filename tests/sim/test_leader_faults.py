@@ -5,8 +5,7 @@ from random import Random
 import pytest
 
 from edge.ctl.output.exits import ExitCode
-from edge.sim import network
-from edge.sim.device import leader_program
+from edge.sim import leader_program, network
 from tests.sim.leader_site import NODES, LeaderSite, open_site
 from tests.support import seeds
 

@@ -10,7 +10,7 @@ import pytest
 
 from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
-from edge.sim.device import leader_program
+from edge.sim import leader_program
 from edge.sim.device.disk import FAKE_PATH
 from edge.sim.device.runtime import FAULT_VARIABLE
 from node.reboot.coordinator import Coordinator

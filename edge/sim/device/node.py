@@ -21,7 +21,6 @@ from edge.sim.device.daemon import SimDaemon
 from edge.sim.device.disk import FAKE_PATH, DiskContent, SimDisk, SimJournal
 from edge.sim.device.failover import SimTmpfs
 from edge.sim.device.lan import SimInterface
-from edge.sim.device.leader_program import LeaderProgram
 from edge.sim.device.oracle import DataOracle, SiteVolume
 from edge.sim.device.readings import READING_INTERVAL, READING_VARIABLE, post_readings
 from edge.sim.device.replication import SimDriver
@@ -80,8 +79,6 @@ class SimEnvironment:
     """Called before a container's first write."""
     start_program: Callable[[ContainerRun], None]
     """Called instead for a workload with ``leader``."""
-    programs: dict[tuple[str, str, str], LeaderProgram] = field(default_factory=dict)
-    """The last program of each such replica, by `LeaderProgram.key` and device."""
     backup_server: SimBackupServer = field(default_factory=SimBackupServer)
     job_failure_rate: float = 0.0
     """The fraction of job runs that fail."""

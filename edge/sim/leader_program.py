@@ -7,17 +7,14 @@ copy's position is its number of rows. Without a volume, it is a plain hot stand
 
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from edge.names import Slot, deployment_of, workload_of
+from edge.sim.device.daemon import SimDaemon
+from edge.sim.device.node import SimDevice
 from edge.sim.device.oracle import SiteVolume
 from edge.sim.device.runtime import ContainerRun
 from edge.sim.device.volumes import SimFiles, SimVolume
 from node.leader.messages import Report, RoleAnswer
-
-if TYPE_CHECKING:
-    from edge.sim.device.daemon import SimDaemon
-    from edge.sim.device.node import SimDevice
 
 STEP_INTERVAL = 0.25
 CLONE_SECONDS = 2.0
@@ -31,15 +28,17 @@ RECONNECT_TIMEOUT = 4.0
 class LeaderProgram:
     """One run of the program. It ends with its container."""
 
-    device: "SimDevice"
+    device: SimDevice
     run: ContainerRun
+    find_program: Callable[[tuple[str, str], str], "LeaderProgram | None"]
+    """Returns the last program with a `key` on a device."""
     on_promotion: Callable[["LeaderProgram"], None]
     on_commit: Callable[["LeaderProgram", Collection[int]], None]
     """Called with the rows that the program acknowledges to its clients."""
     answer: RoleAnswer | None = None
     promoted_at: float | None = None
     _report: Report = field(default_factory=Report)
-    _asked: "SimDaemon | None" = None
+    _asked: SimDaemon | None = None
     """The daemon that has yet to answer the last report."""
     _fetched: dict[str, tuple[int, float]] = field(default_factory=dict)
     """On a leader: copy ID → its position, and when it last fetched."""
@@ -131,7 +130,7 @@ class LeaderProgram:
     def _find_leader(self, answer: RoleAnswer | None) -> "LeaderProgram | None":
         """Return the program that the answer names, if it has promoted and can be reached."""
         name = answer.leader.node if answer and answer.leader else ""
-        leader = self.device.environment.programs.get((*self.key, name))
+        leader = self.find_program(self.key, name)
         if leader is None or not (leader.is_leading and leader.files.copy):
             return None
         can_read = not leader.device.sickness.is_disk_hung
