@@ -19,6 +19,7 @@ from node.containers.replica import Replica
 from node.desired.agent import Agent
 from node.desired.site_config import SiteConfig
 from node.desired.site_decision import DataDecision, LeaderState
+from node.device.sickness import Verdict
 from node.device.state_files import StateFile
 from node.failover.models import LEADER_GOSSIP_PREFIX, FailoverInput
 from node.failover.state_machine import FailoverStateMachine
@@ -283,19 +284,27 @@ class LeaderCoordinator:
             for key in sorted(each for each in entries if each.startswith(LEADER_GOSSIP_PREFIX)):
                 by_device = claims.setdefault(key.removeprefix(LEADER_GOSSIP_PREFIX), {})
                 claim = messages.decode_claim(entries[key])
-                if claim is None or not (peer.is_reachable or self._is_last_leader(peer, key)):
+                verdict = inputs.verdict(device)
+                if claim is None or not self._is_current(claim, peer, verdict, key):
                     continue
-                if inputs.verdict(device).cause:  # its event loop may be unable to withdraw a bid
+                if verdict.cause:  # its event loop may be unable to withdraw a bid
                     claim = replace(claim, priority=Priority.NONE)
                 by_device[device] = claim
         return claims
 
-    def _is_last_leader(self, peer: Peer, key: str) -> bool:
-        """Return whether a neighbour that is leaving the site still has this voter's promise."""
+    def _is_current(self, claim: LeaderClaim, peer: Peer, verdict: Verdict, key: str) -> bool:
+        """Return whether a neighbour's claim still counts.
+
+        A device that is leaving or sick may be unable to withdraw it, so a voter believes that
+        device's leadership only for as long as its own promise lasts.
+        """
+        voter = self._leasing.voter
+        is_sick_leader = bool(verdict.cause) and claim.role != "standby"
+        if peer.state != "leaving" and not (is_sick_leader and voter.me in voter.voters):
+            return peer.is_reachable
         deployment, _, workload = key.removeprefix(LEADER_GOSSIP_PREFIX).partition("/")
-        name = leaders.lease_name(deployment, workload, self._site_name)
-        promise = self._leasing.voter.promises.get(name)
-        if peer.state != "leaving" or promise is None:
+        promise = voter.promises.get(leaders.lease_name(deployment, workload, self._site_name))
+        if promise is None or peer.state == "dead":
             return False
         return promise.device == peer.device and self._loop.clock() < promise.until
 

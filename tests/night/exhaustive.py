@@ -388,9 +388,9 @@ EXHAUSTIVE_PARTS = {
         (*FAILOVER, "node/lease"),
     ),
     "leader-election": Part(
-        5,
-        "the leader socket of a shell program, through a power cut, a split and a restart",
-        integration("leader_election"),
+        10,
+        "the leader socket of a shell program, in the lab and under systemd",
+        integration("leader_election leader_systemd"),
         (*FAILOVER, "node/lease", "node/leader"),
     ),
     "network": Part(

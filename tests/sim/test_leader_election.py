@@ -5,6 +5,7 @@ from msgspec.structs import replace
 
 from edge import leaders
 from edge.names import Slot
+from edge.sim.leader_monitor import LeaderMonitor
 from node.leader import in_sync
 from tests.sim.leader_site import SITE, LeaderSite, open_site
 
@@ -14,6 +15,18 @@ LEASE_NAME = leaders.lease_name("shop", "db", SITE)
 def saved_copies(site: LeaderSite, node: str) -> int:
     note = site.world.nodes[node].daemon.site.store.leader_notes.get(LEASE_NAME)
     return len(in_sync.list_of(note).copies)
+
+
+def block_event_loop(site: LeaderSite, node: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Stop a device's failover loop, while its mesh thread keeps running."""
+    daemon = site.world.nodes[node].daemon
+    loop = daemon.site
+    monkeypatch.setattr(loop, "step", lambda: loop.clock() + 1)
+    monkeypatch.setattr(loop, "maintain_leases", lambda: True)
+    monkeypatch.setattr(loop, "next_lease_deadline", lambda: loop.clock() + 1)
+    monkeypatch.setattr(daemon.failover, "_note_loop_runs", lambda: None)
+    # As with a frozen daemon, the monitor cannot expect it to follow the elections.
+    monkeypatch.setattr(LeaderMonitor, "_is_member", lambda _, each: each.daemon is not daemon)
 
 
 def test_list_does_not_shrink_until_a_majority_can_save_it() -> None:
@@ -41,13 +54,22 @@ def test_leader_whose_event_loop_hangs_is_replaced_when_its_lease_ends(monkeypat
     """Its mesh thread keeps the device alive, and its last claim stays visible."""
     with open_site(2) as site:
         hung = site.leader
-        loop = site.world.nodes[hung].daemon.site
-        monkeypatch.setattr(loop, "step", lambda: loop.clock() + 1)
-        monkeypatch.setattr(loop, "maintain_leases", lambda: True)
-        monkeypatch.setattr(loop, "next_lease_deadline", lambda: loop.clock() + 1)
+        block_event_loop(site, hung, monkeypatch)
         site.wait_until(lambda: site.leader not in {"", hung}, 6)
         monkeypatch.undo()
         site.wait_until_whole()
+
+
+def test_hung_leader_without_a_successor_is_not_shown_as_the_leader(monkeypatch) -> None:
+    with open_site(2) as site:
+        hung = site.leader
+        site.inject("kill", site.standbys[0])
+        site.wait(10)
+        block_event_loop(site, hung, monkeypatch)
+        site.wait(60)
+        assert not site.world.nodes["n3"].daemon.agent.site_decision.leaders["shop/db"].device
+        monkeypatch.undo()
+        site.wait_for_write()
 
 
 def test_name_leads_to_a_new_leader_only_after_its_program_has_promoted() -> None:

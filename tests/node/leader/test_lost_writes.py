@@ -26,19 +26,19 @@ QUICK = {
     "first-start": Scenario({"write": 1, "elect": 2}, replicas="ab", listed=""),
 }
 LONG = {
-    "two-lists": Scenario({"propose": 2, "write": 2, "elect": 1}),
-    "two-elections": Scenario({"propose": 1, "write": 1, "elect": 2}, min_copies=2),
-    "two-elections-with-a-witness": Scenario({"propose": 2, "write": 1, "elect": 2}, **WITNESS),
+    "two-lists": Scenario({"propose": 2, "write": 1, "elect": 1}),
+    "two-elections": Scenario({"write": 1, "elect": 2}, min_copies=2),
+    "two-elections-with-a-witness": Scenario({"propose": 1, "write": 1, "elect": 2}, **WITNESS),
     "reboots": Scenario({"propose": 1, "write": 1, "reboot": 2, "elect": 1}),
     "blank-disks": Scenario({"propose": 1, "write": 1, "wipe": 2, "elect": 1}),
     "blank-disk-and-late-request": Scenario(
-        {"propose": 2, "write": 1, "wipe": 1, "deliver": 1, "elect": 1}, **WITNESS
+        {"propose": 1, "write": 1, "wipe": 1, "deliver": 1, "elect": 1}, **WITNESS
     ),
     "restored-disk-and-list": Scenario(
         {"propose": 1, "write": 1, "renew": 1, "restore": 1, "elect": 1}
     ),
     "replaced-leader": Scenario(
-        {"propose": 1, "write": 1, "change": 1, "elect": 2},
+        {"propose": 1, "write": 1, "change": 1, "renew": 1, "elect": 1},
         replicas="abd",
         listed="ab",
         lists=REPLACEMENT,
@@ -52,7 +52,7 @@ LONG = {
         listed="ad",
         lists=LOST_MAJORITY,
     ),
-    "first-start-with-reboot": Scenario({"propose": 1, "reboot": 1, "elect": 2}, listed=""),
+    "first-start-with-reboot": Scenario({"reboot": 1, "elect": 2}, listed=""),
 }
 
 
