@@ -29,7 +29,7 @@ from node.leader import messages, reporting
 from node.leader.election import LeaderElection, Leadership, Local, Site
 from node.leader.messages import LeaderClaim, Priority, Report, RoleAnswer
 from node.leader.reporting import SiteClaims
-from node.lease.guard import LeaseGuard
+from node.lease.guard import WAIT_TIMEOUT, LeaseGuard
 from node.lease.protocol import KILL_BEFORE_EXPIRY_SECONDS, Lease
 
 REPORT_MAX_AGE = 10.0
@@ -38,6 +38,8 @@ SILENT_PROGRAM_DELAY = 10.0
 """Seconds after which a program with volumes that never reports counts as a plain hot standby."""
 RELUCTANCE_PERIOD = 30.0
 """Seconds after a handover in which the replica ranks last, unless another has taken over."""
+UNFIT_PERIOD = 10.0
+"""Seconds for which a replica lets others bid, after its disk or its lease guard has failed."""
 GUARD_POLL_INTERVAL = 0.02  # seconds; the guard answers within milliseconds
 
 
@@ -97,6 +99,7 @@ class _Candidate(Struct, kw_only=True):
     answered_fence: int = 0
     """The leadership of which the program has been told in answer to a report; 0 for none."""
     handover_at: float = -inf
+    unfit_at: float = -inf
     deadline: float | None = None
     """The deadline in the guard's file for this replica; None if there is no file."""
     unseen_since: float | None = None
@@ -131,8 +134,13 @@ class LeaderCoordinator:
     def wake_at(self) -> float | None:
         return min(self._wake_times(self._loop.clock()), default=None)
 
-    def decide(self, inputs: FailoverInput, data: DataDecision, now: float) -> None:
-        """Step the elections. The loop then sends the lease requests, after it has saved."""
+    def decide(
+        self, inputs: FailoverInput, data: DataDecision, now: float, *, is_saved: bool
+    ) -> None:
+        """Step the elections. The loop then sends the lease requests, after it has saved.
+
+        ``is_saved`` is whether its last attempt to save has worked.
+        """
         self._claims = self._read_claims(inputs)
         replicas = {each.slot: each for each in self._agent.replicas() if each.workload.leader}
         verdicts = inputs.verdicts.items()
@@ -140,6 +148,8 @@ class LeaderCoordinator:
         for slot in sorted({*replicas, *self._candidates}):
             candidate = self._candidate(slot)
             election = candidate.election
+            if not is_saved or self._is_guard_missing(slot, candidate, now):
+                candidate.unfit_at = now
             site = self._site(slot, replicas.get(slot), election)
             site = replace(site, resigned=resigned)
             local = self._local(slot, site, inputs, data)
@@ -204,6 +214,7 @@ class LeaderCoordinator:
         candidate.answered_fence = 0
         self._loop.leases.remove(slot)
         candidate.deadline = None
+        candidate.unseen_since = None
         self._write_file()
         self._loop.wakeup.set()
 
@@ -345,6 +356,7 @@ class LeaderCoordinator:
         verdict = inputs.own_verdict
         held = (observed.busy, data.stops, data.waits, self._agent.site_decision.stopping)
         is_fit = not verdict.cause and not any(slot in each for each in held)
+        is_fit = is_fit and now >= candidate.unfit_at + UNFIT_PERIOD
         is_fresh = now <= candidate.reported_at + REPORT_MAX_AGE
         has_resigned = bool(verdict.cause) and verdict.gives_up(is_working=is_healthy)
         if any(each.role == "leader" for each in site.claims.values()):
@@ -374,11 +386,24 @@ class LeaderCoordinator:
         voters = self._leasing.voter.voters
         return len(voters & able) >= quorum_size(len(voters))
 
+    def _is_guard_missing(self, slot: Slot, candidate: _Candidate, now: float) -> bool:
+        """Return whether a replica has the lease, but waits in vain for the guard."""
+        since = candidate.unseen_since
+        if candidate.election.leadership or since is None or now < since + WAIT_TIMEOUT:
+            return False
+        if self._has_guard_seen(candidate, now):
+            return False
+        candidate.unseen_since = None
+        self._agent.emit_event("failed", slot, "cannot lead: the lease watchdog is not running")
+        return True
+
     def _has_guard_seen(self, candidate: _Candidate, now: float) -> bool:
         guard = self._loop.leases
-        if candidate.unseen_since is not None and guard.has_seen(candidate.unseen_since):
+        since = candidate.unseen_since
+        is_seen = (since is None or guard.has_seen(since)) and guard.is_guarded(now)
+        if is_seen:
             candidate.unseen_since = None
-        return candidate.unseen_since is None and guard.is_guarded(now)
+        return is_seen
 
     def _guard(self, slot: Slot, candidate: _Candidate, now: float) -> bool:
         guard = self._loop.leases
@@ -387,7 +412,7 @@ class LeaderCoordinator:
         try:
             if deadline is not None and process and deadline != candidate.deadline:
                 guard.write(slot, deadline, Path(process.pidfile), process.container)
-                if candidate.deadline is None or deadline < candidate.deadline:
+                if candidate.deadline is None or candidate.election.role == "stopping":
                     candidate.unseen_since = now
                 candidate.deadline = deadline
                 guard.ensure_running(now)
@@ -395,6 +420,7 @@ class LeaderCoordinator:
             elif deadline is None and candidate.deadline and not candidate.election.leadership:
                 guard.remove(slot)
                 candidate.deadline = None
+                candidate.unseen_since = None
         except StoreError as error:
             # The guard's earlier deadline still applies, so it kills a leader in time.
             self._agent.emit_event("failed", "leases", str(error))

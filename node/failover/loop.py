@@ -416,7 +416,7 @@ class FailoverLoop:
             or any(key.startswith(LEADER_GOSSIP_PREFIX) for key in keys)
         ):
             data = self.data.decision if self.data else DataDecision()
-            self.load_leaders().decide(inputs, data, now)
+            self.load_leaders().decide(inputs, data, now, is_saved=self._saver.is_saved)
 
     def _decide_owners(self, inputs: FailoverInput, now: float) -> FailoverOutcome:
         """Run the state machine, which decides about owners, takeovers and leases."""

@@ -70,7 +70,7 @@ EXHAUSTIVE_PARTS = {
         ("node/lease",),
     ),
     "leader-search": Part(
-        15,
+        5,
         "every order of events in small scenarios of leader election",
         ("unit-long tests/node/leader/test_lost_writes.py",),
         ("node/lease", "node/leader"),

@@ -102,6 +102,21 @@ def test_handover_does_not_wait_for_the_lease_to_expire() -> None:
         assert site.longest_pause(start) < 5
 
 
+@pytest.mark.parametrize("fault", ["disk", "guard"])
+def test_best_candidate_gives_way_if_it_cannot_lead(fault, monkeypatch) -> None:
+    with open_site() as site:
+        former = site.leader
+        best = max(site.standbys, key=lambda name: site.world.nodes[name].spec.id)
+        if fault == "disk":
+            site.inject("full", best, 60)
+        else:
+            guard = site.world.nodes[best].daemon.site.leases
+            monkeypatch.setattr(guard, "is_guarded", lambda _: False)
+        site.world.nodes[former].daemon.site.leaders.hand_over(Slot(f"shop/db@{former}"))
+        site.wait_until(lambda: site.leader not in {"", former}, 8)
+        assert site.leader != best
+
+
 def test_leader_without_a_successor_refuses_a_handover() -> None:
     with open_site(2) as site:
         program = site.program
