@@ -191,12 +191,14 @@ def recovery_advice(
     deployment: Deployment, slot: str, reports: Sequence[Holder]
 ) -> Recovery | None:
     """Return how to start a replica whose replicated or moved data has no online original."""
+    workload = deployment.workloads_by_name.get(workload_of(slot))
+    if workload and workload.leader:
+        return None  # other devices have its data; `edge.health.leaders` has the advice if not
     if names := replicated.replicated_volumes(deployment, slot):
         is_backed_up = replicated.has_backup(deployment, slot)
         return replicated.find_recovery(reports, slot, names, is_backed_up=is_backed_up)
     # Without replication, each replica has its own volume of that name.
     moved = [each for each in reports if slot in each.status.slots]
-    workload = deployment.workloads_by_name.get(workload_of(slot))
     mounted = volumes.named_volumes(workload) if workload else frozenset()
     recovery = replicated.find_recovery(moved, slot, mounted)
     return recovery if recovery and recovery.command and any(e.is_original for e in moved) else None

@@ -28,6 +28,11 @@ def is_leading(slot: str, states: LeaderStates) -> bool:
     return state is not None and bool(state.device) and state.node == _node_of(slot)
 
 
+def lacks_leader(slot: str, states: LeaderStates) -> bool:
+    state = state_for(slot, states)
+    return state is not None and not state.device
+
+
 def is_catching_up(slot: str, states: LeaderStates) -> bool:
     """Return whether a replica is neither the ready leader nor able to take over from it."""
     state = state_for(slot, states)

@@ -490,7 +490,7 @@ class FailoverLoop:
         if granted := result.permits - self.agent.site_decision.permits:
             if self.leaders:
                 for slot, _ in sorted(granted):
-                    self.leaders.hand_over(slot)
+                    self.leaders.hand_over(Slot(slot))
             self._apply_to_agent(decision)
         else:
             self.agent.site_decision = decision

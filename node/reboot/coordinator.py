@@ -12,6 +12,7 @@ from edge import sickness
 from edge.disk_space import NO_RESERVE_PROBLEM
 from edge.errors import StoreError
 from edge.model import DeviceProblem
+from edge.names import Slot
 from edge.services import policy
 from edge.sickness import DISK_CAUSES, Cause
 from node.containers import probes
@@ -214,7 +215,7 @@ class Coordinator(Struct, kw_only=True):
         """Begin the handover of each lease that this device leads with; return those replicas."""
         leaders = self.failover.failover_loop.leaders
         slots = sorted(self.failover.agent.assigned)
-        return [slot for slot in slots if leaders and leaders.hand_over(slot)]
+        return [slot for slot in slots if leaders and leaders.hand_over(Slot(slot))]
 
     def _successor_blocker(self, resigned: list[str]) -> str:
         """Stay up until the successors are ready, because their election may need this vote."""

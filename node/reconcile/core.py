@@ -424,6 +424,8 @@ class ReconcilerCore(Struct, kw_only=True):
             sample = replace(
                 sample, is_healthy=False, is_unhealthy=False, failures=0, is_paused=True
             )
+        elif status.healthy and leader_updates.lacks_leader(status.slot, leaders):
+            sample = replace(sample, is_healthy=False, is_paused=True)  # nor for a lost leader
         elif conditions.is_stopped(status):  # it is tested when it starts, and is no canary
             sample = replace(sample, is_healthy=False, is_paused=True)
         elif sample.is_paused and record and record.settings == record.verified:

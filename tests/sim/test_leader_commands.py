@@ -110,6 +110,7 @@ def test_views_show_the_leader_its_copies_and_the_device_that_a_site_waits_for()
         assert {each.subject.node for each in lost} == {standby}
         assert any(leader in each.summary for each in lost)
         assert "workload-down" not in site.alerts()
+        assert "volumes promote" not in site.run("ps shop")
 
         site.world.nodes[leader].cut_power()
         site.world.nodes[standby].boot()

@@ -300,3 +300,4 @@ def test_dependant_and_deploy_wait_for_a_leader(site: LeaderSite) -> None:
     write_update(site, "2", web=app(1) | {"needs": ["db"]})
     site.run(f"deploy {MANIFEST} --yes --timeout 2m", ExitCode.ROLLOUT_FAILED)
     assert all(each.workload.name == "db" for each in site.containers())
+    assert list(builds(site).values()) == ["2"]  # the revision is not at fault

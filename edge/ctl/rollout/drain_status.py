@@ -81,7 +81,8 @@ def find_copies_problem(
         required = leaders.min_copies(workload.leader, copies) if state.in_sync else 1
         if (left := len(current - drained)) < required:
             problem = f"{state.workload} would have {left} of {required} copies at {state.site}"
-            advice = f"wait for the others, add a device, or run `edgectl stop --site {state.site}`"
+            stop = f"`edgectl stop {state.workload} --site {state.site}`"
+            advice = f"wait until others are in sync, add a device, or first run {stop}"
             return f"{problem} ({state.summary}); {advice}"
     return ""
 

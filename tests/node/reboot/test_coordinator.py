@@ -34,6 +34,8 @@ def find_blocker(folder, now=0.0, *, answer="", attempt=None, reboots=True, faul
     agent = SimpleNamespace(
         replicas=lambda: [replica], observed=SimpleNamespace(containers=[container])
     )
+    agent.assigned = {replica.slot: None}
+    agent.site_decision = SimpleNamespace(leaders={})
     agent.problems = DeviceProblems()
     if fault:
         agent.problems.report(fault, "summary", "advice")

@@ -149,13 +149,14 @@ class Device:
             ),
             problems=self.problems,
             assigned={SLOT: None},
-            site_decision=SimpleNamespace(stopping={SLOT}),
+            site_decision=SimpleNamespace(stopping={SLOT}, leaders={}),
             ledger=builders.empty_ledger(),
         )
         failover_loop = SimpleNamespace(
             clock=clock,
             load_downtime=lambda: site,
             step=lambda: None,
+            leaders=None,
             wakeup=asyncio.Event(),
             outcome=SimpleNamespace(owned={}),
             failover=SimpleNamespace(started_at=clock()),

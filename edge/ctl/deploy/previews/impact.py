@@ -347,6 +347,9 @@ def _describe_downtime(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
         old_run = inputs.old_workloads.get(name, workload).run
         if old_run and old_run.is_once:  # it serves nobody
             continue
+        if workload.leader:
+            yield f"{name}: the standbys restart in turn, then the leader; writes pause briefly"
+            continue
         own = [each for each in plan.changes if each.order and each.workload == name]
         update = _order_on_devices(inputs, name, own)
         prefix = f"{name}: {update.order}, because {update.why}"

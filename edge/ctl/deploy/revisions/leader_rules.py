@@ -66,7 +66,7 @@ def find_site_problem(
                 continue
             problem = _device_problem(workload, workload.leader, devices)
             if problem := problem or _voter_problem(site, inputs.voters.get(site, ())):
-                remedy = f"{problem}, or leave {site} out of `sites`"
+                remedy = f"{problem}, or leave the site out of `sites`"
                 return f"workload.{workload.name}.leader: site {site} {remedy}"
     return ""
 
