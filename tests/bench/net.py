@@ -144,13 +144,13 @@ def _report(
                 what="by address vs. by service, on one device",
                 value=here,
                 at_most=SAME_AT_MOST,
-                unit="x",
+                unit="×",
             ),
             Target(
                 what="by address vs. by service, across devices",
                 value=there,
                 at_most=ACROSS_AT_MOST,
-                unit="x",
+                unit="×",
             ),
         ),
     )

@@ -215,10 +215,10 @@ def _measure_models(fleet: Fleet, results: Results) -> None:
         results.add(f"{title}: a device's peak memory above idle", "tutti", "MiB", update.daemon)
     small, large = updates
     share = large.downloaded / large.changed
-    results.expect(f"{title}: uplink bytes per changed byte", share, MODEL_DOWNLOAD_AT_MOST, "x")
+    results.expect(f"{title}: uplink bytes per changed byte", share, MODEL_DOWNLOAD_AT_MOST, "×")
     growth = {"edgectl": large.edgectl / small.edgectl, "a device": large.daemon / small.daemon}
     for who, ratio in growth.items():
-        results.expect(f"memory of {who} for 1 GB, to 100 MB", ratio, MODEL_MEMORY_AT_MOST, "x")
+        results.expect(f"memory of {who} for 1 GB, to 100 MB", ratio, MODEL_MEMORY_AT_MOST, "×")
 
 
 def _measure_registry(project: Project, images: dict[str, str], results: Results) -> None:
