@@ -1,6 +1,6 @@
 """Decides which revision a replica really runs, and names it by its image tags and its note."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator, Mapping
 
 from msgspec import Struct
 
@@ -8,11 +8,12 @@ from edge import conditions
 from edge.api.nodes import ReplicaRow
 from edge.documents import Deployment
 from edge.model import HeldProgram, Image, ReplicaStatus, Workload
+from edge.model.workloads import PROGRAM_FIELDS
 from edge.status.revision_diff import format_image_id
 
 NOT_STARTED_STATES = frozenset({"waiting", "pulling"})
-RevisionLookup = Callable[[str, int], Deployment | None]
-"""Returns a deployment's revision by its number, or None if the hub no longer has it."""
+KeptRevisions = Mapping[int, Deployment]
+"""The revisions of one deployment that the hub keeps, by number."""
 
 
 class RunningRevision(Struct, frozen=True, kw_only=True):
@@ -34,21 +35,40 @@ def container_revision(status: ReplicaStatus) -> int:
     return 0 if status.state in NOT_STARTED_STATES else status.version
 
 
-def find_running(row: ReplicaRow, find_revision: RevisionLookup) -> RunningRevision | None:
+def find_running(row: ReplicaRow, kept: KeptRevisions) -> RunningRevision | None:
     """Return what a replica runs. At a held site, that is the revision of the held program."""
     if not row.running_revision:
         return None
-    revision = find_revision(row.deployment, row.running_revision)
+    revision = kept.get(row.running_revision)
     workload = revision.workloads_by_name.get(row.workload) if revision else None
     if revision is None or workload is None:
         return RunningRevision(number=row.running_revision)
     held = next((each for each in workload.held if row.site in each.sites), None)
     tags = ", ".join(_list_tags(held or workload))
-    if held is None:
-        return RunningRevision(number=revision.version, tags=tags, note=revision.note)
-    number = held.sites[row.site]
-    origin = find_revision(row.deployment, number)
-    return RunningRevision(number=number, tags=tags, note=origin.note if origin else "")
+    number = held.sites[row.site] if held else revision.version
+    return RunningRevision(number=number, tags=tags, note=find_note(kept, number))
+
+
+def find_note(kept: KeptRevisions, number: int) -> str:
+    """Return the note that describes a revision's programs, or ""."""
+    noted = find_noted_revision(kept, number)
+    return noted.note if noted else ""
+
+
+def find_noted_revision(kept: KeptRevisions, number: int) -> Deployment | None:
+    """Return the last revision up to ``number`` that has a note and the same programs.
+
+    Commands such as `scale` and `undo` sign earlier programs again, without their note.
+    """
+    if number not in kept:
+        return None
+    earlier = (kept[each] for each in sorted(kept, reverse=True) if each <= number)
+    noted = (each for each in earlier if each.note)
+    return next((each for each in noted if _programs(each) == _programs(kept[number])), None)
+
+
+def _programs(revision: Deployment) -> dict[str, list[object]]:
+    return {e.name: [getattr(e, name) for name in PROGRAM_FIELDS] for e in revision.workloads}
 
 
 def _list_tags(program: Workload | HeldProgram) -> Iterator[str]:

@@ -16,6 +16,7 @@ from edge.api.series import SeriesRow, TotalRow
 from edge.errors import RequestError, StoreError
 from edge.events.details import UPDATE_EVENT
 from edge.events.query import EventFilter
+from edge.status.running_revisions import find_note
 from edge.telemetry import export
 from edge.telemetry.metric_units import is_counter
 from edge.telemetry.series import SeriesKey, SeriesPoint
@@ -190,8 +191,8 @@ class ChartLoader:
             return UpdateLog(events=events)
         history = self._writer.state.cache.history
         numbers = {(each.deployment, each.version) for each in events}
-        revisions = (history.deployment(name, number) for name, number in numbers)
-        return UpdateLog(events=events, notes={(e.name, e.version): e.note for e in revisions if e})
+        notes = {(name, n): find_note(history.deployments(name), n) for name, n in numbers}
+        return UpdateLog(events=events, notes=notes)
 
     async def _render(self, selection: MetricsSelection, clock: TimeFormatter) -> str:
         points: dict[int, list[SeriesPoint]] = {}

@@ -11,6 +11,7 @@ from itertools import pairwise
 from edge.documents import Deployment, Tombstone, kinds, schemas
 from edge.model import Workload
 from edge.placement.replica_revisions import replica_spec
+from edge.status.running_revisions import find_noted_revision
 
 HISTORY_LIMIT = kinds.STORED_KINDS["deployment"].versions
 """Revisions kept per deployment, including deletion records."""
@@ -66,7 +67,15 @@ class RevisionHistory:
 
     def pinned_revisions(self, name: str) -> tuple[int, ...]:
         """Return the revisions that are kept beyond the limit, besides the rollback target."""
-        return (*self.handovers.get(name, ()), *self.in_use.get(name, ()))
+        in_use = self.in_use.get(name, ())
+        kept = self.deployments(name)
+        noted = (find_noted_revision(kept, each) for each in (*in_use, max(kept, default=0)))
+        return (*self.handovers.get(name, ()), *in_use, *(each.version for each in noted if each))
+
+    def deployments(self, name: str) -> dict[int, Deployment]:
+        """Return a deployment's kept revisions by number, without its deletions."""
+        documents = (each.document for each in self.by_deployment.get(name, {}).values())
+        return {each.version: each for each in documents if isinstance(each, Deployment)}
 
     def deployment(self, name: str, version: int) -> Deployment | None:
         """Return a deployment at a revision; None if that was pruned or is a deletion."""

@@ -2,6 +2,7 @@
 
 import json
 import re
+from itertools import dropwhile
 from pathlib import Path
 
 import pytest
@@ -34,7 +35,8 @@ def deploy(world, tag: int, options: str = "", web: dict | None = None, **settin
 
 def running(world) -> dict[str, tuple[str, ...]]:
     """Return the revision, tag and note that `ps -o wide` shows for each site's ``web``."""
-    header, *lines = output_of(world, "ps shop/web -o wide").splitlines()
+    printed = output_of(world, "ps shop/web -o wide").splitlines()
+    header, *lines = dropwhile(lambda line: "RUNNING" not in line, printed)
     starts = {each[0]: each.start() for each in re.finditer(r"\S+", header)}
 
     def cells(line: str, *titles: str) -> tuple[str, ...]:
@@ -94,6 +96,7 @@ def test_mounted_image_is_shown_with_its_tag(world) -> None:
 
 
 @long
+@two_sites
 def test_note_stays_with_its_programs(world) -> None:
     assert deploy(world, 1, "--note first") == ExitCode.OK
     assert deploy(world, 2, "--note second") == ExitCode.OK
@@ -103,10 +106,22 @@ def test_note_stays_with_its_programs(world) -> None:
         ("rollout undo shop", "first"),
     ):
         assert run(world, f"{command} --yes") == ExitCode.OK
-        assert newest(world).note == note
+        assert running(world)["a"][2] == note
+        assert note in page(world, "/sites/a")
     assert deploy(world, 3) == ExitCode.OK
+    assert running(world)["a"][2] == "-"
     history = json.loads(output_of(world, "rollout history shop -o json"))
-    assert [each["note"] for each in history][-2:] == ["first", ""]
+    assert [each["note"] for each in history] == ["first", "second", "", "", "", ""]
+
+
+@long
+@two_sites
+def test_note_outlasts_the_history_limit(world) -> None:
+    assert deploy(world, 1, "--note first") == ExitCode.OK
+    for command in ("stop", "start") * 6:
+        assert run(world, f"{command} shop/db --yes") == ExitCode.OK
+    world.hub.restart()
+    assert running(world.run_for(20)) == dict.fromkeys("ab", ("13", "1", "first"))
 
 
 @long

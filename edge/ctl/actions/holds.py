@@ -209,7 +209,6 @@ def _prepare(
         workloads=tuple(map(control_labels.without_move_requests, workloads)),
         together=base.together,
         origins=base.origins,
-        note=base.note,
         apply_rollout=apply_rollout,
         sets_holds=True,
         is_forced=True,

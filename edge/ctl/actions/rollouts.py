@@ -73,7 +73,6 @@ def prepare_undo(
         workloads=workloads,
         together=old.together,
         origins=old.origins,
-        note=old.note,
         apply_rollout=lambda made, devices, back: undo.recompute_rollout_waves(
             replace(made, rollout=newest.rollout), devices, back
         ),

@@ -318,7 +318,6 @@ def _prepare(
         workloads=workloads,
         together=changed.together,
         origins=changed.origins,
-        note=changed.note,
         apply_rollout=lambda new, _devices, _fallback: replace(new, rollout=newest.rollout),
         is_forced=changed.version != newest.version,
         # A dry run seals no secrets. Stopping needs none, so it works without access to them.

@@ -208,14 +208,15 @@ def _running_columns(fleet: Fleet) -> dict[str, Callable[[ReplicaRow], str]]:
     from edge.status.running_revisions import RunningRevision, find_running
 
     @cache
-    def fetch(name: str, number: int) -> Deployment | None:
+    def fetch(name: str) -> dict[int, Deployment]:
         try:
-            return old_revisions.fetch_unverified_revision(fleet, name, number)
+            signed = old_revisions.fetch_signed_revisions(fleet, name, fleet.hub.revisions(name))
+            return {each.version: each for each, _ in signed if isinstance(each, Deployment)}
         except RequestError:  # a key may list replicas without being able to read revisions
-            return None
+            return {}
 
     def running(row: ReplicaRow) -> RunningRevision:
-        return find_running(row, fetch) or RunningRevision(number=0)
+        return find_running(row, fetch(row.deployment)) or RunningRevision(number=0)
 
     return {
         "RUNNING": lambda row: str(running(row).number or ""),

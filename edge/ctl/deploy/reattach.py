@@ -147,7 +147,6 @@ def _prepare_revision(
         ),
         together=current.together,
         origins=current.origins,
-        note=current.note,
         # Without a revision to fall back to, it applies at once instead of in waves.
         apply_rollout=lambda new, _devices, _fallback: replace(new, rollout=current.rollout),
         arriving=arriving,

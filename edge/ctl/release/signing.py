@@ -91,7 +91,7 @@ def submit_as_operator(
         workloads=tuple(map(control_labels.without_move_requests, changed.workloads)),
         together=changed.together,
         origins=changed.origins,
-        note=note if images else changed.note,
+        note=note,
         apply_rollout=apply_rollout,
         is_forced=True,
     )

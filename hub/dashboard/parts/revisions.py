@@ -6,7 +6,6 @@ from collections.abc import Iterable, Iterator
 from msgspec import Struct
 
 from edge.api.nodes import ReplicaRow
-from edge.documents import Deployment
 from edge.status.running_revisions import RunningRevision, find_running
 from edge.util.text_utils import join_truncated
 from hub.dashboard.model.snapshot import DashboardSnapshot
@@ -57,8 +56,8 @@ def count_fleet_revisions(snapshot: DashboardSnapshot) -> dict[str, list[FleetRe
 def _group_alike_sites(snapshot: DashboardSnapshot) -> Iterable[list[list[ReplicaRow]]]:
     """Group each site's replicas of a deployment with equal ones, to describe them only once."""
     history = snapshot.rollouts.fleet.cache.history
-    documents = (e.document for name in history.by_deployment for e in history.revisions(name))
-    held = {site for e in documents if isinstance(e, Deployment) for site in e.held_sites}
+    kept = (e for name in history.by_deployment for e in history.deployments(name).values())
+    held = {site for each in kept for site in each.held_sites}
     by_site = defaultdict(list)
     for replica in snapshot.replicas.values():
         by_site[replica.row.deployment, replica.row.site].append(replica.row)
@@ -77,7 +76,7 @@ def _group_by_revision(
     distinct = {(row.deployment, row.workload, row.running_revision): row for row in rows}
     groups = defaultdict[tuple[str, int], dict[str, RunningRevision]](dict)
     for row in distinct.values():
-        if running := find_running(row, history.deployment):
+        if running := find_running(row, history.deployments(row.deployment)):
             groups[row.deployment, running.number][row.workload] = running
     for (name, number), workloads in sorted(groups.items()):
         tags = (f"{workload} {each.tags}".rstrip() for workload, each in sorted(workloads.items()))

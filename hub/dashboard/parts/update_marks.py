@@ -39,14 +39,14 @@ class UpdateLog(Struct, frozen=True, kw_only=True):
     def draw(self, times: TimeAxis, clock: TimeFormatter) -> list[UpdateMark]:
         """Return the marks for the updates within a chart's period."""
         groups: list[list[tuple[float, Event]]] = []
-        for event in sorted(self.events, key=happened_at):
+        for event in sorted(self.events, key=happened_at)[::-1]:  # labels are at the last update
             if not times.since <= happened_at(event) <= times.until:
                 continue
             position = round(times.position(happened_at(event)), 1)
-            if not groups or position - groups[-1][0][0] >= MERGE_PERCENT:
+            if not groups or groups[-1][0][0] - position >= MERGE_PERCENT:
                 groups.append([])
             groups[-1].append((position, event))
-        return [self._mark(each, clock) for each in groups]
+        return [self._mark(each[::-1], clock) for each in reversed(groups)]
 
     def _mark(self, group: Sequence[tuple[float, Event]], clock: TimeFormatter) -> UpdateMark:
         lines = dict.fromkeys(self._describe(event, clock) for _, event in group)

@@ -164,6 +164,17 @@ def test_charts_mark_only_the_updates_of_their_site_and_deployment(hub):
     assert re.findall(r"revision (7\d)", page) == ["71", "71"]  # the line, and the counter's bars
 
 
+def test_label_of_merged_marks_stands_over_the_last_update(hub):
+    for version in (71, 72):
+        log_update(hub, version)
+        hub.writer.clock.now += 600
+    page = get_page(hub, "/sites/home")
+    mark = re.findall(r'<g class="update">.*?</g>', page, re.DOTALL)[0]
+    first, last = dict.fromkeys(re.findall(r'x1="([\d.]+)%"', mark))
+    assert float(first) < float(last)
+    assert re.findall(r'<text x="([\d.]+)%"[^>]*>r72<', mark) == [last]
+
+
 def test_marks_outlive_the_other_events(hub, monkeypatch):
     monkeypatch.setattr(database, "STORED_EVENTS_MAX", 2)
     for version in (71, 72, 73):

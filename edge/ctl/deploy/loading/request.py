@@ -58,7 +58,7 @@ class DeployRequest(msgspec.Struct, frozen=True, kw_only=True):
     project_folder: str = ""
     """The folder of the manifest, to which the sources of mounts are relative."""
     note: str = ""
-    """The text of ``--note``. A command that keeps or restores a revision's programs copies it."""
+    """The text of ``--note``."""
     is_temporary: bool = False
     """Whether the revision comes from `deploy --watch`."""
     is_compose: bool = False
