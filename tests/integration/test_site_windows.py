@@ -43,7 +43,7 @@ def test_releases_pass_a_closed_site_which_can_be_held(tmp_path) -> None:
         manifest = lab.manifest("lines", MANIFEST.format(hour=in_twelve_hours.hour))
         lab.edgectl("deploy", manifest, "--yes")
         containers = lab.containers("n2", "lines")
-        for tag in ("2", "1"):
+        for tag in ("2", "1", "2"):
             ci(f"edgectl release lines {tag} --timeout 2m")
             assert (served(lab, "n1"), served(lab, "n2")) == (f"web {tag}", "web 1")
         lab.edgectl("status")
