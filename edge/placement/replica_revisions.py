@@ -116,6 +116,14 @@ def is_superseded(version: int, newest: Deployment | None) -> bool:
     return newest is not None and is_outgoing(version, newest) and version != newest.fallback
 
 
+def oldest_accepted(newest: Deployment) -> int:
+    """Return the oldest revision that a device stores if its site's plan names it.
+
+    Storing one starts nothing: a takeover continues only a revision that a neighbour has recorded.
+    """
+    return 1 if newest.fallback and newest.lets_sites_wait else newest.fallback
+
+
 def superseded_in_plan(
     entries: Iterable[PlanSlot], newest: Mapping[str, Deployment]
 ) -> set[tuple[str, int]]:

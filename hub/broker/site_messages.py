@@ -17,7 +17,7 @@ from msgspec import Struct
 from edge import site_features, topics
 from edge.documents import Plan, kinds
 from edge.names import FleetName, deployment_of
-from edge.placement.replica_revisions import superseded_in_plan
+from edge.placement.replica_revisions import oldest_accepted, superseded_in_plan
 from edge.trust import Ledger
 from hub.broker import messages
 from hub.fleet import document_cache
@@ -96,7 +96,7 @@ def _superseded_revisions(
     if not site_features.has_transitions(plan):
         return ()
     keys = sorted(superseded_in_plan(plan.slots, source.ledger.deployments))
-    later = (key for key in keys if key[1] > source.ledger.deployments[key[0]].fallback)
+    later = (key for key in keys if key[1] >= oldest_accepted(source.ledger.deployments[key[0]]))
     revisions = (e for name, number in later for e in source.cache.old_revisions(name, [number]))
     reserved = len(signed_plan.envelope) + JSON_COMMA_BYTES
     return document_cache.documents_within_size_limit(revisions, reserved, 1)

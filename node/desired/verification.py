@@ -9,7 +9,7 @@ signers' enrolment records and join tokens, are trusted for one message only, be
 would fill the disk.
 
 An older deployment revision is refused, unless the newest revision names it as its rollback
-target. It is then saved to disk, but does not replace the newest revision.
+target, or the site still runs it. It is then saved to disk, but does not replace the newest one.
 """
 
 from collections import Counter
@@ -32,7 +32,7 @@ from edge.documents import (
 )
 from edge.errors import WireError
 from edge.model import ReplicaStatus
-from edge.placement.replica_revisions import superseded_in_plan
+from edge.placement.replica_revisions import oldest_accepted, superseded_in_plan
 from edge.trust import Accepted, Head, Known, Ledger, Refused, Verdict, authority, judge
 
 REPORT_PAYLOAD_TYPE_PREFIX = f"{envelope.TYPE_PREFIX}{documents.kind_of(Report)}.v".encode()
@@ -212,11 +212,11 @@ class DocumentVerifier(Struct, kw_only=True):
         return again if is_named else verdict
 
     def _is_old_revision_needed(self, document: Document) -> bool:
-        """Return whether a document is a rollback target, or a later revision in the plan."""
+        """Return whether a document is a rollback target, or an old revision in the plan."""
         if not isinstance(document, Deployment):
             return False
         newest = self.ledger.deployments.get(document.name)
-        if newest is None or not 0 < newest.fallback <= document.version < newest.version:
+        if newest is None or not 0 < oldest_accepted(newest) <= document.version < newest.version:
             return False
         planned = superseded_in_plan(self.ledger.plan_slots, self.ledger.deployments)
         return document.version == newest.fallback or (document.name, document.version) in planned
@@ -252,7 +252,7 @@ def _ledger_before_rollbacks(ledger: Ledger) -> Ledger:
     for deployment in ledger.deployments.values():
         head = ledger.head(deployment.stream)
         if deployment.fallback and head is not None:
-            before = (deployment.fallback - 1,)
+            before = (oldest_accepted(deployment) - 1,)
             heads[deployment.stream] = Head(counter=before, digest=head.digest, scope=head.scope)
     return replace(ledger, heads=heads)
 

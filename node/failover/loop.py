@@ -434,6 +434,7 @@ class FailoverLoop:
         # Every device records each update at its site, which is not worth a report from each.
         known = old.ownership
         ownership = replace(new.ownership, recorded=known.recorded, admitted=known.admitted)
+        ownership = replace(ownership, previous=known.previous, passed=known.passed)
         if replace(new, ownership=ownership) != old:
             self.request_report()
 

@@ -4,13 +4,13 @@ from collections.abc import Mapping
 from contextlib import suppress
 
 from msgspec import Struct, field
-from msgspec.structs import replace
+from msgspec.structs import astuple, replace
 
 from edge import site_features
 from edge.documents import PlanSlot
 from edge.errors import StoreError
 from edge.model import ReplicaPlace
-from edge.names import Slot, deployment_of
+from edge.names import Counter, Slot, deployment_of
 from edge.placement import colocation
 from edge.util.rate_limit import TokenBucket
 from netmesh.view import MeshView
@@ -26,8 +26,18 @@ from node.failover.state_machine import FailoverStateMachine
 from node.failover.update_permits import GossipPublisher
 
 RECORDS_FILE = StateFile(
-    "replica-revisions.json", dict[str, RevisionRecord], on_damage="ignore", order="deterministic"
+    "replica-revisions.json",
+    dict[str, tuple[Counter, Counter, Counter, Counter, Counter]],
+    on_damage="ignore",
+    order="deterministic",
 )
+BAKES_FILE = StateFile(
+    "replica-bakes.json",
+    dict[str, tuple[Counter, Counter]],
+    on_damage="ignore",
+    order="deterministic",
+)
+"""The records' ``passed`` and ``previous``, which release 0.5.0 does not know."""
 MISSED_UPDATE_WAIT = 30.0
 """Seconds after its start that a daemon waits for a revision that a later owner has run."""
 
@@ -51,7 +61,10 @@ class RevisionExchange(Struct):
     _source: object = None
 
     def __post_init__(self) -> None:
-        self.records = self._saved = self.disk.load(RECORDS_FILE) or {}
+        stored = self.disk.load(RECORDS_FILE) or {}
+        bakes = self.disk.load(BAKES_FILE) or {}
+        self.records = {s: RevisionRecord(*e, *bakes.get(s, (0, 0))) for s, e in stored.items()}
+        self._saved = self.records
 
     def step(self, view: MeshView, now: float) -> None:
         """Update, save and announce the records."""
@@ -60,15 +73,14 @@ class RevisionExchange(Struct):
         is_starting = now < self.failover.started_at + MISSED_UPDATE_WAIT
         dormant = set(self.failover.ownership.dormant)
         first = agent.first_revisions({slot for slot, each in self.records.items() if each.term})
-        local = (agent.assigned, agent.observed.images, first)
+        local = (agent.assigned, agent.observed.images, first, agent.rollouts.bake.state)
         source = (agent.ledger.revision, local, owners, dormant, view.gossip, is_starting)
         if source != self._source or self.waits:
             self._source = source
             self._update(view, first, is_starting=is_starting)
         if self.records != self._saved and self._writes.take(now):
             with suppress(StoreError):  # a full disk must not stop failover; a later step retries
-                self.disk.save(RECORDS_FILE, self.records or None)
-                self._saved = self.records
+                self._save()
 
     def refused_takeovers(self, movable: Mapping[Slot, MovableReplica]) -> dict[str, str]:
         """Return the ``strict`` replicas whose owners run them without a lease, with the reason."""
@@ -83,6 +95,14 @@ class RevisionExchange(Struct):
         """Return the value of `ReplicaOwnership.admitted`."""
         return {slot: each.revision for slot, each in self.records.items() if not each.term}
 
+    def previous(self) -> dict[str, int]:
+        """Return the value of `ReplicaOwnership.previous`."""
+        return {slot: each.previous for slot, each in self.records.items() if each.previous}
+
+    def passed(self) -> dict[str, int]:
+        """Return the value of `ReplicaOwnership.passed`."""
+        return {slot: each.passed for slot, each in self.records.items() if each.passed}
+
     def rolled_back(self) -> frozenset[tuple[str, int]]:
         """Return the value of `ReplicaOwnership.rolled_back`."""
         records = self.records.items()
@@ -92,6 +112,14 @@ class RevisionExchange(Struct):
         """Return the revision that last wrote each replica's data, unless it was rolled back."""
         failed = {slot: each.failed for slot, each in self.records.items()}
         return {slot: each for slot, each in writers.items() if each > failed.get(slot, 0)}
+
+    def _save(self) -> None:
+        records = self.records.items()
+        bakes = {slot: (e.passed, e.previous) for slot, e in records if e.passed or e.previous}
+        if bakes or self.disk.exists(BAKES_FILE.name):
+            self.disk.save(BAKES_FILE, bakes or None)
+        self.disk.save(RECORDS_FILE, {slot: astuple(each)[:-2] for slot, each in records} or None)
+        self._saved = self.records
 
     def _update(self, view: MeshView, first: Mapping[str, int], *, is_starting: bool) -> None:
         agent = self.agent
@@ -161,7 +189,23 @@ class RevisionExchange(Struct):
         is_pulling = is_update and not self.agent.has_image_for_replica(place.slot)
         revision = record.revision if is_pulling else place.version
         pinned = place.version if place.slot in self.failover.ownership.dormant else 0
-        return RevisionRecord(place.term, revision, failed=record.failed, pinned=pinned)
+        previous = gates.previous.get(place.slot, place.version)
+        is_behind = newest is not None and newest.lets_sites_wait and previous < newest.fallback
+        return RevisionRecord(
+            place.term,
+            revision,
+            failed=record.failed,
+            pinned=pinned,
+            passed=place.version if self._has_passed_rules(place, record) else 0,
+            previous=previous if is_behind else 0,
+        )
+
+    def _has_passed_rules(self, place: ReplicaPlace, record: RevisionRecord) -> bool:
+        signed = self.agent.revisions.get((place.deployment, place.version))
+        if not (signed and signed.rollout and signed.rollout.fail_on):
+            return False
+        has_passed_here = self.agent.rollouts.bake.has_passed(place.slot, place.version)
+        return has_passed_here or record.passed == place.version
 
     def _owners_record(
         self, view: MeshView, heard: Mapping[str, RecordsByHash], entry: PlanSlot

@@ -42,6 +42,8 @@ from node.failover.models import replica_hash
 
 GOSSIP_KEYS = tuple(f"revisions:{number}" for number in range(16))
 """A device has only 256 gossip entries, so each of these holds about twelve records."""
+REQUIRED_FIELDS = 4
+"""The fields of a record that every release reads. Later ones are sent only if they are set."""
 
 
 class RevisionRecord(Struct, frozen=True, order=True, array_like=True):
@@ -55,6 +57,10 @@ class RevisionRecord(Struct, frozen=True, order=True, array_like=True):
     """The deployment's last revision that an owner had to roll back."""
     pinned: Counter = 0
     """The owner's revision if an update has switched failover off (`layout_edits.pinning`)."""
+    passed: Counter = 0
+    """The revision if it has passed the rules in ``fail_on``, which then do not judge it again."""
+    previous: Counter = 0
+    """The revision that a rollback returns to, if the site has skipped the rollback target."""
 
     def matches(self, entry: PlanSlot) -> bool:
         """Return whether the site's plan shows no update that this record may have missed."""
@@ -96,7 +102,9 @@ def encode_gossip(records: Mapping[str, RevisionRecord]) -> dict[str, bytes]:
     chunks: list[dict[int, tuple[int, ...]]] = []
     for slot, record in records.items():
         fields = msgspec.structs.astuple(record)
-        entry = {replica_hash(slot): fields if record.pinned else fields[:-1]}
+        while len(fields) > REQUIRED_FIELDS and not fields[-1]:
+            fields = fields[:-1]
+        entry = {replica_hash(slot): fields}
         if chunks and len(msgspec.msgpack.encode(chunks[-1] | entry)) <= GOSSIP_BODY_MAX:
             chunks[-1] |= entry
         else:

@@ -129,9 +129,11 @@ class AlertGate(Struct, kw_only=True):
     def _find_watch(self, replica: Replica, now: float) -> RuleWatch | None:
         """Return a replica's watch, or None if no rule judges it.
 
-        The revision to which a device has rolled back is not judged again.
+        A revision is not judged again after a rollback to it, or if it has passed on a neighbour.
         """
         agent = self.agent
+        if agent.site_decision.ownership.passed.get(replica.slot) == replica.version:
+            return None
         signed = agent.revisions.get((replica.deployment, replica.version))
         criteria = agent.rollouts.bake.criteria.get(replica.slot)
         is_baking = agent.rollouts.bake.baking_revision(replica.slot) == replica.version

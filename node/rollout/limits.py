@@ -38,6 +38,10 @@ class ReplicaOwnership(Struct, frozen=True, kw_only=True):
     """The revisions that other devices have recorded as owners; never from the hub."""
     admitted: Mapping[str, int] = field(default_factory=dict)
     """The recorded first revisions of new replicas that no owner has announced yet."""
+    previous: Mapping[str, int] = field(default_factory=dict)
+    """The recorded revisions from before the rollback target, to which a rollback returns."""
+    passed: Mapping[str, int] = field(default_factory=dict)
+    """The recorded revisions that have passed the rules in ``fail_on`` at this site."""
     rolled_back: frozenset[tuple[str, int]] = frozenset()
     """(Deployment, revision) of each revision that an owner has recorded as failed."""
     writers: Mapping[str, int] = field(default_factory=dict)
@@ -63,7 +67,7 @@ class ReplicaOwnership(Struct, frozen=True, kw_only=True):
             ReplicaPlace(
                 slot=slot, deployment=name, workload=workload_of(slot), version=version, term=1
             )
-            for versions in (self.recorded, self.admitted, self.writers)
+            for versions in (self.recorded, self.admitted, self.previous, self.writers)
             for slot, version in versions.items()
             if is_superseded(version, newest.get(name := deployment_of(slot)))
         ]

@@ -189,7 +189,8 @@ class RolloutManager(Struct, kw_only=True):
         """
         before = replace(self.bake)
         criteria = {slot: policy.bake_criteria(place) for slot, place in places.items()}
-        previous = {slot: each.version for slot, each in current.items()}
+        previous = dict(policy.limits.device.ownership.previous)  # for a takeover
+        previous |= {slot: each.version for slot, each in current.items()}
         blues = policy.choose_old_replicas_to_keep(places, current)
         self.bake.set_watched_replicas(criteria, self._heads(), previous, blues)
         try:

@@ -8,7 +8,9 @@ import pytest
 from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
 from edge.sim import network
+from edge.sim.device import readings
 from edge.sim.device.readings import READING_VARIABLE
+from edge.sim.device.runtime import FAULT_VARIABLE
 from edge.sim.simulation import Simulation
 from edge.trust import rule_evidence
 from hub.rollouts import health_reports
@@ -276,3 +278,39 @@ def test_idle_site_of_the_last_wave_keeps_deploy_waiting_but_blocks_no_release(w
     assert process.exit_code is None
     assert run(world, "rollout undo shop --now --yes --timeout 2m") == ExitCode.OK
     assert hosts(world, 1) == {"n1", "n2"}
+
+
+@long
+@fleet(a=2)
+@pytest.mark.parametrize("fault", ["owner", "site"])
+def test_standby_does_not_judge_a_revision_that_has_passed(world, monkeypatch, fault) -> None:
+    infer = model(2, GOOD)
+    infer["env"][FAULT_VARIABLE] = "readings"
+    monkeypatch.setattr(readings, "FAULT_FACTOR", 1.0)
+    deploy(world, ROLLOUT, infer=model(1, GOOD))
+    deploy(world, ROLLOUT, infer=infer)
+    (owner,) = hosts(world.run_for(10), 2)
+    (standby,) = world.nodes.keys() - {owner}
+    world.nodes[owner].cut_power()
+    if fault == "site":
+        world.nodes[standby].cut_power()
+        world.nodes[standby].boot()
+    monkeypatch.setattr(readings, "FAULT_FACTOR", BAD / GOOD)  # a batch of bad parts
+    assert hosts(world.run_for(150), 2) == {standby}
+    assert rollout_status(world)["phase"] == "done"
+    monkeypatch.setattr(readings, "FAULT_FACTOR", 1.0)
+    finish(world, start_deploy(world, ROLLOUT, infer=model(3, BAD)), ExitCode.ROLLOUT_FAILED)
+
+
+@long
+@fleet(a=2, b=1)
+def test_failover_on_an_idle_line_does_not_pass_an_untested_model(world) -> None:
+    deploy(world, BY_SITE, infer=model(1, GOOD))
+    set_idle(world, is_idle=True)
+    process = start_deploy(world.run_for(20), BY_SITE, infer=model(2, BAD))
+    canary = wait_for_canary(world)
+    world.run_for(2 * BAKE_TIME).nodes[canary].cut_power()
+    assert hosts(world.run_for(90), 2) == {"n1", "n2"} - {canary}
+    set_idle(world, is_idle=False)
+    finish(world, process, ExitCode.ROLLOUT_FAILED)
+    assert "n3" not in hosts(world, 2, ever=True)
