@@ -88,7 +88,7 @@ class BusyService(OptionalService):
             await self.serve(group.create_task)
 
     async def serve(self, start_task: StartTask) -> None:
-        """BusyAnswer the requests until cancelled."""
+        """Answer the requests until cancelled."""
         while True:
             self._wakeup.clear()
             if self._agent.observed.is_complete:

@@ -163,13 +163,43 @@ def test_change_that_keeps_the_container_does_not_wait(world) -> None:
 
 @long
 @one_device
-def test_deploy_warns_that_a_rename_does_not_wait(world) -> None:
-    assert deploy(world, {"web": guard(1)}) == ExitCode.OK
-    assert deploy(world, {"web": guard(2)}) == ExitCode.OK
+def test_deploy_warns_that_a_removal_does_not_wait(world) -> None:
+    assert deploy(world, {"web": guard(1), "ui": app(1)}) == ExitCode.OK
     assert "busy" not in warnings(world)
     make_busy(world)
-    assert deploy(world, {"ui": guard(2)}) == ExitCode.OK
+    assert deploy(world, {"ui": app(1)}) == ExitCode.OK
     assert "busy" in warnings(world)
+
+
+@long
+@pytest.mark.parametrize("edit", ["rename", "move"])
+def test_edit_that_cannot_wait_for_a_busy_replica_needs_now(world, edit) -> None:
+    deploy_line(world)
+    before = running(world)
+    make_busy(world)
+    workloads = line(1, 1)
+    if edit == "rename":
+        workloads["ui"] = workloads.pop("web")
+    else:
+        workloads["db"]["require"] = {"role": "camera"}
+    assert deploy(world, workloads, rollout=QUICK) == ExitCode.FAILURE
+    assert running(world.run_for(20)) == before
+    assert run(world, "deploy shop.toml --yes --now") == ExitCode.OK
+    after = running(world.run_for(10))
+    assert after != before
+    assert run(world, "rollout undo shop --yes") == ExitCode.FAILURE
+    assert running(world.run_for(20)) == after
+    assert run(world, "rollout undo shop --yes --now") == ExitCode.OK
+
+
+@long
+@one_device
+def test_rename_is_allowed_once_the_probe_no_longer_delays_updates(world) -> None:
+    assert deploy(world, {"web": guard(1)}, rollout=QUICK) == ExitCode.OK
+    old = make_busy(world)
+    assert deploy(world, {"web": app(1)}, rollout=QUICK) == ExitCode.OK
+    assert old.is_running
+    assert deploy(world, {"ui": guard(1)}, rollout=QUICK) == ExitCode.OK
 
 
 @long

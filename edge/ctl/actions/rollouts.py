@@ -82,6 +82,8 @@ def prepare_undo(
     draft = pipeline.prepare_deploy(fleet, content)
     if is_now:
         emergencies.require_support(fleet, draft.deployment, (e.node for e in draft.plan.changes))
+    else:
+        submission.check_can_wait_while_busy(draft)
     fleet.ui.print_message(f"{name}: {undo.describe_undo(newest, draft.deployment, number)}")
     sealed = undo.sealed_file_warnings(workloads if number != newest.version else ())
     dropped = undo.dropped_override_warnings(old, workloads)

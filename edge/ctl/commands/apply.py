@@ -109,6 +109,7 @@ def apply(  # noqa: PLR0913 - one parameter for each option
         drafts = change.changed_deploys
         for draft in drafts:
             submission.check_schedulable(draft, allow_unplaced=allow_unplaced)
+            submission.check_can_wait_while_busy(draft)
             advice = "choose a device with `require` under x-edge in the Compose file"
             confirmation.confirm_data_location(draft, is_yes=yes, advice=advice)
             if warning := data_warnings.replaced_project_warning(draft.running, draft.deployment):

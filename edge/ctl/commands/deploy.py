@@ -103,6 +103,13 @@ def deploy(  # noqa: PLR0913 - one parameter for each option
     return 0
 
 
+def _check_deployable_alone(file: Path, fleet_name: str) -> None:
+    if file.is_file() and file.with_name("fleet.toml").is_file():
+        from edge.ctl.apply import folder
+
+        folder.check_file_deployable_alone(file, fleet_name)
+
+
 def _deploy_once(  # noqa: PLR0913 - the options of `deploy`
     opts: GlobalOptions,
     file: Path,
@@ -128,10 +135,7 @@ def _deploy_once(  # noqa: PLR0913 - the options of `deploy`
         from edge.ctl.commands.shared import confirmation
         from edge.ctl.deploy import submission
 
-        if file.is_file() and file.with_name("fleet.toml").is_file():
-            from edge.ctl.apply import folder
-
-            folder.check_file_deployable_alone(file, fleet.context.fleet)
+        _check_deployable_alone(file, fleet.context.fleet)
         draft = _prepare(fleet, file, compose, note, is_yes=is_yes)
         if draft.uploader and file.is_file() and file.with_name("images.lock").is_file():
             from edge.ctl.apply import folder
@@ -144,9 +148,10 @@ def _deploy_once(  # noqa: PLR0913 - the options of `deploy`
         if is_now:
             from edge.ctl.rollout import emergencies
 
-            emergencies.require_support(
-                fleet, draft.deployment, (e.node for e in draft.plan.changes)
-            )
+            nodes = (each.node for each in draft.plan.changes)
+            emergencies.require_support(fleet, draft.deployment, nodes)
+        else:
+            submission.check_can_wait_while_busy(draft)
         confirmation.confirm_data_location(
             draft, is_yes=is_yes, advice="choose a device with --on NODE"
         )

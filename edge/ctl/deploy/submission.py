@@ -5,12 +5,14 @@ from collections.abc import Collection, Iterable
 from edge.api.deployments import Status
 from edge.ctl.build import hub_images
 from edge.ctl.deploy.planning import site_exceptions
+from edge.ctl.deploy.previews import busy_replicas
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.deploy.revisions import held_sites, unchanged_waves
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.secrets import approval_prompt, targets
 from edge.documents import Control, Deployment, Document, Node
+from edge.errors import ConfigError
 from edge.names import NodeName
 from edge.trust import grants, release_rules
 from edge.util.text_utils import join_truncated
@@ -28,6 +30,17 @@ def check_schedulable(draft: PreparedDeploy, *, allow_unplaced: bool) -> None:
             cause = "devices are not approved to receive its secrets"
             problem = f"{cause} ({approval_prompt.APPROVE_DEVICES_HINT}); {problem}"
         raise CommandExit(ExitCode.ROLLOUT_FAILED, f"cannot deploy {draft.plan.name}: {problem}")
+
+
+def check_can_wait_while_busy(draft: PreparedDeploy) -> None:
+    """Raise if an update would restart a replica without asking its ``busy`` probe."""
+    sites = {str(name): each.site for name, each in draft.impact_input.nodes.items()}
+    changes = draft.plan.changes
+    slots = busy_replicas.find_moved_or_renamed(draft.running, draft.deployment, changes, sites)
+    if slots:
+        problem = f"moving or renaming {join_truncated(slots)} cannot wait for a busy application"
+        advice = "first deploy `busy.updates = false` alone, or `deploy --now` while it is idle"
+        raise ConfigError(f"cannot deploy {draft.plan.name}: {problem}; {advice}")
 
 
 def submit_without_duplicates(fleet: Fleet, documents: Iterable[Document]) -> None:

@@ -4,11 +4,18 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from edge import busy, placement
+from edge import placement
 from edge.api.nodes import NodeRow
 from edge.ctl.build import hub_images
 from edge.ctl.deploy.loading.request import DeployNotice, DeployRequest
-from edge.ctl.deploy.previews import job_files, job_timeouts, seed_plan, typos, value_plan
+from edge.ctl.deploy.previews import (
+    busy_replicas,
+    job_files,
+    job_timeouts,
+    seed_plan,
+    typos,
+    value_plan,
+)
 from edge.ctl.deploy.previews.layout_edits import overlaps
 from edge.ctl.deploy.previews.plan import DeployPlan, without_compose_defaults
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
@@ -110,13 +117,6 @@ def _with_undeliverable(draft: PreparedDeploy, nodes: Sequence[NodeRow]) -> Depl
 
 def _unasked_busy_probes(draft: PreparedDeploy) -> Iterator[str]:
     """Warn of the replicas that stop although a ``busy`` probe protects them from updates."""
-    running = draft.running
-    leaving = [
-        each.slot
-        for each in draft.plan.changes
-        if each.before and each.node != each.before
-        if running and busy.is_protected(running, each.workload)
-    ]
-    if leaving:
-        replicas = join_truncated(leaving)
+    leaving = busy_replicas.find_leaving(draft.running, draft.plan.changes)
+    if replicas := join_truncated(each.slot for each in leaving):
         yield f"the revision removes or moves {replicas}, even if the application is busy"
