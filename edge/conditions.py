@@ -50,8 +50,10 @@ UNCHANGED_DEVICE = "device"
 """All replicas on the device."""
 UNCHANGED_ELIGIBLE = "eligible"
 """All workloads with ``every`` that the device may run."""
-UNCHANGED_SITE = "site"
-"""All workloads that may run at the site."""
+UNCHANGED_WAVE = "wave"
+"""All workloads that may run on any device of its rollout wave."""
+UNCHANGED_MARK = " [unchanged: "
+"""In a report without conditions, the reason ends with this text, the code and ``]``."""
 HARDWARE = "hardware"
 """``missing``: the replica cannot start until ``path`` is connected."""
 PORT_IN_USE = "port-in-use"
@@ -196,6 +198,22 @@ def unverified_code(replica: HasConditions) -> str:
     """Return the code of a replica's condition `UNVERIFIED`, or ""."""
     condition = find(replica, UNVERIFIED)
     return condition.code if condition else ""
+
+
+def unchanged_code(status: ReplicaStatus) -> str:
+    """Return the code of a replica's condition `UNCHANGED`, or "" if it has none."""
+    if condition := find(status, UNCHANGED):
+        return condition.code
+    _, mark, code = status.reason.rpartition(UNCHANGED_MARK)
+    return code.removesuffix("]") if mark else ""
+
+
+def with_unchanged_mark(status: ReplicaStatus) -> ReplicaStatus:
+    """Return a status whose pass is no proof even once its conditions are removed."""
+    if not (status.proved and find(status, UNCHANGED)):
+        return status
+    reason = status.reason[: CONDITION_VALUE_MAX // 2]  # leaves room for the mark
+    return replace(status, reason=f"{reason}{UNCHANGED_MARK}{unchanged_code(status)}]")
 
 
 def fail_on_rules(replica: HasConditions, code: str) -> tuple[str, ...]:

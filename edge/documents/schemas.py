@@ -279,7 +279,8 @@ def downgrade_to_schema(document: DocumentPartT, number: int) -> DocumentPartT:
 def without_informational_fields(report: Report) -> Report:
     """Return a report from whose texts the hub has to derive the conditions."""
     entries = tuple(each for each in report.schemas if each != CONDITIONS_CAPABILITY)
-    report = structs.replace(report, schemas=entries)
+    replicas = tuple(map(conditions.with_unchanged_mark, report.replicas))
+    report = structs.replace(report, schemas=entries, replicas=replicas)
     return cast("Report", _without_features(report, INFORMATIONAL_FIELDS))
 
 

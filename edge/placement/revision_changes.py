@@ -11,8 +11,9 @@ from collections.abc import Collection
 from msgspec.structs import replace
 
 from edge.documents import Deployment
-from edge.model import Workload
-from edge.rollout.shapes import Rollout
+from edge.model import ValueTable, Workload
+from edge.names import matches_site
+from edge.rollout.shapes import Rollout, Wave
 from edge.runs import dependencies
 from edge.substitution import LabelledDevice, workload_on_device
 
@@ -28,13 +29,54 @@ def is_unchanged(old: Deployment, new: Deployment, name: str, device: LabelledDe
         return False
     if before.image != after.image and not (before.held or after.held):
         return False  # the usual case, which the hub checks for thousands of replicas
-    return before == after or _replica_settings(before, device) == _replica_settings(after, device)
+    if before == after:
+        return True
+    first, second = (_replica_settings(workload_on_device(e, device)) for e in (before, after))
+    return first == second
 
 
-def _replica_settings(workload: Workload, device: LabelledDevice) -> Workload:
+def is_unchanged_in_wave(old: Deployment, new: Deployment, name: str, wave: Wave) -> bool:
+    """Return whether a workload is unchanged on every device that a wave may have.
+
+    A wave that is not made of sites may have a device at any site.
+    """
+    before = old.workloads_by_name.get(name)
+    after = new.workloads_by_name[name]
+    if wave.sites and not any(matches_site(after.sites, each) for each in wave.sites):
+        return True
+    if before is None or (old.together, old.scope) != (new.together, new.scope):
+        return False
+    released = old.held_sites.keys() - new.held_sites.keys()
+    if released.intersection(wave.sites or released):
+        return False
+    return _wave_settings(before, wave) == _wave_settings(after, wave)
+
+
+def _wave_settings(workload: Workload, wave: Wave) -> Workload:
+    """Return a workload without holds, which are in no wave, or the values of other waves."""
+    own = _replica_settings(workload.with_program(None))
+    if not wave.sites:
+        return own
+    value_tables, site_values = (
+        {key: _table_in_wave(table, wave) for key, table in each.items()}
+        for each in (own.value_tables, own.site_values)
+    )
+    return replace(own, value_tables=value_tables, site_values=site_values)
+
+
+def _table_in_wave(table: ValueTable, wave: Wave) -> ValueTable:
+    texts = table.only_for_sites(wave.sites).site
+    return ValueTable(
+        default=table.default if len(texts) < len(wave.sites) else None,
+        site=texts,
+        node={name: table.node[name] for name in wave.nodes if name in table.node},
+    )
+
+
+def _replica_settings(workload: Workload) -> Workload:
     """Return a workload without the settings that only count, place or release its replicas."""
     return replace(
-        workload_on_device(workload, device),
+        workload,
         replicas=0,
         scale=None,
         require={},

@@ -29,10 +29,12 @@ class Wave(Value, frozen=True):
     """The fraction of all devices in 1/10,000, including earlier waves; chosen by name hash."""
     sites: Annotated[tuple[Name, ...], Meta(max_length=1024), Since(12, called="waves_by")] = ()
     """All devices of these sites are in the wave; only the health reports of `nodes` count."""
-    rule_hosts: Annotated[
-        dict[Name, Counter], Meta(max_length=FAIL_ON_MAX), Since(14, called="fail_on")
+    hosts: Annotated[dict[Name, Counter], Meta(max_length=64), Since(14, called="fail_on")] = {}
+    """With `Rollout.fail_on`: workload → how many of the wave's devices run it."""
+    changed_hosts: Annotated[
+        dict[Name, Counter], Meta(max_length=64), Since(14, called="fail_on")
     ] = {}
-    """A workload in `Rollout.fail_on` → how many of the wave's devices run it."""
+    """The same for the devices on which the operator's revision changes the workload."""
 
 
 class Limit(Value, frozen=True):

@@ -7,7 +7,6 @@ from edge.api.nodes import ReplicaRow
 from edge.conditions import BUSY_HOLD, UNVERIFIED_HARDWARE, WINDOW_HOLD
 from edge.documents import Deployment
 from edge.names import workload_of
-from edge.rollout.shapes import Rollout
 from edge.runs import dependencies
 from edge.trust import evidence, rule_evidence
 from edge.util.text_utils import join_truncated
@@ -55,10 +54,10 @@ def replicas_awaiting_readings(rollout: RolloutRow) -> list[UnitRow]:
     return [each for each in rollout.units if each.awaited_rules and each.online]
 
 
-def lacks_rule_reports(rollout: Rollout, wave: int, units: Iterable[UnitRow]) -> bool:
+def lacks_rule_reports(newest: Deployment, wave: int, units: Iterable[UnitRow]) -> bool:
     """Return whether ``fail_on`` would keep a wave closed even if all these replicas passed."""
     passes = [rule_evidence.WorkloadPass(workload_of(e.slot), e.node, e.wave - 1) for e in units]
-    return bool(rule_evidence.untested_workloads(rollout, wave, passes))
+    return bool(rule_evidence.untested_workloads(rule_evidence.needed(newest, wave), passes))
 
 
 def has_empty_wave(newest: Deployment, status: RolloutRow | None) -> bool:
@@ -75,7 +74,7 @@ def has_empty_wave(newest: Deployment, status: RolloutRow | None) -> bool:
         }
         if untested and all(each.proved for each in started):
             return True
-    if not is_last and lacks_rule_reports(newest.rollout, status.wave, started):
+    if not is_last and lacks_rule_reports(newest, status.wave, started):
         return True
     return not (is_last or evidence.is_enough(newest.name, newest.rollout, status.wave, hosts))
 

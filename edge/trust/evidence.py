@@ -14,7 +14,7 @@ from types import MappingProxyType
 from typing import NamedTuple
 
 from edge import conditions
-from edge.conditions import UNCHANGED_DEVICE, UNCHANGED_ELIGIBLE, UNCHANGED_SITE
+from edge.conditions import UNCHANGED_DEVICE, UNCHANGED_ELIGIBLE, UNCHANGED_WAVE
 from edge.documents.voices import Report
 from edge.model import ReplicaStatus
 from edge.rollout.shapes import Rollout
@@ -24,7 +24,7 @@ PROOFS_MAX = 5
 BAD_MAX = 2
 ABSTENTIONS_MAX = 2 * PROOFS_MAX
 """A larger wave counts as one of this size, so that a device never needs more reports."""
-ABSTENTION_CODES = ("", UNCHANGED_DEVICE, UNCHANGED_ELIGIBLE, UNCHANGED_SITE)
+ABSTENTION_CODES = ("", UNCHANGED_DEVICE, UNCHANGED_ELIGIBLE, UNCHANGED_WAVE)
 Abstentions = Mapping[str, str]
 """Device name → how far around it nothing changes, as one of `ABSTENTION_CODES`."""
 NO_ABSTENTIONS: Abstentions = MappingProxyType({})
@@ -55,7 +55,7 @@ def seen(report: Report, deployment: str, version: int) -> Seen | None:
 
 def is_proof(status: ReplicaStatus) -> bool:
     """Return whether a replica has passed with settings that its revision changes."""
-    return status.proved and not conditions.find(status, conditions.UNCHANGED)
+    return status.proved and not conditions.unchanged_code(status)
 
 
 def abstention(report: Report, deployment: str, version: int) -> str:
@@ -66,8 +66,7 @@ def abstention(report: Report, deployment: str, version: int) -> str:
 
 def replica_abstention(status: ReplicaStatus) -> str:
     """Return what one replica's status contributes to `abstention`."""
-    unchanged = conditions.find(status, conditions.UNCHANGED)
-    code = widest([unchanged.code]) if unchanged else ""
+    code = widest([conditions.unchanged_code(status)])
     if conditions.find(status, conditions.HARDWARE):
         return code or UNCHANGED_DEVICE
     return code if status.proved else ""
@@ -110,16 +109,13 @@ def is_enough(
 def _has_nothing_to_test(deployment: str, rollout: Rollout, wave: int, codes: list[str]) -> bool:
     """Return whether the abstentions of the previous wave show that nothing in it changes.
 
-    Those devices took the revision only after they had verified that their own wave was open. If
-    a wave has one site, or too many devices to ask them all, its usual number of reports decides.
+    Those devices took the revision only after they had verified that their own wave was open.
     """
     named = _named(deployment, rollout, wave - 1)
-    unchanged_sites = codes.count(UNCHANGED_SITE)
-    if named and unchanged_sites + codes.count(UNCHANGED_ELIGIBLE) == len(named):
+    unchanged_waves = codes.count(UNCHANGED_WAVE)
+    if named and unchanged_waves + codes.count(UNCHANGED_ELIGIBLE) == len(named):
         return True
-    if 0 < len(named) <= ABSTENTIONS_MAX and len(rollout.waves[wave - 1].sites) != 1:
-        return False
-    return unchanged_sites >= needed(deployment, rollout, wave)
+    return unchanged_waves >= needed(deployment, rollout, wave)
 
 
 def pick_abstentions(

@@ -2,10 +2,11 @@
 
 `edge.trust.evidence` accepts a report in which any replica has passed, so a site's database could
 vouch for its camera's model. So the workload itself must also have passed, on half of the wave's
-signed ``rule_hosts``.
+signed hosts.
 
-An unchanged replica shows that there is nothing to test. If the workload's values may have changed
-on other devices, it only *abstains*, which leaves fewer devices to take the half of.
+The operator signs on how many devices of each wave the workload changes, and only their passes
+count. A release inherits the waves, but its image changes the workload on every device or on none.
+So there, an unchanged replica shows that there is nothing to test.
 """
 
 from collections.abc import Collection, Iterator, Mapping
@@ -14,9 +15,8 @@ from typing import NamedTuple
 from edge import conditions
 from edge.documents import Deployment, Report
 from edge.model import ReplicaStatus
-from edge.rollout.shapes import Rollout
 from edge.rollout.waves import wave_of
-from edge.trust import moved_canaries
+from edge.trust import grants, moved_canaries
 from edge.trust.evidence import PROOFS_MAX
 
 HOSTS_MAX = 2 * PROOFS_MAX
@@ -29,7 +29,20 @@ class WorkloadPass(NamedTuple):
     workload: str
     node: str
     wave: int
-    abstains: bool = False
+    is_unchanged: bool = False
+
+
+class Hosts(NamedTuple):
+    """The devices of one wave on which a workload is expected."""
+
+    wave: int
+    size: int
+    are_changed: bool
+    """Whether the revision is known to change the workload on them."""
+
+    def includes(self, wave: int, *, is_unchanged: bool) -> bool:
+        """Return whether the pass of a replica in a wave counts for these devices."""
+        return wave == self.wave and not (is_unchanged and self.are_changed)
 
 
 def find_passes(
@@ -44,7 +57,7 @@ def find_passes(
     for status in report.replicas:
         if (status.deployment, status.version) != revision or not _needs_no_test(status):
             continue
-        is_needed = any(status.workload in each.rule_hosts for each in rollout.waves)
+        is_needed = status.workload in _watched_workloads(deployment)
         if not is_needed or conditions.find(status, conditions.HELD_PROGRAM):
             continue
         nodes = [report.node]
@@ -53,9 +66,8 @@ def find_passes(
         # A wave of sites names its devices, but not the standbys.
         waves = [wave_of(deployment.name, rollout, report.node, site)]
         waves += (wave_of(deployment.name, rollout, each) for each in nodes)
-        is_unchanged = conditions.find(status, conditions.UNCHANGED) is not None
-        abstains = is_unchanged and status.workload in unevenly_changed(deployment)
-        yield WorkloadPass(status.workload, report.node, min(waves), abstains)
+        is_unchanged = bool(conditions.unchanged_code(status))
+        yield WorkloadPass(status.workload, report.node, min(waves), is_unchanged)
 
 
 def _needs_no_test(status: ReplicaStatus) -> bool:
@@ -64,25 +76,37 @@ def _needs_no_test(status: ReplicaStatus) -> bool:
     return conditions.has_passed(status) or kinds >= {conditions.UNCHANGED, conditions.HARDWARE}
 
 
-def needed(rollout: Rollout, wave: int) -> dict[str, tuple[int, int]]:
-    """Return, by workload, the last wave before ``wave`` that tests it, and its `rule_hosts`."""
-    earlier = enumerate(rollout.waves[: max(0, wave)])
-    return {name: (index, n) for index, each in earlier for name, n in each.rule_hosts.items()}
+def _watched_workloads(deployment: Deployment) -> set[str]:
+    rules = deployment.rollout.fail_on if deployment.rollout else ()
+    return {each.partition("/")[0] for each in rules}
 
 
-def untested_workloads(rollout: Rollout, wave: int, passes: Collection[WorkloadPass]) -> list[str]:
-    """Return the workloads that have passed on too few devices for a wave to start."""
+def expected_hosts(deployment: Deployment, wave: int) -> dict[str, Hosts]:
+    """Return the workloads that a revision may change in a wave; none without ``fail_on``."""
+    if deployment.rollout is None or not deployment.rollout.fail_on:
+        return {}
+    signed = deployment.rollout.waves[wave]
+    changed = {name: Hosts(wave, n, are_changed=True) for name, n in signed.changed_hosts.items()}
+    if not grants.is_release(deployment):
+        return changed
+    hosts = {name: Hosts(wave, n, are_changed=False) for name, n in signed.hosts.items()}
+    has_operators_change = deployment.fallback < grants.grant_of(deployment).revision
+    return hosts | changed if has_operators_change else hosts
+
+
+def needed(deployment: Deployment, wave: int) -> dict[str, Hosts]:
+    """Return each watched workload's hosts in the last wave before ``wave`` that tests it."""
+    watched = _watched_workloads(deployment)
+    earlier = (expected_hosts(deployment, index) for index in range(wave))
+    return {name: hosts for each in earlier for name, hosts in each.items() if name in watched}
+
+
+def untested_workloads(needs: Mapping[str, Hosts], passes: Collection[WorkloadPass]) -> list[str]:
+    """Return the workloads of `needed` that have passed on too few devices."""
     untested = []
-    for name, (tested_in, hosts) in sorted(needed(rollout, wave).items()):
-        own = [each for each in passes if (each.workload, each.wave) == (name, tested_in)]
-        testers = hosts - len({each.node for each in own if each.abstains})
-        if len({each.node for each in own if not each.abstains}) < (testers + 1) // 2:
+    for name, hosts in sorted(needs.items()):
+        own = (each for each in passes if each.workload == name)
+        nodes = {e.node for e in own if hosts.includes(e.wave, is_unchanged=e.is_unchanged)}
+        if len(nodes) < (hosts.size + 1) // 2:
             untested.append(name)
     return untested
-
-
-def unevenly_changed(deployment: Deployment) -> frozenset[str]:
-    """Return the workloads that a revision may change on some devices and not on others."""
-    if deployment.released:  # a deploy key changes only images
-        return frozenset()
-    return frozenset(each.name for each in deployment.workloads if each.value_tables)

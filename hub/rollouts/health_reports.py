@@ -314,7 +314,7 @@ def _lacks_rule_reports(
     if not state.spec.rollout.fail_on or (control is not None and control.wave >= wave):
         return False
     passes = _find_passes(sources, state, selected.waves.get(wave, ()))
-    return bool(rule_evidence.untested_workloads(state.spec.rollout, wave, passes))
+    return bool(rule_evidence.untested_workloads(state.scope.rule_hosts[wave], passes))
 
 
 def _failure_results(sources: HealthReportSources, scope: RolloutScope) -> list[Seen]:
@@ -365,15 +365,14 @@ def _with_rule_reports(
     wave: int,
 ) -> tuple[SignedHealthReport, ...]:
     """Add the reports in which the workloads in ``fail_on`` have passed."""
-    rollout = state.spec.rollout
-    needed = rule_evidence.needed(rollout, wave)
+    needed = state.scope.rule_hosts.get(wave)
     if not needed:
         return selected
     passes = _find_passes(sources, state, selected)
     for unit in (each for each in state.scope.units if each.needs_no_test):
         workload = workload_of(unit.slot)
-        is_missing = workload in rule_evidence.untested_workloads(rollout, wave, passes)
-        if is_missing and unit.wave == needed[workload][0]:
+        is_missing = workload in rule_evidence.untested_workloads(needed, passes)
+        if is_missing and needed[workload].includes(unit.wave, is_unchanged=unit.is_unchanged):
             current = _current_proofs(sources, [unit.node])
             code = (unit.abstention or UNCHANGED_REPLICA) if unit.is_unchanged else ""
             node = unit.node if code else unit.reports_for or unit.node

@@ -16,6 +16,7 @@ from edge.conditions import UNVERIFIED_STOPPED
 from edge.documents import Control
 from edge.model import SealedText
 from edge.rollout.shapes import Rollout
+from edge.trust.rule_evidence import Hosts
 
 Phase = Literal[
     "rolling", "waiting", "paused", "promotable", "done", "going-back", "failed", "aborted"
@@ -166,8 +167,8 @@ class RolloutScope(Struct, frozen=True, kw_only=True, dict=True):
     together: bool = False
     """Whether all replicas on a device are updated together."""
     has_site_needs: bool = False
-    unevenly_changed: frozenset[str] = frozenset()
-    """See `edge.trust.rule_evidence.unevenly_changed`."""
+    rule_hosts: Mapping[int, Mapping[str, Hosts]] = {}
+    """Wave → the passes that ``fail_on`` needs before it starts (`rule_evidence.needed`)."""
     lets_sites_wait: bool = False
     """See `Deployment.lets_sites_wait`."""
     has_older_devices: bool = False

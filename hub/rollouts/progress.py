@@ -10,7 +10,7 @@ that they use, for a maintenance window, for a busy application, for operating h
 readings.
 """
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from msgspec.structs import replace
 
@@ -251,6 +251,7 @@ def _current_wave(inputs: RolloutInput) -> int:
     units = _conclusive_units(inputs)
     results = health_results_by_device(units)
     abstentions = abstentions_by_device(units)
+    passes = _workload_passes(units) if rollout.fail_on else []
     # Devices get the report of only one moved replica.
     moved: list[tuple[Seen, ...]] = [
         (Seen(e.reports_for, proved=True),) for e in units if e.reports_for and e.is_proof
@@ -261,7 +262,7 @@ def _current_wave(inputs: RolloutInput) -> int:
     ):
         if rollout.waves_by == "site" and _untested_workloads(inputs, wave):
             break
-        if rule_evidence.untested_workloads(rollout, wave + 1, _workload_passes(inputs)):
+        if rule_evidence.untested_workloads(scope.rule_hosts.get(wave + 1, {}), passes):
             break
         wave += 1
     return wave
@@ -341,16 +342,11 @@ def _awaits_only_readings(inputs: RolloutInput, active: Iterable[RolloutReplica]
     return all(each.slot in waiting for each in updated)
 
 
-def _workload_passes(inputs: RolloutInput) -> list[WorkloadPass]:
+def _workload_passes(units: Collection[RolloutReplica]) -> list[WorkloadPass]:
     """Return which workloads have passed on which devices, as their reports would show."""
-    units = _conclusive_units(inputs) if inputs.rollout.fail_on else []
     failed = {each.node for each in units if each.bad}
-    passes = []
-    for unit in (each for each in units if each.needs_no_test and each.node not in failed):
-        name = workload_of(unit.slot)
-        abstains = unit.is_unchanged and name in inputs.scope.unevenly_changed
-        passes.append(WorkloadPass(name, unit.node, unit.wave, abstains))
-    return passes
+    passed = (each for each in units if each.needs_no_test and each.node not in failed)
+    return [WorkloadPass(workload_of(e.slot), e.node, e.wave, e.is_unchanged) for e in passed]
 
 
 def active_units(inputs: RolloutInput, delays: Delays) -> list[RolloutReplica]:

@@ -43,11 +43,12 @@ def with_unchanged(
 
 def _mark_updated(spec: RolloutSpec, unit: RolloutReplica, status: ReplicaStatus) -> RolloutReplica:
     """Take the device's own comparison, because that is what the devices of later waves see."""
-    if not status.conditions:
+    code = conditions.unchanged_code(status)
+    if not (code or status.conditions):
         return unit
     return replace(
         unit,
-        is_unchanged=conditions.find(status, conditions.UNCHANGED) is not None,
+        is_unchanged=bool(code),
         abstention=evidence.replica_abstention(status),
         lacks_hardware=_has_waited_for_hardware(spec, status),
     )

@@ -111,7 +111,7 @@ def collect_rollout_replicas(
         abandoned=spec.abandoned,
         together=newest.together,
         has_site_needs=any(each.site_needs for each in newest.workloads),
-        unevenly_changed=rule_evidence.unevenly_changed(newest),
+        rule_hosts={e: rule_evidence.needed(newest, e) for e in range(len(spec.rollout.waves))},
         lets_sites_wait=newest.lets_sites_wait,
         has_spare_canary=bool(newest.grant) and is_pair(spec.rollout.waves[0]),
         awaits_reconnects=schemas.required_schema(newest)[0] >= schemas.SITE_SCHEMA,

@@ -90,11 +90,11 @@ class PeerHealthReports(Struct):
     def _record_passes(
         self, report: Report, deployment: Deployment, sites: Mapping[str, str]
     ) -> bool:
-        """Keep up to `HOSTS_MAX` passes for each workload and wave; return whether any is new."""
+        """Keep up to `HOSTS_MAX` passes of each kind; return whether any is new."""
         is_new = False
         for new in rule_evidence.find_passes(report, deployment, sites):
             known = self.passes.setdefault((deployment.name, deployment.version), set())
-            count = sum((each.workload, each.wave) == (new.workload, new.wave) for each in known)
+            count = sum(each._replace(node=new.node) == new for each in known)
             if new not in known and count < HOSTS_MAX:
                 known.add(new)
                 is_new = True

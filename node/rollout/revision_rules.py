@@ -237,7 +237,8 @@ def _closed_wave(newest: Deployment, rollout: Rollout, gates: RolloutGates, node
     abstentions = gates.proofs.abstentions.get((newest.name, newest.version), {})
     if evidence.is_enough(newest.name, rollout, wave, results, abstentions):
         passes = gates.proofs.passes.get((newest.name, newest.version), set())
-        untested = join_truncated(rule_evidence.untested_workloads(rollout, wave, passes))
+        needs = rule_evidence.needed(newest, wave)
+        untested = join_truncated(rule_evidence.untested_workloads(needs, passes))
         return untested and f"{turn}; {untested} must first pass fail_on in an earlier wave"
     needed = pluralise(evidence.needed(newest.name, rollout, wave, abstentions), "device")
     return f"{turn}; revision {newest.version} must first be healthy on {needed} of wave {wave}"

@@ -11,8 +11,9 @@ from msgspec.structs import replace
 from edge import conditions
 from edge.documents import Deployment
 from edge.model import ReplicaPlace
-from edge.names import matches_site
 from edge.placement import filters, revision_changes
+from edge.rollout.waves import wave_of
+from edge.trust import rule_evidence
 from node.rollout.bake_time import BakeTracker
 from node.rollout.limits import AssignedReplicas, DeviceStatus, PlacementRules
 
@@ -87,13 +88,14 @@ def _extent(
     for workload in (each for each in workloads if each.every):
         if filters.eligible(workload, site=device.site, labels=device.labels) is None:
             return conditions.UNCHANGED_DEVICE
-    neighbours = (replace(device, name=each) for each in device.site_members)
-    has_new_values = any(
-        not revision_changes.is_unchanged(target, newest, each.name, neighbour)
-        for neighbour in neighbours
-        for each in newest.workloads
-        if each.value_tables and each.name not in changed
-    )
-    if has_new_values or any(matches_site(each.sites, device.site) for each in workloads):
-        return conditions.UNCHANGED_ELIGIBLE
-    return conditions.UNCHANGED_SITE
+    rollout = newest.rollout
+    assert rollout is not None  # noqa: S101 - the caller has checked it
+    index = wave_of(newest.name, rollout, device.name, device.site)
+    for name, hosts in rule_evidence.expected_hosts(newest, index).items():
+        if hosts.are_changed or name in changed:  # the hub may have withheld that replica
+            return conditions.UNCHANGED_DEVICE
+    wave = rollout.waves[index]
+    names = newest.workloads_by_name
+    if all(revision_changes.is_unchanged_in_wave(target, newest, each, wave) for each in names):
+        return conditions.UNCHANGED_WAVE
+    return conditions.UNCHANGED_ELIGIBLE

@@ -44,7 +44,7 @@ DEPLOYMENT_FIELDS = _fields(
     rollout=_fields(
         "strategy group_by healthy_for progress_deadline on_failure order keep_for waves_by"
         " fail_on",
-        waves=_fields("nodes share sites", rule_hosts=PLAIN_MAPPING),
+        waves=_fields("nodes share sites", hosts=PLAIN_MAPPING, changed_hosts=PLAIN_MAPPING),
         max_unavailable=_fields("count share"),
         window=_fields("opens lasts zone spread"),
     ),

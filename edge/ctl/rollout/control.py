@@ -85,7 +85,7 @@ def too_few_healthy_devices(rollout: RolloutView, newest: Deployment) -> bool:
         return False
     usable = (e.node for e in rollout.units if e.proved or e.online or not failed)
     hosts = (e for e in rollout.units if e.node not in failed and (e.proved or e.online))
-    if failed and lacks_rule_reports(newest.rollout, rollout.wave, hosts):
+    if failed and lacks_rule_reports(newest, rollout.wave, hosts):
         return True
     remaining = [Seen(node=node, proved=True) for node in sorted({*usable} - failed)]
     return not evidence.is_enough(newest.name, newest.rollout, rollout.wave, remaining)

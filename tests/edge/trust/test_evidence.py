@@ -162,7 +162,8 @@ def test_only_devices_with_a_change_need_to_pass(named: int, abstaining: int, ex
     assert needed("web", canary(named), 1, abstentions) == expected
 
 
-def test_unchanged_site_does_not_speak_for_the_other_site_of_its_wave() -> None:
+def test_unchanged_device_does_not_speak_for_the_other_device_of_its_wave() -> None:
     rollout = a.rollout(waves=(Wave(nodes=("n1", "n2"), sites=("a", "b")), ALL))
-    assert not is_enough("web", rollout, 1, (), {"n1": "site"})
-    assert is_enough("web", rollout, 1, (), {"n1": "site", "n2": "site"})
+    assert not is_enough("web", rollout, 1, (), {"n1": "eligible"})
+    assert is_enough("web", rollout, 1, (), {"n1": "wave"})
+    assert is_enough("web", rollout, 1, (), {"n1": "eligible", "n2": "eligible"})

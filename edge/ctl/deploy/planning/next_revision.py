@@ -23,7 +23,7 @@ from edge.ctl.rollout import old_revisions
 from edge.ctl.secrets import scope_change
 from edge.documents import Control, Deployment
 from edge.envelope import PAYLOAD_MAX
-from edge.errors import ConfigError, ManifestError, TrustError
+from edge.errors import ConfigError, ManifestError, RequestError, TrustError
 from edge.manifest.values import size_advice
 from edge.rollout import strategies
 from edge.status import rollout_status
@@ -118,7 +118,7 @@ def _with_waves(
     def resolve(candidates: Sequence[RolloutDevice]) -> Deployment:
         resolved = request.apply_rollout(deployment, candidates, fallback)
         resolved = wave_resolution.with_current_sites(resolved, candidates)
-        return rule_canaries.with_rule_hosts(resolved, candidates)
+        return _with_hosts(fleet, resolved, candidates)
 
     with_all = resolve(devices)
     canaries = site_exceptions.choose_canaries(fleet, deployment, devices)
@@ -130,11 +130,25 @@ def _with_waves(
         return with_all  # a stop alone must not make `apply` sign a revision, or fail
     try:
         resolved = wave_resolution.with_first_canary(resolve(canaries), canaries)
-        return rule_canaries.with_rule_hosts(resolved, canaries)
+        return _with_hosts(fleet, resolved, canaries)
     except ManifestError as error:
         names = join_truncated(sorted({each.site for each in devices if each not in canaries}))
         problem = f"cannot begin this wave at a held or stopped site ({names}): name another site"
         raise ManifestError(problem, path=error.path, file=error.file, line=error.line) from error
+
+
+def _with_hosts(fleet: Fleet, new: Deployment, devices: Sequence[RolloutDevice]) -> Deployment:
+    """Sign the hosts for ``fail_on``. Without a verified target, everything counts as changed."""
+    if new.rollout is None or not new.rollout.fail_on:
+        return new
+    target = fleet.snapshot.newest_revision(new.name)
+    if target and new.fallback not in {0, target.version}:
+        try:
+            rows = fleet.hub.revisions(new.name)
+            target = old_revisions.fetch_revision(fleet, target, new.fallback, rows)
+        except (RequestError, TrustError):
+            target = None
+    return rule_canaries.with_hosts(new, target, devices)
 
 
 def _needs_new_revision(fleet: Fleet, before: Deployment, deployment: Deployment) -> bool:

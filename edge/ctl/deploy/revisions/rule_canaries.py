@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from edge.ctl.deploy.revisions.site_waves import RolloutDevice
 from edge.documents import Deployment
+from edge.placement.revision_changes import is_unchanged
 from edge.rollout.fail_on import watched_rules
 from edge.rollout.shapes import Rollout
 from edge.rollout.waves import finder
@@ -18,29 +19,46 @@ def watched_workloads(deployment: Deployment, rollout: Rollout | None) -> frozen
     return frozenset(each.name for each in deployment.workloads if watched_rules(rollout, each))
 
 
-def with_rule_hosts(deployment: Deployment, fleet: Sequence[RolloutDevice]) -> Deployment:
-    """Sign how many working devices run each watched workload in each wave.
+def with_hosts(
+    deployment: Deployment, target: Deployment | None, fleet: Sequence[RolloutDevice]
+) -> Deployment:
+    """Sign which workloads run in each wave, and which differ there from the rollback target."""
+    rollout = deployment.rollout
+    if rollout is None:
+        return deployment
+
+    def with_changes_only(device: RolloutDevice) -> RolloutDevice:
+        names = device.workloads
+        unchanged = {e for e in names if target and is_unchanged(target, deployment, e, device)}
+        return device._replace(workloads=names - unchanged)
+
+    hosts = _count_hosts(deployment.name, rollout, fleet)
+    changed = _count_hosts(deployment.name, rollout, [with_changes_only(each) for each in fleet])
+    waves = tuple(
+        replace(wave, hosts=hosts.get(index, {}), changed_hosts=changed.get(index, {}))
+        for index, wave in enumerate(rollout.waves)
+    )
+    return replace(deployment, rollout=replace(rollout, waves=waves))
+
+
+def _count_hosts(
+    name: str, rollout: Rollout, fleet: Sequence[RolloutDevice]
+) -> dict[int, dict[str, int]]:
+    """Count each workload's working devices in each wave but the last.
 
     The first wave that has the workload gets at least one, so that it is never skipped.
     """
-    rollout = deployment.rollout
-    if rollout is None or not rollout.fail_on:
-        return deployment
-    watched = watched_workloads(deployment, rollout)
-    wave_of = finder(deployment.name, rollout)
+    wave_of = finder(name, rollout)
     tested: set[str] = set()
-    waves = []
-    for index, wave in enumerate(rollout.waves[:-1]):
+    hosts = {}
+    for index in range(len(rollout.waves) - 1):
         members = [each for each in fleet if wave_of(each.name, each.site) == index]
         working = (each for each in members if each.is_online and not each.is_failing)
-        counts = Counter(name for each in working for name in each.workloads & watched)
-        first = {name for each in members for name in each.workloads & watched} - tested
+        counts = Counter(workload for each in working for workload in each.workloads)
+        first = {workload for each in members for workload in each.workloads} - tested
         tested |= first
-        names = sorted({*counts, *first})
-        hosts = {name: min(HOSTS_MAX, counts[name]) or 1 for name in names}
-        waves.append(replace(wave, rule_hosts=hosts))
-    last = replace(rollout.waves[-1], rule_hosts={})
-    return replace(deployment, rollout=replace(rollout, waves=(*waves, last)))
+        hosts[index] = {e: min(HOSTS_MAX, counts[e]) or 1 for e in sorted({*counts, *first})}
+    return hosts
 
 
 def untested_warnings(deployment: Deployment) -> Iterator[str]:
@@ -48,7 +66,7 @@ def untested_warnings(deployment: Deployment) -> Iterator[str]:
     rollout = deployment.rollout
     if rollout is None or not (deployment.fallback and rollout.waves[1:]):
         return
-    untested = watched_workloads(deployment, rollout) - rollout.waves[0].rule_hosts.keys()
+    untested = watched_workloads(deployment, rollout) - rollout.waves[0].hosts.keys()
     if names := join_truncated(sorted(untested)):
         yield (
             f"no device of the first wave runs {names}, so fail_on is not checked before the"

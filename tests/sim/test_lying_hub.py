@@ -1,0 +1,105 @@
+"""A hub that lies cannot open a wave with the reports of devices on which nothing changes."""
+
+import pytest
+
+from edge.ctl.deploy.revisions import rule_canaries
+from edge.ctl.output.exits import ExitCode
+from edge.documents import schemas
+from edge.rollout.waves import lot
+from edge.sim.simulation import Simulation
+from edge.trust import evidence
+from hub.rollouts import state_machine
+from tests.sim.combined.manifests import Table
+from tests.sim.sites import app
+from tests.sim.test_commands import run, world
+from tests.sim.test_fail_on import GOOD, finish, fleet, hosts, model, start_deploy
+from tests.sim.test_unchanged_replicas import builds_of, has_refused, open_every_wave
+
+__all__ = ["world"]
+pytestmark = pytest.mark.long
+BAKE = {"healthy_for": "15s", "progress_deadline": "40s", "max_unavailable": "100%"}
+FAIL_ON = {"fail_on": ["infer/rejects"]}
+with_and_without_rules = pytest.mark.parametrize("rules", [{}, FAIL_ON], ids=["plain", "fail_on"])
+
+
+def waves_of_three(world: Simulation, kind: str) -> tuple[Table, list[str]]:
+    """Return settings whose first wave has three of four devices, and the devices in order."""
+    nodes = sorted(world.nodes, key=lambda name: lot("shop", name))
+    if kind == "percentage":
+        return {"waves": [f"{lot('shop', nodes[2]) // 100 + 1}%", "100%"]}, nodes
+    for node in nodes[:3]:
+        assert run(world, f"node label {node} ring=first") == ExitCode.OK
+    return {"waves_by": "site", "waves": ["ring=first", "100%"]}, nodes
+
+
+def shrink_large_waves(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make a wave of three too large to ask all of its devices."""
+    monkeypatch.setattr(evidence, "ABSTENTIONS_MAX", 2)
+    monkeypatch.setattr(rule_canaries, "HOSTS_MAX", 2)
+
+
+def announce_first_schema(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(schemas, "encode_schema_announcement", lambda _: b'{"schema":1,"hub":1}')
+
+
+def deploy_models(world: Simulation, rollout: Table, *changed: str):
+    infer = model(1, GOOD) | {"every": "*"}
+    infer["env"]["BUILD"] = "@{model}"
+    sites = {world.nodes[each].spec.site: {"model": "2"} for each in changed}
+    return start_deploy(world, BAKE | rollout, {"model": "1", "site": sites}, infer=infer)
+
+
+@fleet(a=1, b=1, c=1, d=1)
+@with_and_without_rules
+@pytest.mark.parametrize("kind", ["large", "percentage", "first-schema"])
+def test_unchanged_sites_do_not_vouch_for_the_rest_of_their_wave(
+    world, monkeypatch, rules, kind
+) -> None:
+    if kind == "large":
+        shrink_large_waves(monkeypatch)
+    waves, (*_, canary, last) = waves_of_three(world, kind)
+    finish(world, deploy_models(world, waves | rules))
+    if kind == "first-schema":
+        announce_first_schema(monkeypatch)
+        world.hub.restart()
+        world.run_for(10)
+    open_every_wave(monkeypatch)
+    deploy_models(world, waves | rules, canary, last)
+    assert hosts(world.run_for(12), 2, ever=True) == {canary}
+    assert has_refused(world, last)
+    assert hosts(world.run_for(30), 2) == {canary, last}
+
+
+@fleet(a=1, b=1, c=1, d=1, e=1)
+@with_and_without_rules
+def test_large_wave_without_a_change_holds_nothing_up(world, monkeypatch, rules) -> None:
+    shrink_large_waves(monkeypatch)
+    for node in ("n2", "n3", "n4"):
+        assert run(world, f"node label {node} ring=second") == ExitCode.OK
+    rollout = rules | {"waves_by": "site", "waves": ["site=a", "ring=second", "100%"]}
+    finish(world, deploy_models(world, rollout))
+    finish(world, deploy_models(world, rollout, "n1", "n5"))
+    assert hosts(world, 2) == {"n1", "n5"}
+
+
+@fleet(a=1, b=1)
+@with_and_without_rules
+def test_withheld_replica_opens_a_wave_only_without_fail_on(world, monkeypatch, rules) -> None:
+    """Only a revision with ``fail_on`` says where its numbered replicas are expected."""
+    rollout = BAKE | rules | {"waves_by": "site", "waves": ["site=a", "100%"]}
+
+    def deploy_api(build: int):
+        api = app(build) | {"replicas": 2}
+        del api["every"]
+        return start_deploy(world, rollout, infer=model(1, GOOD), api=api)
+
+    finish(world, deploy_api(1))
+    assert builds_of(world, "api") == {"n1": "1", "n2": "1"}
+
+    def withhold(inputs, unit, _budget) -> int:
+        return 0 if unit.node == "n1" and "api" in unit.slot else inputs.scope.version
+
+    open_every_wave(monkeypatch)
+    monkeypatch.setattr(state_machine, "_forward_revision", withhold)
+    deploy_api(2)
+    assert builds_of(world.run_for(30), "api") == {"n2": "1" if rules else "2"}
