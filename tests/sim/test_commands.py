@@ -598,3 +598,22 @@ def test_volume_is_not_left_behind_while_its_rename_awaits_its_wave(world) -> No
     rollout = {"healthy_for": "5m", "waves": ["1", "100%"]}
     assert deploy(world, {"web": writer}, rollout=rollout) == ExitCode.TIMED_OUT
     assert Kind.VOLUME_LEFT_BEHIND not in {each.kind for each in diagnosis.current_problems()}
+
+
+@pytest.mark.parametrize("cause", ["boot", "update"])
+def test_drain_waits_for_a_starting_replica_only_in_an_update(world, cause) -> None:
+    db = REPLICATED | {
+        "health": SERVICE["health"] | {"start_period": "10m"},
+        "replicate": {"every": "10s", "failover_after": "1h"},
+    }
+    assert deploy(world, {"db": db}) == ExitCode.OK
+    source = world.run_for(30).nodes["n1"]
+    source.containers.find_fault = lambda _: "unhealthy"
+    if cause == "boot":
+        source.cut_power()
+        source.boot()
+    else:
+        assert deploy(world, {"db": db | {"env": {"BUILD": "2"}}}) != ExitCode.OK
+    assert run(world.run_for(20), "node drain n1") == ExitCode.OK
+    (running,) = (each for each in world.run_for(30).container_runs if each.is_running)
+    assert (running.node == "n1") == (cause == "update")

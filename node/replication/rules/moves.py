@@ -136,6 +136,8 @@ class Move(Struct, kw_only=True):
         local = inputs.local
         if not local.is_updating or local.problem or self.goal.cause != "request":
             return False
+        if _is_restart(inputs):
+            return False
         if self._updating_since is None:
             self._updating_since = inputs.now
         limit = UPDATE_TIMEOUT + local.stop_time + local.start_time
@@ -166,3 +168,14 @@ class Move(Struct, kw_only=True):
         elif inputs.local.is_stopped:
             return "final"
         return None
+
+
+def _is_restart(inputs: UnitInput) -> bool:
+    """Return whether the replicas' revision has been healthy on this data, as before a boot.
+
+    Only a unit with `replicate` or `backup` records that.
+    """
+    if inputs.settings is None or inputs.record is None:
+        return False
+    marks = inputs.record.history.marks
+    return inputs.local.revision == marks.applied and not marks.is_updating
