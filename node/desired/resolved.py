@@ -30,7 +30,7 @@ class ResolvedReplica(Struct, frozen=True, kw_only=True):
     present: ReplicaRevision | None
     """The saved revision. None if the replica is new here, or has missed an update."""
     rollback: ReplicaRevision | None
-    """The rollback target of `chosen`. None if a later revision has written the replica's data."""
+    """The rollback target of `chosen`. None if a later revision may have written its data."""
     newest: Deployment | None
     deferred: ReplicaPlace | None
     """The update that waits for its maintenance window."""

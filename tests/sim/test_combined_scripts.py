@@ -105,3 +105,13 @@ def test_leave_data_cancels_the_return_of_a_failed_move() -> None:
     with scenario.started(script.load_stored("leave-data-while-data-returns")) as run:
         last = list(run.facts.runs("shop"))[-1]
         assert (last.node, last.term) == ("n2", 2)
+
+
+@pytest.mark.long
+def test_reused_name_does_not_alternate_between_two_revisions() -> None:
+    name = "reused-name-falls-back-to-revision-with-volume"
+    with scenario.started(script.load_stored(name)) as run:
+        kernel = run.simulation.run_for(2).kernel
+        before = kernel.events
+        run.simulation.run_for(scenario.CHECK_INTERVAL)
+        assert kernel.events - before < scenario.MAX_EVENTS_PER_CHECK / 4

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from msgspec import Struct, structs
 
 from edge.model import ReplicaPlace
-from edge.placement import slot_kinds
+from edge.placement import data_moves, slot_kinds, volumes
 from edge.trust import Refused
 from node.desired import assigned
 from node.desired.assigned import CheckedAssignment
@@ -99,17 +99,40 @@ def _resolve(
     target = revision_choice.rollback_target(place, rules, bake.state)
     if target and target.version < revision_choice.data_revision(place.slot, rules):
         target = None
+    chosen = look_up(place)
+    rollback = look_up(target) if target else None
+    if rollback and _has_unknown_writer(rollback, chosen):
+        rollback = None
     recorded = revision_choice.recorded_revision(place.slot, rules)
     replica = ResolvedReplica(
-        chosen=look_up(place),
+        chosen=chosen,
         present=look_up(present) if present else None,
-        rollback=look_up(target) if target else None,
+        rollback=rollback,
         newest=rules.deployments.get(place.deployment),
         deferred=choice.deferred,
         last_version=recorded or inputs.site.ownership.versions.get(place.slot, 0),
         is_abandoned=revision_choice.is_abandoned(place, rules, bake),
     )
     return ResolvedChoice(replica=replica, refused=choice.refused)
+
+
+def _has_unknown_writer(rollback: ReplicaRevision, chosen: ReplicaRevision) -> bool:
+    """Return whether a revision between the two may have written data that only the older one has.
+
+    This device knows the last writer of replicated volumes only while the replica mounts them. It
+    would go back to the older revision, find the data too new, and return, without end.
+    """
+    if chosen.version <= rollback.version + 1:
+        return False
+    return not _replicated_volumes(rollback) <= _replicated_volumes(chosen)
+
+
+def _replicated_volumes(revision: ReplicaRevision) -> frozenset[str]:
+    if revision.deployment is None or revision.workload is None:
+        return frozenset()
+    if data_moves.replication_settings(revision.deployment, revision.workload) is None:
+        return frozenset()
+    return volumes.named_volumes(revision.workload)
 
 
 def _missed_update(
