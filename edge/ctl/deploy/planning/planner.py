@@ -98,7 +98,9 @@ def _schedule(
         return next_revision.revision_to_deploy(fleet, request, draft, rows, devices)
 
     deployment, has_failed = resolve_waves(placed.places)
-    staged = renamed_groups.beside_old_members(deployment, placed, where, views)
+    own = (each for each in deployed if each.name == deployment.name)
+    current = device_rows.current_replica_assignments(rows.replicas, own)
+    staged = renamed_groups.beside_old_members(deployment, placed, current, views)
     if staged != placed:
         placed = staged
         deployment, has_failed = resolve_waves(placed.places)
