@@ -11,6 +11,7 @@ there, given what the devices run and report. `hub.rollouts` chooses its revisio
 - `takeovers`: whether the hub adopts a failover that the devices made themselves.
 - `drains`: whether the neighbours or the hub move the replicas of a drained device.
 - `kept_revisions`: the revision and device of a replica that moves in the middle of a rollout.
+- `missing_values`: whether a rollback moves a replica to a device that has its values.
 - `colocation`: how the members of a ``together`` group follow each other.
 - `restores`: which device may restore volumes from a backup, or create them empty.
 - `job_runs`: which finished run a job's next device must not repeat.

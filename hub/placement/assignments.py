@@ -30,7 +30,15 @@ from edge.placement.colocation import colocated_workloads
 from edge.placement.ports import any_conflict
 from edge.placement.replicated import Holder
 from hub.fleet.devices import DeviceStatus
-from hub.placement import colocation, fenced_moves, job_runs, kept_revisions, moves, offline_sites
+from hub.placement import (
+    colocation,
+    fenced_moves,
+    job_runs,
+    kept_revisions,
+    missing_values,
+    moves,
+    offline_sites,
+)
 from hub.placement.colocation import TakenOverReplicas
 from hub.placement.inputs import (
     CurrentPlacement,
@@ -285,9 +293,11 @@ def _may_leave(
     """
     spec = moves.find_replica_spec(desired.deployments, slot)
     is_staged = place.deployment in desired.rolling
-    if slot in desired.places and moves.may_job_move_to_shared_volume(spec, slot, node):
-        return True
-    if slot in desired.places and moves.is_updated_without_data(spec, place, node):
+    if slot in desired.places and (
+        moves.may_job_move_to_shared_volume(spec, slot, node)
+        or moves.is_updated_without_data(spec, place, node)
+        or missing_values.leaves_in_rollback(desired, spec, slot, node)
+    ):
         return True
     target = data_moves.handover_target(node.data, slot) if node else None
     if target and target == desired.places.get(slot):

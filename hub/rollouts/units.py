@@ -361,7 +361,7 @@ def _can_roll_back(spec: RolloutSpec, slot: Slot, status: DeviceStatus, *, is_ne
     """Return whether the previous revision has this replica and may run on the device.
 
     If the hub has lost that revision, the answer is yes, because devices keep it on disk. A missing
-    value rules out only a new replica, because a device removes none for that reason.
+    value rules out only a new replica, because the others may have to stay.
     """
     before = spec.previous
     if before is None:

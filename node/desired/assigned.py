@@ -127,8 +127,9 @@ def _may_remove(place: ReplicaPlace, offered: AssignedReplicas, rules: Placement
     is_surplus = place.slot not in rules.device.planned and _is_autoscaled(place, rules)
     is_moved = is_drained or place.slot in rules.device.ownership.handed_over
     is_moved = is_moved and not _is_group_staying(place, offered, rules)
-    is_rolled_back = not is_taken_over and limits.is_removed_by_rollback(place, newest, rules)
-    return is_old or is_moved or is_surplus or is_rolled_back
+    is_rolled_back = limits.is_removed_by_rollback(place, newest, rules)
+    is_rolled_back = is_rolled_back or limits.lacks_value_for_rollback(place, newest, rules)
+    return is_old or is_moved or is_surplus or (is_rolled_back and not is_taken_over)
 
 
 def _is_group_staying(

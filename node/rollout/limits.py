@@ -11,7 +11,7 @@ from typing import Self
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from edge import placement
+from edge import placement, substitution
 from edge.documents import Deployment, PlanSlot, Scheduling
 from edge.model import ReplicaPlace, Workload
 from edge.names import SLOT, SiteName, deployment_of, workload_of
@@ -177,6 +177,18 @@ def is_removed_by_rollback(place: ReplicaPlace, newest: Deployment, rules: Place
     if signed is None or not rules.device.rollout_gates.has_revision_failed(newest):
         return False
     return not rules.allows(back)
+
+
+def lacks_value_for_rollback(
+    place: ReplicaPlace, newest: Deployment, rules: PlacementRules
+) -> bool:
+    """Return whether a replica cannot roll back here, because this device lacks a value."""
+    signed = rules.deployment_for_replica(replace(place, version=newest.fallback))
+    workload = workload_of_replica(place, signed)
+    if not (signed and workload and rules.device.rollout_gates.has_revision_failed(newest)):
+        return False
+    group = colocation.colocated_workloads(signed, workload)
+    return any(substitution.missing_value(each, rules.device) for each in group)
 
 
 def workload_of_replica(place: ReplicaPlace, deployment: Deployment | None) -> Workload | None:

@@ -617,3 +617,18 @@ def test_drain_waits_for_a_starting_replica_only_in_an_update(world, cause) -> N
     assert run(world.run_for(20), "node drain n1") == ExitCode.OK
     (running,) = (each for each in world.run_for(30).container_runs if each.is_running)
     assert (running.node == "n1") == (cause == "update")
+
+
+@pytest.mark.parametrize("world", [{"a": 2}], indirect=True)
+@pytest.mark.parametrize("failover", ["none", "available", "strict"])
+@pytest.mark.parametrize("has_data", [False, True])
+def test_rollback_moves_a_replica_without_data_to_its_value(world, failover, has_data) -> None:
+    db = SERVICE | {"failover": failover, "volumes": ["data:/data"] if has_data else []}
+    values = {"node": {"n1": {"limit": "1"}}}
+    assert deploy(world, {"db": db | {"env": {"LIMIT": "@{limit}"}}}, values=values) == ExitCode.OK
+    assert run(world.run_for(20), "node label n2 role=back") == ExitCode.OK
+    deploy(world, {"db": db | {"require": {"role": "back"}}}, rollout={"healthy_for": "5m"})
+    assert [each.node for each in world.container_runs if each.is_running] == ["n2"]
+    assert run(world, "rollout abort shop") == ExitCode.OK
+    running = [(e.node, e.version) for e in world.run_for(90).container_runs if e.is_running]
+    assert running == [("n2", 2) if has_data else ("n1", 1)]

@@ -1,0 +1,34 @@
+"""Lets a rollback move a replica off a device that lacks a value of the older revision.
+
+An update that needs no such value may have put the replica there. The device cannot start the older
+revision, so it keeps the failed one until the hub moves the replica.
+"""
+
+from edge import substitution
+from edge.names import Slot
+from edge.placement import colocation, volumes
+from hub.fleet import devices
+from hub.fleet.devices import DeviceStatus
+from hub.placement.inputs import DesiredPlacement
+from hub.placement.moves import WorkloadSpec
+
+REMOVAL_SCHEMA = 14
+"""An older device refuses the removal (`node.desired.assigned`), so the replica would run twice."""
+
+
+def leaves_in_rollback(
+    desired: DesiredPlacement, spec: WorkloadSpec | None, slot: Slot, device: DeviceStatus | None
+) -> bool:
+    """Return whether a replica leaves its device in a rollback to ``spec``. Data keeps it there."""
+    if spec is None or device is None or not device.is_working or device.schema < REMOVAL_SCHEMA:
+        return False
+    group = colocation.colocated_workloads(*spec)
+    if not any(substitution.missing_value(each, device) for each in group):
+        return False
+    revisions = desired.history.revisions(spec[0].name)
+    if not revisions or revisions[-1].document.version == spec[0].version:
+        return False
+    view = devices.to_scheduler_node(device, frozenset())
+    ask = colocation.ask(*spec, copy=colocation.replica_number(slot))
+    members = colocation.colocated_replicas(ask, slot)
+    return not any(volumes.data_on_node(view, name, each.workload) for name, each in members)
