@@ -77,6 +77,8 @@ class LeftBehindVolume(Struct, frozen=True, kw_only=True):
         if self.is_replicated:
             return replicated.version_advice(self.name)
         unneeded = f"if you have copied the data or do not need it, run {remove}"
+        if "@" in self.slot:
+            return f"{unneeded}; otherwise let the workload's `every` select {self.node}"
         return f"{unneeded}; otherwise move the replica back, but {self.reattach_warning}"
 
     @property
@@ -84,7 +86,9 @@ class LeftBehindVolume(Struct, frozen=True, kw_only=True):
         """Return the next command to run; show it together with `remedies`."""
         if self.is_duplicate:
             return f"edgectl cp volume/{self.name}:/ ./duplicate"
-        return "edgectl volumes" if self.is_replicated else f"edgectl volumes reattach {self.name}"
+        if self.is_replicated or "@" in self.slot:
+            return "edgectl volumes"
+        return f"edgectl volumes reattach {self.name}"
 
 
 def find_left_behind_volumes(
@@ -124,6 +128,7 @@ def find_left_behind_volumes(
                 replicas = [slots.get((name, owner), ()) for owner in owners]
                 waiting = _unassigned_successor(volume, owning, places)
                 slot = waiting or _likely_user(volume, node, owning, replicas)
+                slot = slot or _per_device_successor(volume, node, replicas, by_name)
         runs_on = places.get(slot)
         if not runs_on or runs_on == node.name or deployment_of(slot) != deployment.name:
             continue
@@ -211,6 +216,28 @@ def _unassigned_successor(
         if is_valid and slot not in assigned and slot_kinds.workload_has_replica(workload, slot):
             return slot
     return Slot("")
+
+
+def _per_device_successor(
+    volume: VolumeStatus,
+    node: NodeView,
+    replicas: Iterable[Sequence[Slot]],
+    nodes: Mapping[NodeName, NodeView],
+) -> Slot:
+    """Return the per-device replica that an edit of ``every`` has started without a volume.
+
+    Only the first replica's volume counts, because the edit may have scaled the others down.
+    """
+    if not slot_kinds.is_first_replica(volume.slot):
+        return Slot("")
+    successors = (
+        slot
+        for slots in replicas
+        for slot in slots
+        if "@" in slot and (device := nodes.get(NodeName(parts_of(slot)[2])))
+        if "~" not in volume.slot or device.site == node.site
+    )
+    return min(successors, default=Slot(""))
 
 
 def _likely_user(

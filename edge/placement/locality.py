@@ -165,10 +165,9 @@ class VolumeIndex:
 
         They belong to the first replica, of the fleet or of that device's site.
         """
-        _, separator, suffix = parts_of(slot)
-        site, number = site_and_number(slot)
-        if separator == "@" or number != 1 or not (site or suffix == "1"):
+        if not slot_kinds.is_first_replica(slot):
             return None
+        site, _ = site_and_number(slot)
         names = {
             name
             for name, volume in self._by_user.get((deployment_of(slot), workload.name, site), ())

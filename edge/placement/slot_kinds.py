@@ -21,6 +21,12 @@ def replica_id_separator(workload: Workload) -> str:
     return "~" if workload.every == ONE_REPLICA_PER_SITE else "@"
 
 
+def is_first_replica(slot: str) -> bool:
+    """Return whether an ID names the first replica of the fleet or of a site."""
+    _, separator, suffix = parts_of(slot)
+    return site_and_number(slot)[1] == 1 if separator == "~" else (separator, suffix) == (".", "1")
+
+
 def is_id_of(slot: str, workload: Workload) -> bool:
     """Return whether an ID has a workload's name, and the kind that its ``every`` gives."""
     return parts_of(slot)[:2] == (workload.name, replica_id_separator(workload))

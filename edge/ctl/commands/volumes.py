@@ -290,6 +290,10 @@ def reattach(opts: GlobalOptions, name: str, *, timeout: float | None, yes: bool
             problem = f"cannot reattach {row.name}: no replica moved away from this volume"
             advice = "to use the volume, list it in `volumes` of a manifest"
             raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}")
+        if "@" in volume.slot:
+            problem = f"cannot reattach {row.name}: {volume.slot} belongs to its device"
+            advice = f"to use the volume, let the workload's `every` select {volume.node}"
+            raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}")
         draft = prepare_volume_reattach(fleet, volume)
         terminal.print_message(f"{volume.slot} moves from {volume.runs_on} to {volume.node}")
         terminal.print_message(f"warning: {volume.reattach_warning}")

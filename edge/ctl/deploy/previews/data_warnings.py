@@ -29,6 +29,7 @@ def add_data_warnings(
         *_implicit_failover(inputs, default_failover),
         *missing_data_warnings(inputs, plan.changes),
         *left_data.removed_workload_warnings(inputs, plan.changes),
+        *left_data.unselected_device_warnings(inputs, plan.changes),
         *left_data.replaced_volume_warnings(inputs),
         *left_data.remounted_volume_warnings(inputs, plan.changes),
         *_nested(inputs),

@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterator
 from edge.ctl.deploy.previews.impact import ImpactInput
 from edge.ctl.deploy.previews.plan import ReplicaChange
 from edge.names import NodeName, replica_of, workload_of
-from edge.placement import locality, replicated, volumes
+from edge.placement import locality, replicated, slot_kinds, volumes
 from edge.status import replicated_data
 from edge.util.text_utils import join_truncated, names_by_reason
 
@@ -39,6 +39,25 @@ def removed_workload_warnings(
             yield (
                 f"{replica_of(slot)} no longer exists, and the older edge-node on"
                 f" {name} deletes its data in {join_truncated(paths)}; upgrade that device first"
+            )
+
+
+def unselected_device_warnings(
+    inputs: ImpactInput, changes: Collection[ReplicaChange]
+) -> Iterator[str]:
+    """Warn if a workload becomes per-device, but not on the device that has its named volumes."""
+    hosts = {(each.workload, each.node) for each in changes}
+    for change in changes:
+        new = inputs.new_workloads.get(change.workload)
+        device = inputs.nodes.get(NodeName(change.before))
+        if not (new and device and slot_kinds.is_per_device(new)) or "@" in change.slot:
+            continue
+        stored = volumes.named_volumes(new) & {*volumes.data_on_node(device, change.slot, new)}
+        if stored and (new.name, device.name) not in hosts:
+            yield (
+                f"{new.name} will no longer run on {device.name}, so it leaves its data behind in"
+                f" {join_truncated(sorted(stored))}; to keep using that data, let `every` select"
+                f" {device.name}"
             )
 
 
