@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from edge.documents import Deployment
 from edge.model import ValueTable, Workload
 from edge.names import matches_site
+from edge.placement.slot_kinds import is_active
 from edge.rollout.shapes import Rollout, Wave
 from edge.runs import dependencies
 from edge.substitution import LabelledDevice, workload_on_device
@@ -103,6 +104,24 @@ def is_unaffected(
         if any(dependencies.is_run_once_job(each, workloads) for each in workloads):
             return False
     return all(is_unchanged(old, new, each, device) for each in names)
+
+
+def is_carried_over(old: Deployment, new: Deployment, device: LabelledDevice) -> bool:
+    """Return whether a hold or a stop has taken over a rollout, and changes nothing on a device.
+
+    A replica that has passed the old revision is then unaffected, even if it is a run-once job.
+    """
+    if not new.fallback or old.fallback != new.fallback:
+        return False
+    before, after = (active_workloads(each) for each in (old, new))
+    is_stop = after < before and old.workloads_by_name.keys() == new.workloads_by_name.keys()
+    is_hold = old.held_sites != new.held_sites
+    return (is_stop or is_hold) and all(is_unchanged(old, new, each, device) for each in after)
+
+
+def active_workloads(revision: Deployment) -> set[str]:
+    """Return the names of the workloads that are not stopped."""
+    return {each.name for each in revision.workloads if is_active(each)}
 
 
 def has_same_checks(old: Deployment, new: Deployment) -> bool:

@@ -10,8 +10,9 @@ from collections.abc import Collection, Iterable, Mapping
 
 from msgspec import Struct, field
 
+from edge.control_labels import STOPPED_LABEL
 from edge.documents import Assignment, Control, Deployment, Report
-from edge.names import NodeName, Slot, deployment_of
+from edge.names import NodeName, Slot, deployment_of, workload_of
 from edge.placement.replica_revisions import RevisionsByKey, is_superseded
 from edge.trust import Ledger, evidence
 from edge.trust.evidence import NO_ABSTENTIONS, Abstentions, Seen
@@ -86,6 +87,9 @@ class RolloutState(Struct, frozen=True, kw_only=True):
         pinned = self.pinned
         if self.is_rollback and self.spec.previous:  # it also ends a superseded revision
             pinned = {slot: each and self.scope.fallback for slot, each in pinned.items()}
+        elif self.spec.newest.lets_sites_wait:  # `edgectl stop` does not wait for such a rollout
+            stopped = {e.name for e in self.spec.newest.workloads if STOPPED_LABEL in e.prefer}
+            pinned = {s: 0 if workload_of(s) in stopped else each for s, each in pinned.items()}
         return {**pinned, **stepped, **replaced}
 
     def has_enough_proof(

@@ -73,7 +73,9 @@ def _mark_pending(
     is_unaffected = False
     if old and old.version == status.version and (is_unchanged or old is not target):
         is_tested = conditions.has_passed(status) and revision_changes.has_same_checks(old, newest)
-        if is_unchanged or is_tested:
+        if is_tested and revision_changes.is_carried_over(old, newest, device):
+            is_unaffected = True
+        elif is_unchanged or is_tested:
             is_unaffected = revision_changes.is_unaffected(old, newest, name, device, local)
     return replace(
         unit,

@@ -320,11 +320,8 @@ class Agent:
     def replicas(self) -> tuple[Replica, ...]:
         """Return the replicas that this device should run, unless a hold prevents it."""
         if self._desired is None:
-            codes = self.unchanged_replicas().codes
-            self._desired = tuple(
-                replace(each, unchanged=codes.get((each.slot, each.version), ""))
-                for each in self._replicas(self.assigned.values())
-            )
+            mark = self.unchanged_replicas().mark
+            self._desired = tuple(map(mark, self._replicas(self.assigned.values())))
         site = self.site_decision
         replicas = desired_replicas.with_job_progress(self._desired, site.ended, site.notes)
         replicas = desired_replicas.with_other_runs(replicas, site.other_runs)

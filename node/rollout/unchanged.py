@@ -13,7 +13,9 @@ from edge.documents import Deployment
 from edge.model import ReplicaPlace
 from edge.placement import filters, revision_changes
 from edge.rollout.waves import wave_of
+from edge.runs.dependencies import is_run_once_job
 from edge.trust import rule_evidence
+from node.containers.replica import Replica
 from node.rollout.bake_time import BakeTracker
 from node.rollout.limits import AssignedReplicas, DeviceStatus, PlacementRules
 
@@ -23,8 +25,16 @@ class UnchangedReplicas(Struct, kw_only=True):
 
     unaffected: set[tuple[str, int]] = set()
     """(Replica ID, revision) of each update that needs no window, permit or bake time."""
+    finished_jobs: set[tuple[str, int]] = set()
+    """Those of them that are run-once jobs, whose last run counts for this revision too."""
     codes: dict[tuple[str, int], str] = {}
     """(Replica ID, revision) → the code of its condition `edge.conditions.UNCHANGED`."""
+
+    def mark(self, replica: Replica) -> Replica:
+        """Return a desired replica with what its revision leaves as it is."""
+        key = (replica.slot, replica.version)
+        ended = replica.version if key in self.finished_jobs else replica.ended
+        return replace(replica, unchanged=self.codes.get(key, ""), ended=ended)
 
 
 NO_REPLICAS = UnchangedReplicas()
@@ -55,10 +65,15 @@ def find_unchanged(
                 result.codes[key] = code
             if (old := _replaced_revision(place, rules, bake)) is None:
                 continue
-            is_tested = bake.has_passed(place.slot, old.version)
-            if not (is_unchanged or (is_tested and revision_changes.has_same_checks(old, newest))):
-                continue
-            if revision_changes.is_unaffected(old, newest, place.workload, rules.device, local):
+            has_passed = bake.has_passed(place.slot, old.version)
+            is_tested = has_passed and revision_changes.has_same_checks(old, newest)
+            if is_tested and revision_changes.is_carried_over(old, newest, rules.device):
+                result.unaffected.add(key)
+                if place.workload in workloads and is_run_once_job(place.workload, workloads):
+                    result.finished_jobs.add(key)
+            elif (is_unchanged or is_tested) and revision_changes.is_unaffected(
+                old, newest, place.workload, rules.device, local
+            ):
                 result.unaffected.add(key)
     return result
 
@@ -95,7 +110,7 @@ def _extent(
         if hosts.are_changed or name in changed:  # the hub may have withheld that replica
             return conditions.UNCHANGED_DEVICE
     wave = rollout.waves[index]
-    names = newest.workloads_by_name
+    names = revision_changes.active_workloads(newest)
     if all(revision_changes.is_unchanged_in_wave(target, newest, each, wave) for each in names):
         return conditions.UNCHANGED_WAVE
     return conditions.UNCHANGED_ELIGIBLE

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from edge import documents
 from edge.ctl.output.exits import ExitCode
-from edge.sim import fleet
+from edge.sim import fleet, network
 from edge.sim.simulation import Simulation
 from hub.rollouts import state_machine
 from tests.sim.combined.manifests import Table
@@ -316,3 +316,62 @@ def test_hold_makes_no_passed_site_bake_or_wait_again(world) -> None:
     assert newest(world).held_sites == {"b": 1}
     assert status(world.run_for(15))["phase"] == "done"
     assert len(world.container_runs) == starts
+
+
+def with_migration(build: int) -> Table:
+    job = {"image": app(build)["image"], "every": "site", "env": app(build)["env"], "run": {}}
+    return {"migrate": job, "web": app(build) | {"needs": ["migrate"]}, "ui": app(build)}
+
+
+def pass_c_and_wait_for_b(world: Simulation, *, together: bool) -> None:
+    """Site c passes in its window, which then closes. The next wave waits for b, before a."""
+    values = VALUES | {"site": VALUES["site"] | {"b": {"opens": "0 20 * * *"}}}
+    rollout = ROLLOUT | {"waves": ["site=c", "site=b", "100%"]}
+    for build, code in ((1, ExitCode.OK), (2, ExitCode.TIMED_OUT)):
+        settings = {"rollout": rollout, "values": values, "together": together}
+        assert deploy(world, with_migration(build), **settings) == code
+    assert builds(world.run(OPENING + 70)) == {"a": "1", "b": "1", "c": "2"}
+
+
+def waiting_sites(world: Simulation) -> set[str]:
+    return {each["site"] for each in status(world)["units"] if each["waits_for"]}
+
+
+@long
+@three_sites
+@pytest.mark.parametrize("together", [False, True])
+def test_hold_repeats_no_job_at_a_passed_site(world, together) -> None:
+    pass_c_and_wait_for_b(world, together=together)
+    starts = starts_at(world, "c")
+    assert hold(world, "a") == ExitCode.OK
+    assert waiting_sites(world.run_for(20)) == {"b"}
+    world.nodes["n3"].reboot()
+    assert waiting_sites(world.run_for(30)) == {"b"}
+    assert starts_at(world, "c") == starts + 2  # the services, after the reboot
+
+
+@long
+@three_sites
+def test_hold_fails_until_the_site_has_received_it(world) -> None:
+    """Until then, the site may start a revision that it was assigned before."""
+    leave_c_behind(world)
+    world.network.cut_links(network.links_of_host(network.BROKER, ["n3"]))
+    assert hold(world, "c") == ExitCode.TIMED_OUT
+
+
+@long
+@three_sites
+@pytest.mark.parametrize("together", [False, True])
+def test_workload_stops_at_once_while_an_earlier_wave_waits(world, together) -> None:
+    pass_c_and_wait_for_b(world, together=together)
+    starts = len(world.container_runs)
+    assert run(world, "stop shop/ui --yes --timeout 60s") == ExitCode.OK
+    assert waiting_sites(world.run_for(30)) == {"b"}
+    running = {e.slot: e.workload.env["BUILD"] for e in world.container_runs if e.is_running}
+    assert running == {"shop/web~a": "1", "shop/web~b": "1", "shop/web~c": "2"}
+    assert len(world.container_runs) == starts
+    assert run(world, "status") == ExitCode.OK
+    assert newest(world).workloads_by_name["ui"].env["BUILD"] == "1"  # what `start` would run
+    assert run(world, "rollout abort shop --yes") == ExitCode.OK
+    restarted = [e for e in world.run_for(40).container_runs if e.is_running]
+    assert [each.workload.env["BUILD"] for each in restarted] == ["1"] * 6  # as the stop warns

@@ -6,7 +6,7 @@ from contextlib import suppress
 from msgspec.structs import replace
 
 from edge import control_labels
-from edge.ctl.deploy import pipeline
+from edge.ctl.deploy import pipeline, submission
 from edge.ctl.deploy.loading.request import DeployRequest
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.deploy.revisions import held_sites, undo, wave_resolution
@@ -16,6 +16,9 @@ from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.exits import not_found
 from edge.ctl.rollout import all_at_once, current_revision, old_revisions
 from edge.ctl.rollout.current_revision import CurrentRevision
+from edge.ctl.waiting import loop
+from edge.ctl.waiting.moves import FleetRows
+from edge.ctl.waiting.site_stops import HoldReceived
 from edge.documents import Deployment
 from edge.errors import ConfigError, TrustError
 from edge.model import Workload
@@ -52,7 +55,32 @@ def prepare_hold(fleet: Fleet, name: str, site: str, to: int | None) -> Prepared
         raise ConfigError(f"{problem}: {error}") from error
     if current.is_done or current.is_rolled_back:
         return _prepare(fleet, current, workloads, is_staged=to is not None)
-    return _continue_rollout(fleet, current, workloads)
+    newest = current.newest
+    draft = _prepare(fleet, current, workloads, is_staged=True, fallback=newest.fallback)
+    return submission.as_continuation(fleet, draft, newest)
+
+
+def submit_hold(
+    fleet: Fleet, draft: PreparedDeploy, site: str, to: int | None, timeout: float | None
+) -> None:
+    """Sign a hold or its end, and wait until it is in effect at the site; raise if it is not.
+
+    A rollout may take weeks, so it is not awaited if the site already runs the held programs.
+    """
+    signed = draft.deployment
+    before = sites.replicas_at(fleet.snapshot.replicas(signed.name), site)
+    submission.sign_and_submit_deploy(fleet, draft)
+    if draft.continues_rollout and to is None:
+        hub = fleet.hub
+        name = signed.name
+        poller = loop.periodic(lambda: FleetRows(nodes=hub.nodes(), replicas=hub.replicas(name)))
+        rows = loop.wait(HoldReceived(deployment=signed, site=site), poller, timeout)
+        kept = {(each.slot, each.revision) for each in before}
+        after = sites.replicas_at(rows.replicas, site)
+        if all(e.revision in {0, signed.version} or (e.slot, e.revision) in kept for e in after):
+            fleet.ui.print_message(f"the rollout continues: `edgectl rollout watch {name}`")
+            return
+    submission.wait_for_deploy(fleet, draft, timeout, allow_unplaced=False, changed_site=site)
 
 
 def prepare_end_of_hold(fleet: Fleet, name: str, site: str) -> PreparedDeploy | None:
@@ -172,20 +200,6 @@ def _fetch_source(fleet: Fleet, current: CurrentRevision, number: int, site: str
     raise not_found(f"{problem}; pass --to with one from `edgectl rollout history {newest.name}`")
 
 
-def _continue_rollout(
-    fleet: Fleet, current: CurrentRevision, workloads: tuple[Workload, ...]
-) -> PreparedDeploy:
-    """Plan a revision that takes over an unfinished rollout, with its pause and its promotions.
-
-    It has the same rollback target, so the sites that have passed still vouch for the change.
-    """
-    newest = current.newest
-    draft = _prepare(fleet, current, workloads, is_staged=True, fallback=newest.fallback)
-    control = fleet.snapshot.documents(f"control/{newest.name}").controls.get(newest.name)
-    inherited = control if control and control.target == newest.version else None
-    return replace(draft, continues_rollout=True, inherited_control=inherited)
-
-
 def _prepare(
     fleet: Fleet,
     current: CurrentRevision,
@@ -216,7 +230,6 @@ def _prepare(
     fleet.snapshot.require_unchanged(newest, f"cannot sign {newest.name}")
     draft = pipeline.prepare_deploy(fleet, request)
     jobs = join_truncated(sorted(all_at_once.awaited_jobs(workloads)))
-    repeated = (
-        [f"job {jobs} runs once for each revision, so it runs again at every site"] if jobs else []
-    )
+    where = "at the sites that have not passed" if fallback else "at every site"
+    repeated = [f"job {jobs} runs once for each revision, so it runs again {where}"] if jobs else []
     return replace(draft, plan=replace(draft.plan, warnings=(*repeated, *draft.plan.warnings)))

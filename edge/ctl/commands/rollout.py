@@ -11,7 +11,6 @@ from edge import secret_rotation
 from edge.ctl.actions import holds, rollouts
 from edge.ctl.build import origins
 from edge.ctl.commands.shared import confirmation
-from edge.ctl.deploy import submission
 from edge.ctl.deploy.revisions import undo
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.hub.rollout_views import RolloutView
@@ -213,13 +212,7 @@ def hold(  # noqa: PLR0913 - one parameter for each option
             draft = holds.prepare_hold(fleet, name, site, to)
         if draft:
             confirmation.confirm_deploy(draft, is_yes=yes, is_wide=opts.is_wide)
-            submission.sign_and_submit_deploy(fleet, draft)
-            if draft.continues_rollout:
-                terminal.print_message(f"the rollout continues: `edgectl rollout watch {name}`")
-            else:
-                submission.wait_for_deploy(
-                    fleet, draft, timeout, allow_unplaced=False, changed_site=site
-                )
+            holds.submit_hold(fleet, draft, site, to, timeout)
             signed = draft.deployment
         else:
             signed = current_revision.fetch_current(fleet, fleet.ledger.deployments[name]).effective

@@ -1,6 +1,7 @@
 """`edgectl scale`, `stop` and `start`: sign the current revision again with other replica counts.
 
 The new revision has no rollback target, so it applies at once, without waves or update windows.
+The exception is a workload's stop while a rollout waits for sites: it takes that rollout over.
 With ``--site``, `edge.ctl.actions.stops` signs a document for that site instead.
 """
 
@@ -21,7 +22,8 @@ from edge.ctl.deploy.loading.request import DeployRequest
 from edge.ctl.deploy.planning import site_exceptions
 from edge.ctl.deploy.previews import data_warnings
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
-from edge.ctl.deploy.revisions import overrides
+from edge.ctl.deploy.revisions import overrides, undo, wave_resolution
+from edge.ctl.deploy.revisions.site_waves import RolloutDevice
 from edge.ctl.fleet import sites
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import (
@@ -45,10 +47,11 @@ from edge.errors import ManifestError, TrustError
 from edge.manifest.readers import REPLICAS_MAX
 from edge.model import Workload
 from edge.names import REPLICAS_PER_SITE_MAX, deployment_of
-from edge.placement import slot_kinds
+from edge.placement import revision_changes, slot_kinds
 from edge.status import rollout_status
 from edge.util.text_utils import join_truncated
 
+ROLLING_PHASES = frozenset({"rolling", "waiting", "paused"})
 TIMEOUT_OPTION = click.option(
     "--timeout",
     type=DURATION_PARAM,
@@ -173,8 +176,10 @@ def _run(opts: GlobalOptions, request: ScaleRequest) -> None:
         if newest not in fleet.permitted_deployments():
             problem = f"cannot {request.verb} {request.target}: it is outside your permission scope"
             raise TrustError("out-of-scope", f"{problem}; ask an operator who may deploy it")
-        base = _revision_to_change(fleet, newest, request)
-        draft = _prepare(fleet, newest, _apply_change(base, request), request)
+        base, is_rolling = _revision_to_change(fleet, newest, request)
+        draft = _prepare(
+            fleet, newest, _apply_change(base, request), request, is_rolling=is_rolling
+        )
         submission.check_schedulable(draft, allow_unplaced=request.allow_unplaced)
         _confirm(draft, base, request)
         if not request.is_stop:
@@ -186,7 +191,8 @@ def _run(opts: GlobalOptions, request: ScaleRequest) -> None:
         scale_down = ScaleDown(deployment=signed, reduced=reduced)
         status = watch.wait_for_revision(fleet, [scale_down], request.timeout)
         if request.is_stop:
-            advice = f"`edgectl start {request.target}` starts it again"
+            command = "deploy" if is_rolling else f"start {request.target}"
+            advice = f"`edgectl {command}` starts it again"
             is_resumable = any(
                 map(overrides.is_stopped, targets.matching_workloads(signed, request.target))
             )
@@ -237,25 +243,47 @@ def _warn_of_missing_data(draft: PreparedDeploy, status: Status) -> None:
         terminal.print_message(f"warning: {warning}")
 
 
-def _revision_to_change(fleet: Fleet, newest: Deployment, request: ScaleRequest) -> Deployment:
-    """Return the newest revision, or its rollback target if its rollout has not succeeded.
+def _revision_to_change(
+    fleet: Fleet, newest: Deployment, request: ScaleRequest
+) -> tuple[Deployment, bool]:
+    """Return the revision to sign again, and whether the new one must take over its rollout.
 
-    Signing an unfinished revision again would skip its remaining waves and its promotion.
+    That is the newest revision, or its rollback target if its rollout has not succeeded. Signing an
+    unfinished revision without a rollout would skip its remaining waves and its promotion.
     """
     if not outcome.has_staged_rollout(newest):
-        return newest
+        return newest, False
     name = newest.name
     rollout, _ = fleet.hub.get_rollout_status(name)
     phase = rollout.phase if rollout and rollout.version == newest.version else ""
     if phase == "done" or (phase and rollout and rollout.awaits_only_sites):
-        return newest
+        return newest, False
     stops_all = request.verb == "stop" and request.target == name
-    if phase not in rollout_status.ROLLED_BACK_PHASES and not stops_all:
+    is_urgent = stops_all or (request.is_stop and newest.lets_sites_wait)
+    if phase not in rollout_status.ROLLED_BACK_PHASES and not is_urgent:
         request.refuse(
             f"the rollout of revision {newest.version} has not finished; let it finish (see "
             f"`edgectl rollout status {name}`), or run `edgectl rollout abort {name}`"
         )
-    return old_revisions.fetch_revision(fleet, newest, newest.fallback, fleet.hub.revisions(name))
+    target = old_revisions.fetch_revision(fleet, newest, newest.fallback, fleet.hub.revisions(name))
+    # A new revision would retry this one where it has failed, or replace one side of blue-green.
+    is_sound = rollout and phase in ROLLING_PHASES and not outcome.failed_replicas(rollout)
+    if not is_sound or wave_resolution.awaits_promotion(newest, None):
+        return target, False
+    stopped = {each.name for each in targets.matching_workloads(newest, request.target)}
+    if revision_changes.active_workloads(newest) <= stopped:
+        return target, False
+    return _with_tested_settings(newest, target, stopped), True
+
+
+def _with_tested_settings(newest: Deployment, target: Deployment, names: set[str]) -> Deployment:
+    """Return these workloads to the rollback target, because no wave can test a stopped one.
+
+    Otherwise `edgectl start` would later bring an untested program to all sites at once.
+    """
+    tested = {each.name: each for each in target.workloads if each.name in names}
+    workloads = (replace(tested.get(each.name, each), held=each.held) for each in newest.workloads)
+    return replace(newest, workloads=tuple(workloads))
 
 
 def _apply_change(base: Deployment, request: ScaleRequest) -> Deployment:
@@ -308,8 +336,17 @@ def _manifest_problem(deployment: Deployment) -> str:
 
 
 def _prepare(
-    fleet: Fleet, newest: Deployment, changed: Deployment, request: ScaleRequest
+    fleet: Fleet,
+    newest: Deployment,
+    changed: Deployment,
+    request: ScaleRequest,
+    *,
+    is_rolling: bool,
 ) -> PreparedDeploy:
+    def apply_rollout(new: Deployment, devices: Sequence[RolloutDevice], _: int) -> Deployment:
+        new = replace(new, rollout=newest.rollout)
+        return undo.recompute_rollout_waves(new, devices, newest.fallback) if is_rolling else new
+
     workloads = changed.workloads
     if workloads != newest.workloads:
         workloads = tuple(map(control_labels.without_move_requests, workloads))
@@ -318,14 +355,15 @@ def _prepare(
         workloads=workloads,
         together=changed.together,
         origins=changed.origins,
-        apply_rollout=lambda new, _devices, _fallback: replace(new, rollout=newest.rollout),
+        apply_rollout=apply_rollout,
         is_forced=changed.version != newest.version,
         # A dry run seals no secrets. Stopping needs none, so it works without access to them.
         is_dry=request.is_stop,
         is_yes=request.is_yes,
     )
     fleet.snapshot.require_unchanged(newest, f"cannot {request.verb} {request.target}")
-    return pipeline.prepare_deploy(fleet, content)
+    draft = pipeline.prepare_deploy(fleet, content)
+    return submission.as_continuation(fleet, draft, newest) if is_rolling else draft
 
 
 def _confirm(draft: PreparedDeploy, base: Deployment, request: ScaleRequest) -> None:
@@ -352,9 +390,15 @@ def _side_effects(draft: PreparedDeploy, base: Deployment) -> Iterator[str]:
             f"revision {draft.before.version} was not rolled out completely, so {base.name} "
             f"returns to the settings of revision {base.version}"
         )
+    if draft.continues_rollout:
+        yield (
+            f"the rollout of revision {base.version} continues without the stopped workload, which "
+            f"returns to the settings of revision {base.fallback}; a rollback starts it again"
+        )
+    where = " at the sites that have not passed" if draft.continues_rollout else ""
     jobs = all_at_once.awaited_jobs(draft.deployment.workloads)
     for each in filter(slot_kinds.is_active, draft.deployment.workloads):
         if each.name in jobs:
-            yield f"job {each.name} runs once for each revision, so it runs again"
+            yield f"job {each.name} runs once for each revision, so it runs again{where}"
     yield from draft.plan.unplaced
     yield from draft.plan.warnings

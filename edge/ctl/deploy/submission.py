@@ -2,6 +2,8 @@
 
 from collections.abc import Collection, Iterable
 
+from msgspec.structs import replace
+
 from edge.api.deployments import Status
 from edge.ctl.build import hub_images
 from edge.ctl.deploy.planning import site_exceptions
@@ -80,6 +82,16 @@ def upload_images(fleet: Fleet, draft: PreparedDeploy) -> None:
         from edge.ctl.build import upload  # rarely needed
 
         upload.warn_about_missing_images(fleet, workloads)
+
+
+def as_continuation(fleet: Fleet, draft: PreparedDeploy, newest: Deployment) -> PreparedDeploy:
+    """Return a revision that takes over an unfinished rollout, with its pause and its promotions.
+
+    It must have the same rollback target, so that the sites that have passed vouch for the change.
+    """
+    control = fleet.snapshot.documents(f"control/{newest.name}").controls.get(newest.name)
+    inherited = control if control and control.target == newest.version else None
+    return replace(draft, continues_rollout=True, inherited_control=inherited)
 
 
 def revision_documents(fleet: Fleet, draft: PreparedDeploy) -> list[Document]:

@@ -1,4 +1,4 @@
-"""The rules for the success of `edgectl stop --site` and `start --site`."""
+"""The rules for the success of `edgectl stop --site`, `start --site` and `rollout hold`."""
 
 from collections.abc import Collection
 
@@ -13,7 +13,7 @@ from edge.ctl.rollout import all_at_once
 from edge.ctl.waiting.deploy import DeploymentRows, RevisionStep
 from edge.ctl.waiting.moves import FleetRows
 from edge.ctl.waiting.operation import Operation, Progress
-from edge.documents import SiteStop, schemas
+from edge.documents import Deployment, SiteStop, schemas
 from edge.names import matches_site
 from edge.util.text_utils import join_truncated
 
@@ -186,3 +186,27 @@ class SiteStarted(_SiteStep, kw_only=True):
     @property
     def default_timeout(self) -> float:
         return self._start_timeout(self.workloads)
+
+
+class HoldReceived(Operation[FleetRows], kw_only=True):
+    """A site's devices have the revision that holds it, and so refuse the one that it replaces."""
+
+    deployment: Deployment
+    site: str
+
+    def progress(self, rows: FleetRows, _elapsed: float, /) -> Progress:
+        stream = self.deployment.stream
+        hosts = {each.node for each in sites.replicas_at(rows.replicas, self.site)}
+        behind = (
+            row.name
+            for row in rows.nodes
+            if row.name in hosts or (row.site == self.site and row.reporting and stream in row.held)
+            if row.state != "revoked" and row.held.get(stream, 0) < self.deployment.version
+        )
+        if names := join_truncated(sorted(behind)):
+            return Progress("running", lines=[f"waiting for {names} to confirm the hold"])
+        return Progress("done")
+
+    @property
+    def subject(self) -> str:
+        return f"the hold of {self.deployment.name} at site {self.site}"

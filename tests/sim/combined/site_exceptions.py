@@ -103,7 +103,21 @@ def _check_hold(facts: Facts, process: Process, site: str) -> Iterator[str]:
     for revision in (each for each in process.documents if isinstance(each, Deployment)):
         if (site in revision.held_sites) == ("--off" in process.line):
             yield "the signed revision is not the requested one"
-        yield from effects.check_deployed(facts, revision, process, site)
+        if revision.fallback and {"--to", "--off"}.isdisjoint(process.line.split()):
+            yield from _check_received(facts, revision, process, site)  # it waits for no rollout
+        else:
+            yield from effects.check_deployed(facts, revision, process, site)
+
+
+def _check_received(
+    facts: Facts, revision: Deployment, process: Process, site: str
+) -> Iterator[str]:
+    hosts = {each.node for each in facts.running() if deployment_of(each.slot) == revision.name}
+    for node in sorted(hosts - facts.disturbed_since(process.began_at)):
+        if facts.devices[node].site == site:
+            known = facts.simulation.nodes[node].daemon.agent.ledger.deployments.get(revision.name)
+            if known and known.version < revision.version:
+                yield f"{node} does not know of the hold"
 
 
 def find_violations(

@@ -32,7 +32,7 @@ class PreparedDeploy(msgspec.Struct, frozen=True, kw_only=True):
     has_failed: bool = False
     """Whether the revision is unchanged although it failed for some replicas."""
     continues_rollout: bool = False
-    """Whether the revision only changes a hold, and takes over an unfinished rollout."""
+    """Whether the revision is only a hold or a stop, and takes over an unfinished rollout."""
     inherited_control: Control | None = None
     """The operator's last command for that rollout."""
     uploader: "ImageUploader | None" = None
