@@ -1,19 +1,23 @@
 """A hub that lies cannot open a wave with the reports of devices on which nothing changes."""
 
 import pytest
+from msgspec.structs import replace
 
+from edge import documents
 from edge.ctl.deploy.revisions import rule_canaries
 from edge.ctl.output.exits import ExitCode
 from edge.documents import schemas
 from edge.rollout.waves import lot
+from edge.sim import fleet as simulated
 from edge.sim.simulation import Simulation
 from edge.trust import evidence
 from hub.rollouts import state_machine
 from tests.sim.combined.manifests import Table
-from tests.sim.sites import app
+from tests.sim.sites import app, newest
 from tests.sim.test_commands import run, world
 from tests.sim.test_fail_on import GOOD, finish, fleet, hosts, model, start_deploy
 from tests.sim.test_unchanged_replicas import builds_of, has_refused, open_every_wave
+from tests.support import deploy_keys
 
 __all__ = ["world"]
 pytestmark = pytest.mark.long
@@ -103,3 +107,27 @@ def test_withheld_replica_opens_a_wave_only_without_fail_on(world, monkeypatch, 
     monkeypatch.setattr(state_machine, "_forward_revision", withhold)
     deploy_api(2)
     assert builds_of(world.run_for(30), "api") == {"n2": "1" if rules else "2"}
+
+
+@fleet(a=1, b=1)
+@pytest.mark.parametrize("released", ["ui", "infer"])
+def test_release_needs_readings_only_if_it_changes_the_watched_workload(
+    world, monkeypatch, released
+) -> None:
+    now = world.hub.now
+    keys = deploy_keys.key_list(expires_at=now + deploy_keys.LIFETIME)
+    keys = replace(keys, fleet=simulated.FLEET_NAME, issued_at=now, keys=keys.keys[:1])
+    assert not world.hub.submit(documents.sign(keys, simulated.signing_key("root")))
+    rollout = BAKE | FAIL_ON | {"waves_by": "site", "waves": ["site=a", "100%"]}
+    key = {"deploy_keys": ["ci"]}
+    finish(world, start_deploy(world, rollout, infer=model(1, GOOD) | key, ui=app(1) | key))
+    world.nodes["n1"].containers.is_idle = True
+    if released == "infer":
+        open_every_wave(monkeypatch)
+    before = newest(world)
+    image = replace(before.workloads_by_name[released].image, tag="new")
+    parent = world.hub.state.ledger.heads[before.stream].digest
+    revision = deploy_keys.release(before, images={released: image}, parent=parent, fallback=1)
+    assert not world.hub.submit(documents.sign(revision, deploy_keys.CI))
+    places = world.run_for(45).nodes["n2"].daemon.agent.assigned.values()
+    assert {each.version for each in places} == {2 if released == "ui" else 1}

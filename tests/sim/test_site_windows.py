@@ -352,6 +352,15 @@ def test_hold_repeats_no_job_at_a_passed_site(world, together) -> None:
 
 @long
 @three_sites
+def test_hold_of_the_site_that_a_wave_waits_for_lets_the_rollout_finish(world) -> None:
+    pass_c_and_wait_for_b(world, together=False)
+    assert hold(world, "b") == ExitCode.OK
+    assert builds(world.run_for(60)) == {"a": "2", "b": "1", "c": "2"}
+    assert waiting_sites(world) <= {"b"}  # its job runs again, in its window
+
+
+@long
+@three_sites
 def test_hold_fails_until_the_site_has_received_it(world) -> None:
     """Until then, the site may start a revision that it was assigned before."""
     leave_c_behind(world)
