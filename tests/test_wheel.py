@@ -15,7 +15,9 @@ PLACES = {
     "firmware-images": "edge/image/recipes",
     "docs": "tutti_edge-{0}.data/data/share/doc/tutti/docs",
 }
-"""Folders that have another path in the wheel; PNG files are not included."""
+"""Folders that have another path in the wheel."""
+PICTURES = ROOT / "docs" / "images"
+"""The wheel leaves these out."""
 
 pytestmark = pytest.mark.slow
 
@@ -26,7 +28,7 @@ def committed() -> dict[str, bool]:
     found = {}
     for path in FILES:
         top, *rest = path.relative_to(ROOT).parts
-        if top in {*PACKAGES, *PLACES} and path.suffix != ".png":
+        if top in {*PACKAGES, *PLACES} and path.parent != PICTURES:
             place = PLACES.get(top, top).format(version)
             found["/".join((place, *rest))] = os.access(path, os.X_OK)
     return found
