@@ -75,7 +75,7 @@ def _table_in_wave(table: ValueTable, wave: Wave) -> ValueTable:
 
 
 def _replica_settings(workload: Workload) -> Workload:
-    """Return a workload without the settings that only count, place or release its replicas."""
+    """Return a workload without the settings that only count, place, release or guard replicas."""
     return replace(
         workload,
         replicas=0,
@@ -83,6 +83,7 @@ def _replica_settings(workload: Workload) -> Workload:
         require={},
         prefer={},
         sites=(),
+        busy=None,
         deploy_keys=(),
         deploy_key_uploads=False,
     )

@@ -58,9 +58,12 @@ def awaits_only_sites(inputs: RolloutInput, delays: Delays) -> bool:
     """
     memory = inputs.memory
     last = len(inputs.rollout.waves) - 1
-    tested = {workload_of(each.slot) for each in inputs.scope.units if each.is_proof}
+    # An unchanged workload has passed in the rollback target.
+    tested = {workload_of(e.slot) for e in inputs.scope.units if e.is_proof or e.is_unchanged}
     idle = (each for each in inputs.scope.units if each.awaited_rules and each.online)
-    waiting = {*delays, *(each.slot for each in idle if workload_of(each.slot) in tested)}
+    waiting = {each.slot for each in idle if workload_of(each.slot) in tested}
+    if not inputs.scope.is_emergency:  # or a device has yet to report that its wait has ended
+        waiting.update(delays)
     if not (inputs.scope.lets_sites_wait and waiting) or memory.wave < last or memory.verdict:
         return False
     if memory.doubted or awaits_manual_promotion(inputs):

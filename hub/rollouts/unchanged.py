@@ -75,7 +75,7 @@ def _mark_pending(
         is_tested = conditions.has_passed(status) and revision_changes.has_same_checks(old, newest)
         if is_tested and revision_changes.is_carried_over(old, newest, device):
             is_unaffected = True
-        elif is_unchanged or is_tested:
+        elif is_tested or (is_unchanged and not _awaits_readings(status)):
             is_unaffected = revision_changes.is_unaffected(old, newest, name, device, local)
     return replace(
         unit,
@@ -83,6 +83,10 @@ def _mark_pending(
         is_unaffected=is_unaffected,
         lacks_hardware=conditions.find(status, conditions.HARDWARE) is not None,
     )
+
+
+def _awaits_readings(status: ReplicaStatus) -> bool:
+    return bool(conditions.fail_on_rules(status, conditions.RULES_AWAITED))
 
 
 def _has_waited_for_hardware(spec: RolloutSpec, status: ReplicaStatus) -> bool:

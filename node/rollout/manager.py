@@ -37,7 +37,7 @@ from node.rollout.health_reports import (
 from node.rollout.limits import AssignedReplicas, PlacementRules
 from node.rollout.revision_rules import DeploymentsByRevision, RolloutGates
 from node.rollout.rollback import RollbackPolicy
-from node.rollout.unchanged import NO_REPLICAS, UnchangedReplicas
+from node.rollout.unchanged import NO_REPLICAS, UnchangedReplicas, is_under_test
 
 if TYPE_CHECKING:
     from edge.telemetry.series import SeriesKey
@@ -190,7 +190,8 @@ class RolloutManager(Struct, kw_only=True):
         before = replace(self.bake)
         criteria = {slot: policy.bake_criteria(place) for slot, place in places.items()}
         previous = dict(policy.limits.device.ownership.previous)  # for a takeover
-        previous |= {slot: each.version for slot, each in current.items()}
+        for slot, place in current.items():
+            previous[slot] = 0 if is_under_test(place, policy.limits, self.bake) else place.version
         blues = policy.choose_old_replicas_to_keep(places, current)
         self.bake.set_watched_replicas(criteria, self._heads(), previous, blues)
         try:

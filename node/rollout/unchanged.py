@@ -12,6 +12,7 @@ from edge import conditions
 from edge.documents import Deployment
 from edge.model import ReplicaPlace
 from edge.placement import filters, revision_changes
+from edge.rollout.fail_on import watched_rules
 from edge.rollout.waves import wave_of
 from edge.runs.dependencies import is_run_once_job
 from edge.trust import rule_evidence
@@ -65,6 +66,8 @@ def find_unchanged(
                 result.codes[key] = code
             if (old := _replaced_revision(place, rules, bake)) is None:
                 continue
+            if is_under_test(place, rules, bake):
+                continue
             has_passed = bake.has_passed(place.slot, old.version)
             is_tested = has_passed and revision_changes.has_same_checks(old, newest)
             if is_tested and revision_changes.is_carried_over(old, newest, rules.device):
@@ -76,6 +79,26 @@ def find_unchanged(
             ):
                 result.unaffected.add(key)
     return result
+
+
+def is_under_test(place: ReplicaPlace, rules: PlacementRules, bake: BakeTracker) -> bool:
+    """Return whether the newest revision keeps a replica that has yet to pass ``fail_on``.
+
+    The test then continues in that revision, and a failure returns to the last tested one.
+    """
+    is_update = 0 < bake.state.before.get(place.slot, 0) < place.version
+    if not is_update or bake.baking_revision(place.slot) != place.version:
+        return False
+    criteria = bake.criteria.get(place.slot)
+    has_passed = rules.device.ownership.passed.get(place.slot) == place.version
+    if has_passed or (criteria and criteria.is_unaffected):
+        return False
+    old = rules.deployment_for_replica(place)
+    newest = rules.deployments.get(place.deployment)
+    if old is None or newest is None or old.version >= newest.version:
+        return False
+    is_kept = revision_changes.is_unchanged(old, newest, place.workload, rules.device)
+    return is_kept and bool(watched_rules(old.rollout, old.workloads_by_name[place.workload]))
 
 
 def _replaced_revision(

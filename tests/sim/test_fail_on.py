@@ -18,7 +18,8 @@ from tests.sim.combined import edgectl
 from tests.sim.combined.manifests import Table
 from tests.sim.sites import app, output_of
 from tests.sim.test_commands import run, world
-from tests.sim.test_unchanged_replicas import has_refused, open_every_wave
+from tests.sim.test_unchanged_replicas import has_refused, open_every_wave, submit
+from tests.support import manual
 
 __all__ = ["world"]
 long = pytest.mark.long
@@ -314,3 +315,62 @@ def test_failover_on_an_idle_line_does_not_pass_an_untested_model(world) -> None
     set_idle(world, is_idle=False)
     finish(world, process, ExitCode.ROLLOUT_FAILED)
     assert "n3" not in hosts(world, 2, ever=True)
+
+
+@long
+@fleet(a=1, b=1)
+@pytest.mark.parametrize("later", ["deploy", "together", "stop"])
+def test_later_revision_does_not_end_the_test_at_an_idle_site(world, monkeypatch, later) -> None:
+    rollout = BY_SITE | {"window": {"opens": "@{opens}", "lasts": "1h"}}
+
+    def release(infer: Table, ui: int) -> None:
+        settings = {"values": {"opens": "0 * * * *"}, "together": later == "together"}
+        submit(world, {"infer": infer, "ui": app(ui)}, rollout=rollout, **settings)
+        world.run_for(100)
+
+    release(model(1, GOOD), 1)
+    world.nodes["n2"].containers.is_idle = True
+    infer = model(2, GOOD)
+    infer["env"][FAULT_VARIABLE] = "readings"
+    monkeypatch.setattr(readings, "FAULT_FACTOR", 1.0)
+    release(infer, 1)
+    if later == "stop":
+        run(world, "stop shop/ui --yes --timeout 60s")
+    else:
+        release(infer, 2)
+    status = rollout_status(world)
+    assert status["version"] == 3
+    assert hosts(world, 2) == {"n1", "n2"}
+    monkeypatch.setattr(readings, "FAULT_FACTOR", BAD / GOOD)
+    set_idle(world, is_idle=False)
+    assert hosts(world.run_for(120), 1) == {"n2"}
+    assert status["awaits_only_sites"] or later == "stop"
+
+
+@long
+@fleet(a=1, b=1)
+def test_change_of_busy_alone_needs_neither_window_nor_readings(world) -> None:
+    def infer(build: int, rejects: int, at_most: str) -> Table:
+        return model(build, rejects) | {"busy": {"tcp": ":81", "at_most": at_most, "updates": True}}
+
+    deploy(world, BY_SITE, infer=infer(1, GOOD, "1h"))
+    finish(world, start_deploy(world, BY_SITE, infer=infer(2, BAD, "1h")), ExitCode.ROLLOUT_FAILED)
+    set_idle(world.run_for(15), is_idle=True)
+    starts = len(world.container_runs)
+    closed = BY_SITE | {"window": {"opens": "0 2 * * *", "lasts": "1h"}}
+    process = start_deploy(world, closed, infer=infer(1, GOOD, "2h"))
+    assert rollout_status(world.run_for(40))["phase"] == "done"
+    finish(world, process)
+    assert len(world.container_runs) == starts
+
+
+@long
+@fleet(pilot=1, north=1)
+def test_compose_example_of_the_guide_deploys(world) -> None:
+    (example,) = manual.code_blocks("guides/rollouts.md", "yaml")
+    Path("compose.yaml").write_text(example)
+    assert run(world, "deploy compose.yaml --yes --timeout 60s") == ExitCode.OK
+    revision = world.hub.state.ledger.deployments["depot"]
+    assert revision.rollout.fail_on == ("sorter/misroutes",)
+    assert revision.rollout.window.templates
+    assert revision.workloads[0].can_delay_updates
