@@ -7,6 +7,8 @@ A *guard* is a replica whose running revision has ``busy.updates``. It protects 
   their answers. Nothing restarts before each of its guards has answered.
 - A guard's ``at_most`` counts from its first busy answer, until its device has completed the
   update. So an update that restarts several replicas in turn has one limit.
+- After a failover or a boot, a replica starts in the revision that it had. Until it is healthy, it
+  is not updated, and as a guard it counts as busy.
 """
 
 from collections.abc import Iterable, Mapping
@@ -16,7 +18,7 @@ from msgspec import Meta, Struct
 
 from edge import conditions
 from edge.documents import Deployment
-from edge.model import Busy
+from edge.model import Busy, ReplicaStatus
 from edge.names import Short, deployment_of, workload_of
 from edge.placement.colocation import colocation_group_key
 from edge.runs import dependencies
@@ -32,6 +34,9 @@ QUESTIONS_MAX = 3
 """For one workload, so that a gossip entry fits. The others are asked when these are done."""
 TIMER_SAVE_INTERVAL = 300.0
 """The most seconds of a wait that a power cut loses. Saving more often would wear the flash."""
+START_TIMEOUT = 120.0
+"""The most seconds for which a replica that is still starting delays restarts."""
+STARTING_HOLD = Hold(conditions.BUSY_HOLD, "blocks update", "the update waits until it has started")
 
 
 class Guard(Struct, frozen=True, kw_only=True):
@@ -102,6 +107,13 @@ def find_guard(replica: Replica, revision: Deployment) -> Guard | None:
         local_needs=frozenset(needs),
         site_needs=frozenset(dependencies.needed_at_site(chain)),
     )
+
+
+def has_start_ended(status: ReplicaStatus) -> bool:
+    """Return whether a replica works, has failed, or is not about to run."""
+    is_parked = conditions.is_paused(status) or conditions.find(status, conditions.HARDWARE)
+    has_failed = status.state in {"backing-off", "failed"}
+    return bool(status.healthy or status.job or has_failed or is_parked)
 
 
 def combine_answers(answers: Iterable[BusyAnswer]) -> BusyAnswer:

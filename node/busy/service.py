@@ -1,6 +1,7 @@
 """Asks the ``busy`` probes about planned restarts, and exchanges the answers with neighbours."""
 
 import asyncio
+import math
 from collections import defaultdict
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping
 from contextlib import suppress
@@ -75,6 +76,7 @@ class BusyService(OptionalService):
         self._started_at = clock()
         self._timers = agent.device.store.state.load(TIMERS_FILE) or {}
         self._expired: set[str] = set()
+        self._starting_until: dict[str, float] = {}
         self._requested_at: dict[RestartRequest, float] = {}
         self._tasks: dict[_BusyProbe, asyncio.Task[None]] = {}
         self._is_busy: dict[_BusyProbe, bool] = {}
@@ -99,9 +101,12 @@ class BusyService(OptionalService):
         agent = self._agent
         requests = sorted({*agent.update_requests, *agent.rotation_requests})
         holds: dict[RestartRequest, Hold | None] = {}
+        self._track_starts(now)
         for request in requests:
             if not agent.is_update_ready(request.slot, request.revision):
                 holds[request] = DOWNLOAD_HOLD
+            elif request.reason == "update" and now < self._starting_until.get(request.slot, 0):
+                holds[request] = rules.STARTING_HOLD
             elif not self._would_interrupt(request.slot):
                 holds[request] = None
         asking = [each for each in requests if each not in holds]
@@ -119,6 +124,16 @@ class BusyService(OptionalService):
             agent.restart_holds = holds
             agent.recompute_desired_state()
             self._on_change()
+
+    def _track_starts(self, now: float) -> None:
+        """Note which replicas have yet to work since they came here, or since the daemon began."""
+        agent = self._agent
+        ended = {each.slot for each in agent.observed.statuses if rules.has_start_ended(each)}
+        known = self._starting_until
+        self._starting_until = {
+            slot: -math.inf if slot in ended else known.get(slot, now + rules.START_TIMEOUT)
+            for slot in agent.assigned
+        }
 
     def _guards(self) -> list[Guard]:
         revisions = self._agent.revisions
@@ -229,6 +244,10 @@ class BusyService(OptionalService):
             is_busy: bool | None = False  # None until the probe has answered
             if container is not None:
                 is_busy = self._is_busy.get(_BusyProbe(slot, container.process_key, question))
+            # A guard that is new in a revision waits for its dependencies to get that revision.
+            is_new = question[0] == "update" and question[1] <= guard.replica.version
+            if now < self._starting_until.get(slot, 0) and not is_new:
+                is_busy = True
             if is_busy and self._has_expired(guard, question, now):
                 is_busy = False
             results[is_busy].append(question)
@@ -238,7 +257,7 @@ class BusyService(OptionalService):
     def _has_expired(self, guard: Guard, question: Question, now: float) -> bool:
         """Return whether a busy guard has used up ``at_most``, and log that once."""
         key = f"{question[0]} {guard.replica.slot}"
-        if self._timers[key].elapsed(now) < guard.busy.at_most:
+        if key not in self._timers or self._timers[key].elapsed(now) < guard.busy.at_most:
             return False
         if key not in self._expired:
             self._expired.add(key)

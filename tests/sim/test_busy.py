@@ -25,6 +25,7 @@ with_and_without_rollout = pytest.mark.parametrize(
     "settings", [{}, {"rollout": QUICK}], ids=["at-once", "rollout"]
 )
 SECRET = {"secrets": {"token": "$TOKEN"}}
+PATIENT_HEALTH = {"tcp": ":80", "every": "2s", "start_period": "1h"}
 
 
 def guard(build: int, at_most: str = "1h", **settings: object) -> Table:
@@ -403,3 +404,49 @@ def test_busy_site_holds_no_turn_of_a_rollout(world) -> None:
     running(world.run_for(60))[-1].is_busy = False
     assert sorted(builds(world.run_for(60)).values()) == ["1", "1", "2"]
     assert_nothing_is_degraded(world)
+
+
+def slow_start(world: Simulation, until: float) -> str:
+    return "unhealthy" if world.kernel.now < until else ""
+
+
+@long
+@pytest.mark.parametrize("fault", ["failover", "boot"])
+@pytest.mark.parametrize("together", [True, False])
+def test_waiting_site_serves_at_its_revision_after_a_fault(world, fault, together) -> None:
+    def workloads(db: int) -> Table:
+        return {"web": guard(1, needs=["db"]), "db": app(db) | {"health": PATIENT_HEALTH}}
+
+    assert deploy(world, workloads(1), rollout=QUICK, together=together) == ExitCode.OK
+    for node in world.nodes.values():
+        node.containers.busy_until = float("inf")
+    submit(world.run_for(20), workloads(2), rollout=QUICK, together=together)
+    hosts = [world.nodes[name] for name in sorted({e.node for e in running(world.run_for(40))})]
+    for node in hosts:
+        node.cut_power()
+    for node in world.nodes.values():  # the hub learns of the takeover while db still starts
+        node.containers.find_fault = lambda _, at=world.kernel.now + 25: slow_start(world, at)
+    for node in hosts if fault == "boot" else hosts[1:]:
+        node.boot()
+    assert len(running(world.run_for(160))) == 2
+    assert {each.version for each in world.container_runs} == {1}
+    for node in world.nodes.values():
+        node.containers.busy_until = 0.0
+    assert running(world.run_for(40), "db")[0].version == 2
+
+
+@long
+@one_device
+def test_replica_that_never_starts_delays_its_dependency_only_for_a_while(world) -> None:
+    def workloads(db: int) -> Table:
+        return {"web": guard(1, needs=["db"], health=PATIENT_HEALTH), "db": app(db)}
+
+    assert deploy(world, workloads(1)) == ExitCode.OK
+    make_busy(world)
+    submit(world, workloads(2))
+    node = world.run_for(20).nodes["n1"]
+    node.cut_power()
+    node.containers.find_fault = lambda each: "unhealthy" if "web" in each.slot else ""
+    node.boot()
+    assert running(world.run_for(60), "db")[0].version == 1
+    assert running(world.run_for(100), "db")[0].version == 2
