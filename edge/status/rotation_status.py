@@ -100,7 +100,9 @@ def replicas_using_values(
     return [row for row in rows if row.node and row.workload in services and names & values_of(row)]
 
 
-def describe_effects(deployment: Deployment, users: Iterable[ReplicaRow]) -> Iterator[str]:
+def describe_effects(
+    deployment: Deployment, users: Iterable[ReplicaRow], *, is_now: bool = False
+) -> Iterator[str]:
     """Yield a line for each workload on what a new value does to its replicas, ``users``."""
     users = tuple(users)
     if offline := join_truncated(label(each) for each in users if each.state == "unknown"):
@@ -113,7 +115,7 @@ def describe_effects(deployment: Deployment, users: Iterable[ReplicaRow]) -> Ite
         turns = " in turn" if users[1:] else ""
         listed = join_truncated(replicas)
         pace = turns if is_staged else " now"
-        if rules.recreates_container(workload) and is_protected(deployment, name):
+        if rules.recreates_container(workload) and is_protected(deployment, name) and not is_now:
             when = f"{turns if is_staged else ''} once the application is not busy"
             yield f"restarting {listed}{when}; --now does not wait"
         elif rules.recreates_container(workload) and not is_staged:

@@ -135,6 +135,8 @@ def set_secret(  # noqa: PLR0913 - one for each option
             _confirm_new_passwords(distributor, values, is_yes=yes)
         if is_now and deployment:
             emergencies.require_support(fleet, deployment)
+            if not rotation_status.rotation_progress(owner, fleet.snapshot.replicas(owner)).failed:
+                values = [new_values.keep_if_unchanged(distributor, each) for each in values]
         result = distributor.seal_values(values, deployment)
         replicas = fleet.snapshot.replicas(owner) if deployment else ()
         secret_actions.submit_secrets(fleet, result)
@@ -143,7 +145,8 @@ def set_secret(  # noqa: PLR0913 - one for each option
         _report_if_unused(fleet, values[0].name)
         _warn_about_content(content, len(values))
         if deployment is not None:
-            users = _report_rotation(fleet, deployment, result, replicas, is_waiting=is_waiting)
+            flags = {"is_waiting": is_waiting, "is_now": is_now}
+            users = _report_rotation(fleet, deployment, result, replicas, **flags)
             if users and is_waiting:
                 _wait_for_rotation(fleet, deployment, result, users, timeout)
                 summary = rotation_status.describe_success(deployment, users, replicas)
@@ -311,19 +314,23 @@ def _report_if_unused(fleet: Fleet, name: str) -> None:
         terminal.print_message(f"warning: {owner} still uses the fleet-wide value; {advice}")
 
 
-def _report_rotation(
+def _report_rotation(  # noqa: PLR0913 - two are options of the command
     fleet: Fleet,
     deployment: Deployment,
     result: SecretChanges,
     replicas: Sequence[ReplicaRow],
     *,
     is_waiting: bool,
+    is_now: bool,
 ) -> list[ReplicaRow]:
     """Print what the submitted values do to running replicas; return the replicas that use them."""
     own = sealed.OPERATOR_PREFIX + fleet.operator_public_key  # only a new version lacks this copy
     sent = {e.name for e in result.documents if isinstance(e, Secret) and e.recipient == own}
     affected = _replicas_using(fleet, deployment, sent, replicas)
-    for line in rotation_status.describe_effects(deployment, affected):
+    if is_now:
+        waiting = (each for each in replicas if each.rotation == "waiting" and each not in affected)
+        affected += _replicas_using(fleet, deployment, set(result.sealed), waiting)
+    for line in rotation_status.describe_effects(deployment, affected, is_now=is_now):
         terminal.print_message(line)
     for name in sorted({secret_values.secret_of(each).partition("/")[2] for each in sent}):
         for line in rotation_status.login_warnings(deployment, name, affected):
