@@ -183,6 +183,8 @@ def _find_images(
         is_mount = workload.name not in current.newest.workloads_by_name
         if is_mount and len(uploads) == 1 and Path(uploads[0]).is_dir():
             image = lookup.from_folder(reference, Path(uploads[0]))
+        elif is_mount and len(uploads) == 1 and uploads[0].startswith(("/", ".")):
+            raise ConfigError(f"cannot upload {uploads[0]}: there is no such folder")
         elif uploads:
             image = lookup.from_engine(reference, uploads)
         else:

@@ -97,7 +97,7 @@ class ProjectFolder:
         items = list(local_folders.list_folder(self._resolve(name), self._folder.resolve()))
         entries = [each for each in items if isinstance(each, LocalEntry)]
         if skipped := join_truncated(each for each in items if isinstance(each, str)):
-            advice = "use only files, folders and links within the project"
+            advice = f"use only files, folders and links whose target exists within {self._folder}"
             raise OSError(EINVAL, f"{skipped} cannot be sent; {advice}")
         for entry in (e for e in entries if f"/{local_folders.WHITEOUT_PREFIX}" in f"/{e.path}"):
             raise OSError(EINVAL, f"an image cannot contain {entry.path!r}; rename that file")
