@@ -1,6 +1,7 @@
 """``--now`` frees one revision, or one version of a secret, from windows and busy replicas."""
 
 import math
+import re
 from pathlib import Path
 
 import pytest
@@ -12,9 +13,11 @@ from edge.documents import Control
 from edge.sim import fleet
 from edge.sim.simulation import Simulation
 from edge.trust import Ledger
+from tests.sim.combined import edgectl
 from tests.sim.combined.manifests import Table
 from tests.sim.sites import QUICK, app, builds, newest, starts_at, three_sites
 from tests.sim.test_commands import deploy, run, world
+from tests.sim.test_fail_on import finish
 from tests.sim.test_site_holds import hold
 from tests.sim.test_unchanged_replicas import builds_of, label, on, phase, sites, submit
 from tests.support import deploy_keys
@@ -222,3 +225,67 @@ def test_deploy_key_can_neither_inherit_nor_sign_an_emergency(world) -> None:
     control = replace(last, version=last.version + 1, target=release.version, emergency=emergency)
     assert world.hub.submit(documents.sign(control, deploy_keys.CI))
     assert phase(world.run_for(20)) == "waiting"
+
+
+def leave_b_waiting_for_db(world: Simulation, fault: str) -> None:
+    """Revision 2 changes db, and waits at the busy site b. Revision 3 changes web."""
+    rollout = QUICK | {"waves_by": "site", "waves": ["site=a", "100%"]}
+
+    def release(db: int, web: Table) -> int:
+        return deploy(
+            world, {"db": app(db), "web": web | BUSY | {"needs": ["db"]}}, rollout=rollout
+        )
+
+    assert release(1, app(1)) == ExitCode.OK
+    world.nodes["n2"].containers.busy_until = math.inf
+    assert release(2, app(1)) == ExitCode.OK
+    assert release(2, app(2, fault)) == (ExitCode.ROLLOUT_FAILED if fault else ExitCode.OK)
+    world.run_for(20)
+
+
+@long
+@sites(a=1, b=1)
+def test_undo_now_of_a_revision_that_runs_nowhere_forces_no_other_update(world) -> None:
+    leave_b_waiting_for_db(world, "crash")
+    starts = len(world.container_runs)
+    assert command(world, "rollout undo shop --now") == ExitCode.FAILURE
+    assert command(world, "rollout undo shop") == ExitCode.OK
+    assert command(world, "rollout undo shop --now") == ExitCode.FAILURE
+    assert len(world.run_for(30).container_runs) == starts
+    assert command(world, "rollout undo shop --to 2 --now") == ExitCode.OK
+    assert builds_of(world, "db") == {"n1": "2", "n2": "2"}
+
+
+@long
+@sites(a=1, b=1)
+def test_plan_of_undo_now_names_the_replicas_that_restart(world) -> None:
+    leave_b_waiting_for_db(world, "")
+    starts = len(world.container_runs)
+    process = edgectl.Process(world, "rollout undo shop --now --yes", lambda _: None)
+    process.start()
+    process.resume()
+    plan = finish(world, process).partition("accepted")[0]
+    restarted = {each.slot.removeprefix("shop/") for each in world.container_runs[starts:]}
+    assert set(re.findall(r"~ changed +(\S+)", plan)) == restarted == {"web~a", "db~b"}
+    assert "wave 2" not in plan
+
+
+@long
+@sites(a=1, b=1)
+def test_secret_set_now_with_the_waiting_value_restarts_only_the_waiting_replicas(world) -> None:
+    set_token = "secret set shop/token --from-file value"
+    Path("value").write_text("old")
+    assert run(world, set_token) == ExitCode.OK
+    web = app(1) | BUSY | {"secrets": {"token": "$TOKEN"}}
+    assert deploy(world, {"web": web}, rollout=QUICK) == ExitCode.OK
+    world.nodes["n2"].containers.busy_until = math.inf
+    Path("value").write_text("new")
+    assert run(world, set_token) == ExitCode.OK
+    assert [starts_at(world.run_for(20), site) for site in "ab"] == [2, 1]
+    process = edgectl.Process(world, f"{set_token} --now --wait", lambda _: None)
+    process.start()
+    process.resume()
+    output = finish(world, process)
+    assert [starts_at(world, site) for site in "ab"] == [2, 2]
+    (effect,) = (line for line in output.splitlines() if "restarting" in line)
+    assert ("web~a" in effect, "web~b" in effect, "--now" in effect) == (False, True, False)

@@ -18,6 +18,7 @@ from edge.ctl.waiting import watch
 from edge.ctl.waiting.deploy import ScaleDown, deploy_steps
 from edge.documents import Control, Deployment
 from edge.status.rollout_status import ROLLBACK_PHASES
+from edge.util.text_utils import join_truncated
 
 
 class PreparedControl(Struct, frozen=True, kw_only=True):
@@ -77,11 +78,15 @@ def prepare_undo(
             replace(made, rollout=newest.rollout), devices, back
         ),
         is_forced=number == newest.version,
+        is_now=is_now,
         is_yes=is_yes,
     )
     draft = pipeline.prepare_deploy(fleet, content)
     if is_now:
         emergencies.require_support(fleet, draft.deployment, (e.node for e in draft.plan.changes))
+        if to is None:
+            _refuse_forced_updates(fleet, draft, number)
+        draft = emergencies.preview_undo(draft)
     else:
         submission.check_can_wait_while_busy(draft)
     fleet.ui.print_message(f"{name}: {undo.describe_undo(newest, draft.deployment, number)}")
@@ -91,6 +96,15 @@ def prepare_undo(
     submission.check_schedulable(draft, allow_unplaced=False)
     plan = replace(draft.plan, warnings=warnings)
     return replace(draft, plan=plan)
+
+
+def _refuse_forced_updates(fleet: Fleet, draft: PreparedDeploy, number: int) -> None:
+    if draft.before and (forced := join_truncated(emergencies.find_forced_updates(fleet, draft))):
+        problem = f"no replica runs a change of revision {draft.before.version}"
+        effect = f"this would only force the waiting update of {forced}"
+        advice = f"undo without --now, or force it with `--to {number}` or `edgectl deploy --now`"
+        subject = f"cannot undo {draft.plan.name} now"
+        raise CommandExit(ExitCode.FAILURE, f"{subject}: {problem}, so {effect}; {advice}")
 
 
 def find_unfinished_undo(fleet: Fleet, name: str, to: int | None) -> Deployment | None:
@@ -128,11 +142,13 @@ def submit_undo(
     fleet: Fleet, draft: PreparedDeploy, timeout: float | None, *, is_now: bool = False
 ) -> None:
     """Sign the revision and wait for its rollout; raise unless that succeeds."""
+    # A later `undo --now` must not finish an undo that only brings waiting updates.
+    is_recorded = draft.plan.is_new_version and not emergencies.find_forced_updates(fleet, draft)
     submission.sign_and_submit_deploy(fleet, draft)
     deployed = draft.deployment
     if is_now:
         emergencies.free_revision(fleet, deployed, is_undo=True)
-    elif draft.plan.is_new_version:
+    elif is_recorded:
         emergencies.record_undo(fleet, deployed)
     stopped = overrides.stopped_workloads(deployed)
     if stopped and not outcome.has_staged_rollout(deployed):

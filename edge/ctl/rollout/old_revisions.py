@@ -86,6 +86,22 @@ def fetch_running_fallback(
         return ()
 
 
+def fetch_lagging(
+    fleet: Fleet, newest: Deployment | None, rows: Iterable[ReplicaRow]
+) -> Iterator[Deployment]:
+    """Yield the revisions that waiting sites run, other than the newest and its rollback target."""
+    if newest is None or not newest.lets_sites_wait:
+        return
+    running = {row.revision for row in rows if row.deployment == newest.name}
+    numbers = [each for each in running if 0 < each < newest.version and each != newest.fallback]
+    stored = fleet.hub.revisions(newest.name) if numbers else ()
+    revision = newest
+    for number in sorted(numbers, reverse=True):
+        with suppress(RequestError, TrustError):  # a deploy preview works without it
+            revision = fetch_revision(fleet, revision, number, stored)
+            yield revision
+
+
 def verify_ancestor(
     data: bytes, child: RevisionDocument, ledger: Ledger, now: float | None = None
 ) -> RevisionDocument:

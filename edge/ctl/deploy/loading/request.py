@@ -85,6 +85,8 @@ class DeployRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Whether `workloads` has the holds to sign; otherwise those in force replace its own."""
     is_forced: bool = False
     """Whether to sign a new revision even if the newest one is identical."""
+    is_now: bool = False
+    """Whether waiting replicas are freed, so that they change even without a new revision."""
     can_retry: bool = False
     """Whether to sign a new revision if an identical one failed for some replicas.
 

@@ -117,11 +117,12 @@ def _schedule(
     conflicts = _site_conflicts(fleet.snapshot.deployments().values(), inputs)
     if is_new:
         permissions.check_site_ports(deployment, scope_change.scope_limits(fleet), conflicts)
+    replaced = (*older, *old_revisions.fetch_lagging(fleet, before, rows.replicas))
     return PlannedRevision(
         deployment=deployment,
         before=before,
         running=running,
-        older=older if is_new else (),
+        older=replaced if is_new or request.is_now else (),
         has_failed=has_failed,
         secret_changes=sealed,
         placement=placed,

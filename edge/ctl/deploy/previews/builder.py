@@ -120,6 +120,8 @@ def _add_running_changes(plan: DeployPlan, planned: PlannedRevision) -> DeployPl
     without_changes = f"has the same settings, but runs {jobs} again" if jobs else "changes nothing"
     changes = brief_text.summarise_changes(parts) or without_changes
     note = f"compared with the running revision {running.version}, this {changes}"
+    if not parts and running.lets_sites_wait and any(e.kind == "changed" for e in plan.changes):
+        note += ", except at the sites that still wait for it"
     return replace(plan, call_notes=(*plan.call_notes, note))
 
 
