@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from edge.ctl.deploy import pipeline, submission
 from edge.ctl.deploy.loading.request import DeployRequest
+from edge.ctl.deploy.previews import impact
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.deploy.revisions import overrides, undo
 from edge.ctl.fleet.fleet import Fleet
@@ -17,8 +18,11 @@ from edge.ctl.rollout.control import RolloutAction
 from edge.ctl.waiting import watch
 from edge.ctl.waiting.deploy import ScaleDown, deploy_steps
 from edge.documents import Control, Deployment
+from edge.rollout.shapes import WHOLE, Wave
 from edge.status.rollout_status import ROLLBACK_PHASES
 from edge.util.text_utils import join_truncated
+
+EVERY_DEVICE = Wave(share=WHOLE)
 
 
 class PreparedControl(Struct, frozen=True, kw_only=True):
@@ -86,7 +90,7 @@ def prepare_undo(
         emergencies.require_support(fleet, draft.deployment, (e.node for e in draft.plan.changes))
         if to is None:
             _refuse_forced_updates(fleet, draft, number)
-        draft = emergencies.preview_undo(draft)
+        draft = _with_emergency_plan(draft)
     else:
         submission.check_can_wait_while_busy(draft)
     fleet.ui.print_message(f"{name}: {undo.describe_undo(newest, draft.deployment, number)}")
@@ -98,8 +102,43 @@ def prepare_undo(
     return replace(draft, plan=plan)
 
 
+def _with_emergency_plan(draft: PreparedDeploy) -> PreparedDeploy:
+    """Return an undo whose plan has one wave and no window, as ``--now`` rolls it out."""
+    if (rollout := draft.deployment.rollout) is None:
+        return draft
+    after = replace(draft.deployment, rollout=replace(rollout, waves=(EVERY_DEVICE,), window=None))
+    freed = impact.add_rollout_impact(draft.plan, replace(draft.impact_input, after=after))
+    plan = replace(
+        draft.plan,
+        changes=freed.changes,
+        course=freed.course,
+        losses=freed.losses,
+        overview=replace(draft.plan.overview, waves=""),
+        call_notes=(*draft.plan.call_notes, "--now ignores waves, windows and busy replicas"),
+    )
+    return replace(draft, plan=plan)
+
+
+def _find_forced_updates(fleet: Fleet, draft: PreparedDeploy) -> list[str]:
+    """Return the replicas that an undo moves forward, if it takes nothing back anywhere."""
+    undone = draft.before
+    if undone is None or not undone.lets_sites_wait:
+        return []
+    rows = {row.slot: row for row in fleet.snapshot.replicas(undone.name)}
+    changed = [rows.get(each.slot) for each in draft.plan.changes if each.kind != "unchanged"]
+    forced = []
+    for row in changed:
+        if row is None or row.revision == undone.version:
+            return []
+        if row.state == "unknown" and row.wanted == undone.version:
+            return []  # it may have updated since its last report
+        if 0 < row.revision < (undone.fallback or undone.version - 1):
+            forced.append(row.replica)
+    return forced
+
+
 def _refuse_forced_updates(fleet: Fleet, draft: PreparedDeploy, number: int) -> None:
-    if draft.before and (forced := join_truncated(emergencies.find_forced_updates(fleet, draft))):
+    if draft.before and (forced := join_truncated(_find_forced_updates(fleet, draft))):
         problem = f"no replica runs a change of revision {draft.before.version}"
         effect = f"this would only force the waiting update of {forced}"
         advice = f"undo without --now, or force it with `--to {number}` or `edgectl deploy --now`"
@@ -143,7 +182,7 @@ def submit_undo(
 ) -> None:
     """Sign the revision and wait for its rollout; raise unless that succeeds."""
     # A later `undo --now` must not finish an undo that only brings waiting updates.
-    is_recorded = draft.plan.is_new_version and not emergencies.find_forced_updates(fleet, draft)
+    is_recorded = draft.plan.is_new_version and not _find_forced_updates(fleet, draft)
     submission.sign_and_submit_deploy(fleet, draft)
     deployed = draft.deployment
     if is_now:

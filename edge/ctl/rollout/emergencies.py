@@ -8,18 +8,13 @@ from collections.abc import Iterable, Mapping
 
 from msgspec.structs import replace
 
-from edge.ctl.deploy.previews import impact
-from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.fleet.fleet import Fleet, check_hub_supports_documents
 from edge.ctl.rollout.control import RolloutAction
 from edge.documents import Control, Deployment, schemas
 from edge.documents.operator_signed import EMERGENCY_SECRETS_MAX, Emergency
 from edge.errors import ConfigError
 from edge.rollout import strategies
-from edge.rollout.shapes import WHOLE, Wave
 from edge.util.text_utils import join_truncated
-
-EVERY_DEVICE = Wave(share=WHOLE)
 
 
 def require_support(fleet: Fleet, revision: Deployment, planned: Iterable[str] = ()) -> None:
@@ -33,41 +28,6 @@ def require_support(fleet: Fleet, revision: Deployment, planned: Iterable[str] =
     if old := join_truncated(each.name for each in devices if 0 < each.schema < required):
         advice = "upgrade it first, or deploy without `window`"
         raise ConfigError(f"cannot use `--now`: edge-node on {old} is too old for it; {advice}")
-
-
-def preview_undo(draft: PreparedDeploy) -> PreparedDeploy:
-    """Return an undo whose plan has one wave and no window, as ``--now`` rolls it out."""
-    if (rollout := draft.deployment.rollout) is None:
-        return draft
-    after = replace(draft.deployment, rollout=replace(rollout, waves=(EVERY_DEVICE,), window=None))
-    freed = impact.add_rollout_impact(draft.plan, replace(draft.impact_input, after=after))
-    plan = replace(
-        draft.plan,
-        changes=freed.changes,
-        course=freed.course,
-        losses=freed.losses,
-        overview=replace(draft.plan.overview, waves=""),
-        call_notes=(*draft.plan.call_notes, "--now ignores waves, windows and busy replicas"),
-    )
-    return replace(draft, plan=plan)
-
-
-def find_forced_updates(fleet: Fleet, draft: PreparedDeploy) -> list[str]:
-    """Return the replicas that an undo moves forward, if it takes nothing back anywhere."""
-    undone = draft.before
-    if undone is None or not undone.lets_sites_wait:
-        return []
-    rows = {row.slot: row for row in fleet.snapshot.replicas(undone.name)}
-    changed = [rows.get(each.slot) for each in draft.plan.changes if each.kind != "unchanged"]
-    forced = []
-    for row in changed:
-        if row is None or row.revision == undone.version:
-            return []
-        if row.state == "unknown" and row.wanted == undone.version:
-            return []  # it may have updated since its last report
-        if 0 < row.revision < (undone.fallback or undone.version - 1):
-            forced.append(row.replica)
-    return forced
 
 
 def free_revision(fleet: Fleet, revision: Deployment, *, is_undo: bool = False) -> None:
