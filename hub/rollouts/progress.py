@@ -10,7 +10,7 @@ that they use, for a maintenance window, for a busy application, for operating h
 readings.
 """
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from msgspec.structs import replace
 
@@ -58,9 +58,12 @@ def awaits_only_sites(inputs: RolloutInput, delays: Delays) -> bool:
     """
     memory = inputs.memory
     last = len(inputs.rollout.waves) - 1
-    tested = {workload_of(each.slot) for each in inputs.scope.units if each.is_proof}
+    # An unchanged workload has passed in the rollback target.
+    tested = {workload_of(e.slot) for e in inputs.scope.units if e.is_proof or e.is_unchanged}
     idle = (each for each in inputs.scope.units if each.awaited_rules and each.online)
-    waiting = {*delays, *(each.slot for each in idle if workload_of(each.slot) in tested)}
+    waiting = {each.slot for each in idle if workload_of(each.slot) in tested}
+    if not inputs.scope.is_emergency:  # or a device has yet to report that its wait has ended
+        waiting.update(delays)
     if not (inputs.scope.lets_sites_wait and waiting) or memory.wave < last or memory.verdict:
         return False
     if memory.doubted or awaits_manual_promotion(inputs):
@@ -253,6 +256,7 @@ def _current_wave(inputs: RolloutInput) -> int:
     units = _conclusive_units(inputs)
     results = health_results_by_device(units)
     abstentions = abstentions_by_device(units)
+    passes = _workload_passes(units) if rollout.fail_on else []
     # Devices get the report of only one moved replica.
     moved: list[tuple[Seen, ...]] = [
         (Seen(e.reports_for, proved=True),) for e in units if e.reports_for and e.is_proof
@@ -263,7 +267,7 @@ def _current_wave(inputs: RolloutInput) -> int:
     ):
         if rollout.waves_by == "site" and _untested_workloads(inputs, wave):
             break
-        if rule_evidence.untested_workloads(rollout, wave + 1, _workload_passes(inputs)):
+        if rule_evidence.untested_workloads(scope.rule_hosts.get(wave + 1, {}), passes):
             break
         wave += 1
     return wave
@@ -343,16 +347,11 @@ def _awaits_only_readings(inputs: RolloutInput, active: Iterable[RolloutReplica]
     return all(each.slot in waiting for each in updated)
 
 
-def _workload_passes(inputs: RolloutInput) -> list[WorkloadPass]:
+def _workload_passes(units: Collection[RolloutReplica]) -> list[WorkloadPass]:
     """Return which workloads have passed on which devices, as their reports would show."""
-    units = _conclusive_units(inputs) if inputs.rollout.fail_on else []
     failed = {each.node for each in units if each.bad}
-    passes = []
-    for unit in (each for each in units if each.needs_no_test and each.node not in failed):
-        name = workload_of(unit.slot)
-        abstains = unit.is_unchanged and name in inputs.scope.unevenly_changed
-        passes.append(WorkloadPass(name, unit.node, unit.wave, abstains))
-    return passes
+    passed = (each for each in units if each.needs_no_test and each.node not in failed)
+    return [WorkloadPass(workload_of(e.slot), e.node, e.wave, e.is_unchanged) for e in passed]
 
 
 def active_units(inputs: RolloutInput, delays: Delays) -> list[RolloutReplica]:

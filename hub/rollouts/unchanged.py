@@ -43,11 +43,12 @@ def with_unchanged(
 
 def _mark_updated(spec: RolloutSpec, unit: RolloutReplica, status: ReplicaStatus) -> RolloutReplica:
     """Take the device's own comparison, because that is what the devices of later waves see."""
-    if not status.conditions:
+    code = conditions.unchanged_code(status)
+    if not (code or status.conditions):
         return unit
     return replace(
         unit,
-        is_unchanged=conditions.find(status, conditions.UNCHANGED) is not None,
+        is_unchanged=bool(code),
         abstention=evidence.replica_abstention(status),
         lacks_hardware=_has_waited_for_hardware(spec, status),
     )
@@ -72,7 +73,9 @@ def _mark_pending(
     is_unaffected = False
     if old and old.version == status.version and (is_unchanged or old is not target):
         is_tested = conditions.has_passed(status) and revision_changes.has_same_checks(old, newest)
-        if is_unchanged or is_tested:
+        if is_tested and revision_changes.is_carried_over(old, newest, device):
+            is_unaffected = True
+        elif is_tested or (is_unchanged and not _awaits_readings(status)):
             is_unaffected = revision_changes.is_unaffected(old, newest, name, device, local)
     return replace(
         unit,
@@ -80,6 +83,10 @@ def _mark_pending(
         is_unaffected=is_unaffected,
         lacks_hardware=conditions.find(status, conditions.HARDWARE) is not None,
     )
+
+
+def _awaits_readings(status: ReplicaStatus) -> bool:
+    return bool(conditions.fail_on_rules(status, conditions.RULES_AWAITED))
 
 
 def _has_waited_for_hardware(spec: RolloutSpec, status: ReplicaStatus) -> bool:

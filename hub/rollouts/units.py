@@ -112,7 +112,7 @@ def collect_rollout_replicas(
         abandoned=spec.abandoned,
         together=newest.together,
         has_site_needs=any(each.site_needs for each in newest.workloads),
-        unevenly_changed=rule_evidence.unevenly_changed(newest),
+        rule_hosts={e: rule_evidence.needed(newest, e) for e in range(len(spec.rollout.waves))},
         lets_sites_wait=newest.lets_sites_wait,
         has_spare_canary=bool(newest.grant) and is_pair(spec.rollout.waves[0]),
         awaits_reconnects=schemas.required_schema(newest)[0] >= schemas.SITE_SCHEMA,
@@ -364,7 +364,7 @@ def _can_roll_back(spec: RolloutSpec, slot: Slot, status: DeviceStatus, *, is_ne
     """Return whether the previous revision has this replica and may run on the device.
 
     If the hub has lost that revision, the answer is yes, because devices keep it on disk. A missing
-    value rules out only a new replica, because a device removes none for that reason.
+    value rules out only a new replica, because the others may have to stay.
     """
     before = spec.previous
     if before is None:

@@ -11,7 +11,7 @@ from typing import Self
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from edge import placement
+from edge import placement, substitution
 from edge.documents import Deployment, PlanSlot, Scheduling
 from edge.model import ReplicaPlace, Workload
 from edge.names import SLOT, SiteName, deployment_of, workload_of
@@ -38,6 +38,10 @@ class ReplicaOwnership(Struct, frozen=True, kw_only=True):
     """The revisions that other devices have recorded as owners; never from the hub."""
     admitted: Mapping[str, int] = field(default_factory=dict)
     """The recorded first revisions of new replicas that no owner has announced yet."""
+    previous: Mapping[str, int] = field(default_factory=dict)
+    """The recorded revisions from before the rollback target, to which a rollback returns."""
+    passed: Mapping[str, int] = field(default_factory=dict)
+    """The recorded revisions that have passed the rules in ``fail_on`` at this site."""
     rolled_back: frozenset[tuple[str, int]] = frozenset()
     """(Deployment, revision) of each revision that an owner has recorded as failed."""
     writers: Mapping[str, int] = field(default_factory=dict)
@@ -63,7 +67,7 @@ class ReplicaOwnership(Struct, frozen=True, kw_only=True):
             ReplicaPlace(
                 slot=slot, deployment=name, workload=workload_of(slot), version=version, term=1
             )
-            for versions in (self.recorded, self.admitted, self.writers)
+            for versions in (self.recorded, self.admitted, self.previous, self.writers)
             for slot, version in versions.items()
             if is_superseded(version, newest.get(name := deployment_of(slot)))
         ]
@@ -173,6 +177,18 @@ def is_removed_by_rollback(place: ReplicaPlace, newest: Deployment, rules: Place
     if signed is None or not rules.device.rollout_gates.has_revision_failed(newest):
         return False
     return not rules.allows(back)
+
+
+def lacks_value_for_rollback(
+    place: ReplicaPlace, newest: Deployment, rules: PlacementRules
+) -> bool:
+    """Return whether a replica cannot roll back here, because this device lacks a value."""
+    signed = rules.deployment_for_replica(replace(place, version=newest.fallback))
+    workload = workload_of_replica(place, signed)
+    if not (signed and workload and rules.device.rollout_gates.has_revision_failed(newest)):
+        return False
+    group = colocation.colocated_workloads(signed, workload)
+    return any(substitution.missing_value(each, rules.device) for each in group)
 
 
 def workload_of_replica(place: ReplicaPlace, deployment: Deployment | None) -> Workload | None:

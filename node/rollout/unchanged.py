@@ -11,8 +11,12 @@ from msgspec.structs import replace
 from edge import conditions
 from edge.documents import Deployment
 from edge.model import ReplicaPlace
-from edge.names import matches_site
 from edge.placement import filters, revision_changes
+from edge.rollout.fail_on import watched_rules
+from edge.rollout.waves import wave_of
+from edge.runs.dependencies import is_run_once_job
+from edge.trust import rule_evidence
+from node.containers.replica import Replica
 from node.rollout.bake_time import BakeTracker
 from node.rollout.limits import AssignedReplicas, DeviceStatus, PlacementRules
 
@@ -22,8 +26,16 @@ class UnchangedReplicas(Struct, kw_only=True):
 
     unaffected: set[tuple[str, int]] = set()
     """(Replica ID, revision) of each update that needs no window, permit or bake time."""
+    finished_jobs: set[tuple[str, int]] = set()
+    """Those of them that are run-once jobs, whose last run counts for this revision too."""
     codes: dict[tuple[str, int], str] = {}
     """(Replica ID, revision) → the code of its condition `edge.conditions.UNCHANGED`."""
+
+    def mark(self, replica: Replica) -> Replica:
+        """Return a desired replica with what its revision leaves as it is."""
+        key = (replica.slot, replica.version)
+        ended = replica.version if key in self.finished_jobs else replica.ended
+        return replace(replica, unchanged=self.codes.get(key, ""), ended=ended)
 
 
 NO_REPLICAS = UnchangedReplicas()
@@ -54,12 +66,39 @@ def find_unchanged(
                 result.codes[key] = code
             if (old := _replaced_revision(place, rules, bake)) is None:
                 continue
-            is_tested = bake.has_passed(place.slot, old.version)
-            if not (is_unchanged or (is_tested and revision_changes.has_same_checks(old, newest))):
+            if is_under_test(place, rules, bake):
                 continue
-            if revision_changes.is_unaffected(old, newest, place.workload, rules.device, local):
+            has_passed = bake.has_passed(place.slot, old.version)
+            is_tested = has_passed and revision_changes.has_same_checks(old, newest)
+            if is_tested and revision_changes.is_carried_over(old, newest, rules.device):
+                result.unaffected.add(key)
+                if place.workload in workloads and is_run_once_job(place.workload, workloads):
+                    result.finished_jobs.add(key)
+            elif (is_unchanged or is_tested) and revision_changes.is_unaffected(
+                old, newest, place.workload, rules.device, local
+            ):
                 result.unaffected.add(key)
     return result
+
+
+def is_under_test(place: ReplicaPlace, rules: PlacementRules, bake: BakeTracker) -> bool:
+    """Return whether the newest revision keeps a replica that has yet to pass ``fail_on``.
+
+    The test then continues in that revision, and a failure returns to the last tested one.
+    """
+    is_update = 0 < bake.state.before.get(place.slot, 0) < place.version
+    if not is_update or bake.baking_revision(place.slot) != place.version:
+        return False
+    criteria = bake.criteria.get(place.slot)
+    has_passed = rules.device.ownership.passed.get(place.slot) == place.version
+    if has_passed or (criteria and criteria.is_unaffected):
+        return False
+    old = rules.deployment_for_replica(place)
+    newest = rules.deployments.get(place.deployment)
+    if old is None or newest is None or old.version >= newest.version:
+        return False
+    is_kept = revision_changes.is_unchanged(old, newest, place.workload, rules.device)
+    return is_kept and bool(watched_rules(old.rollout, old.workloads_by_name[place.workload]))
 
 
 def _replaced_revision(
@@ -87,13 +126,14 @@ def _extent(
     for workload in (each for each in workloads if each.every):
         if filters.eligible(workload, site=device.site, labels=device.labels) is None:
             return conditions.UNCHANGED_DEVICE
-    neighbours = (replace(device, name=each) for each in device.site_members)
-    has_new_values = any(
-        not revision_changes.is_unchanged(target, newest, each.name, neighbour)
-        for neighbour in neighbours
-        for each in newest.workloads
-        if each.value_tables and each.name not in changed
-    )
-    if has_new_values or any(matches_site(each.sites, device.site) for each in workloads):
-        return conditions.UNCHANGED_ELIGIBLE
-    return conditions.UNCHANGED_SITE
+    rollout = newest.rollout
+    assert rollout is not None  # noqa: S101 - the caller has checked it
+    index = wave_of(newest.name, rollout, device.name, device.site)
+    for name, hosts in rule_evidence.expected_hosts(newest, index).items():
+        if hosts.are_changed or name in changed:  # the hub may have withheld that replica
+            return conditions.UNCHANGED_DEVICE
+    wave = rollout.waves[index]
+    names = revision_changes.active_workloads(newest)
+    if all(revision_changes.is_unchanged_in_wave(target, newest, each, wave) for each in names):
+        return conditions.UNCHANGED_WAVE
+    return conditions.UNCHANGED_ELIGIBLE

@@ -25,6 +25,7 @@ with_and_without_rollout = pytest.mark.parametrize(
     "settings", [{}, {"rollout": QUICK}], ids=["at-once", "rollout"]
 )
 SECRET = {"secrets": {"token": "$TOKEN"}}
+PATIENT_HEALTH = {"tcp": ":80", "every": "2s", "start_period": "1h"}
 
 
 def guard(build: int, at_most: str = "1h", **settings: object) -> Table:
@@ -163,13 +164,43 @@ def test_change_that_keeps_the_container_does_not_wait(world) -> None:
 
 @long
 @one_device
-def test_deploy_warns_that_a_rename_does_not_wait(world) -> None:
-    assert deploy(world, {"web": guard(1)}) == ExitCode.OK
-    assert deploy(world, {"web": guard(2)}) == ExitCode.OK
+def test_deploy_warns_that_a_removal_does_not_wait(world) -> None:
+    assert deploy(world, {"web": guard(1), "ui": app(1)}) == ExitCode.OK
     assert "busy" not in warnings(world)
     make_busy(world)
-    assert deploy(world, {"ui": guard(2)}) == ExitCode.OK
+    assert deploy(world, {"ui": app(1)}) == ExitCode.OK
     assert "busy" in warnings(world)
+
+
+@long
+@pytest.mark.parametrize("edit", ["rename", "move"])
+def test_edit_that_cannot_wait_for_a_busy_replica_needs_now(world, edit) -> None:
+    deploy_line(world)
+    before = running(world)
+    make_busy(world)
+    workloads = line(1, 1)
+    if edit == "rename":
+        workloads["ui"] = workloads.pop("web")
+    else:
+        workloads["db"]["require"] = {"role": "camera"}
+    assert deploy(world, workloads, rollout=QUICK) == ExitCode.FAILURE
+    assert running(world.run_for(20)) == before
+    assert run(world, "deploy shop.toml --yes --now") == ExitCode.OK
+    after = running(world.run_for(10))
+    assert after != before
+    assert run(world, "rollout undo shop --yes") == ExitCode.FAILURE
+    assert running(world.run_for(20)) == after
+    assert run(world, "rollout undo shop --yes --now") == ExitCode.OK
+
+
+@long
+@one_device
+def test_rename_is_allowed_once_the_probe_no_longer_delays_updates(world) -> None:
+    assert deploy(world, {"web": guard(1)}, rollout=QUICK) == ExitCode.OK
+    old = make_busy(world)
+    assert deploy(world, {"web": app(1)}, rollout=QUICK) == ExitCode.OK
+    assert old.is_running
+    assert deploy(world, {"ui": guard(1)}, rollout=QUICK) == ExitCode.OK
 
 
 @long
@@ -373,3 +404,49 @@ def test_busy_site_holds_no_turn_of_a_rollout(world) -> None:
     running(world.run_for(60))[-1].is_busy = False
     assert sorted(builds(world.run_for(60)).values()) == ["1", "1", "2"]
     assert_nothing_is_degraded(world)
+
+
+def slow_start(world: Simulation, until: float) -> str:
+    return "unhealthy" if world.kernel.now < until else ""
+
+
+@long
+@pytest.mark.parametrize("fault", ["failover", "boot"])
+@pytest.mark.parametrize("together", [True, False])
+def test_waiting_site_serves_at_its_revision_after_a_fault(world, fault, together) -> None:
+    def workloads(db: int) -> Table:
+        return {"web": guard(1, needs=["db"]), "db": app(db) | {"health": PATIENT_HEALTH}}
+
+    assert deploy(world, workloads(1), rollout=QUICK, together=together) == ExitCode.OK
+    for node in world.nodes.values():
+        node.containers.busy_until = float("inf")
+    submit(world.run_for(20), workloads(2), rollout=QUICK, together=together)
+    hosts = [world.nodes[name] for name in sorted({e.node for e in running(world.run_for(40))})]
+    for node in hosts:
+        node.cut_power()
+    for node in world.nodes.values():  # the hub learns of the takeover while db still starts
+        node.containers.find_fault = lambda _, at=world.kernel.now + 25: slow_start(world, at)
+    for node in hosts if fault == "boot" else hosts[1:]:
+        node.boot()
+    assert len(running(world.run_for(160))) == 2
+    assert {each.version for each in world.container_runs} == {1}
+    for node in world.nodes.values():
+        node.containers.busy_until = 0.0
+    assert running(world.run_for(40), "db")[0].version == 2
+
+
+@long
+@one_device
+def test_replica_that_never_starts_delays_its_dependency_only_for_a_while(world) -> None:
+    def workloads(db: int) -> Table:
+        return {"web": guard(1, needs=["db"], health=PATIENT_HEALTH), "db": app(db)}
+
+    assert deploy(world, workloads(1)) == ExitCode.OK
+    make_busy(world)
+    submit(world, workloads(2))
+    node = world.run_for(20).nodes["n1"]
+    node.cut_power()
+    node.containers.find_fault = lambda each: "unhealthy" if "web" in each.slot else ""
+    node.boot()
+    assert running(world.run_for(60), "db")[0].version == 1
+    assert running(world.run_for(100), "db")[0].version == 2

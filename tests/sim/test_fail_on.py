@@ -8,7 +8,9 @@ import pytest
 from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
 from edge.sim import network
+from edge.sim.device import readings
 from edge.sim.device.readings import READING_VARIABLE
+from edge.sim.device.runtime import FAULT_VARIABLE
 from edge.sim.simulation import Simulation
 from edge.trust import rule_evidence
 from hub.rollouts import health_reports
@@ -16,7 +18,8 @@ from tests.sim.combined import edgectl
 from tests.sim.combined.manifests import Table
 from tests.sim.sites import app, output_of
 from tests.sim.test_commands import run, world
-from tests.sim.test_unchanged_replicas import has_refused, open_every_wave
+from tests.sim.test_unchanged_replicas import has_refused, open_every_wave, submit
+from tests.support import manual
 
 __all__ = ["world"]
 long = pytest.mark.long
@@ -276,3 +279,98 @@ def test_idle_site_of_the_last_wave_keeps_deploy_waiting_but_blocks_no_release(w
     assert process.exit_code is None
     assert run(world, "rollout undo shop --now --yes --timeout 2m") == ExitCode.OK
     assert hosts(world, 1) == {"n1", "n2"}
+
+
+@long
+@fleet(a=2)
+@pytest.mark.parametrize("fault", ["owner", "site"])
+def test_standby_does_not_judge_a_revision_that_has_passed(world, monkeypatch, fault) -> None:
+    infer = model(2, GOOD)
+    infer["env"][FAULT_VARIABLE] = "readings"
+    monkeypatch.setattr(readings, "FAULT_FACTOR", 1.0)
+    deploy(world, ROLLOUT, infer=model(1, GOOD))
+    deploy(world, ROLLOUT, infer=infer)
+    (owner,) = hosts(world.run_for(10), 2)
+    (standby,) = world.nodes.keys() - {owner}
+    world.nodes[owner].cut_power()
+    if fault == "site":
+        world.nodes[standby].cut_power()
+        world.nodes[standby].boot()
+    monkeypatch.setattr(readings, "FAULT_FACTOR", BAD / GOOD)  # a batch of bad parts
+    assert hosts(world.run_for(150), 2) == {standby}
+    assert rollout_status(world)["phase"] == "done"
+    monkeypatch.setattr(readings, "FAULT_FACTOR", 1.0)
+    finish(world, start_deploy(world, ROLLOUT, infer=model(3, BAD)), ExitCode.ROLLOUT_FAILED)
+
+
+@long
+@fleet(a=2, b=1)
+def test_failover_on_an_idle_line_does_not_pass_an_untested_model(world) -> None:
+    deploy(world, BY_SITE, infer=model(1, GOOD))
+    set_idle(world, is_idle=True)
+    process = start_deploy(world.run_for(20), BY_SITE, infer=model(2, BAD))
+    canary = wait_for_canary(world)
+    world.run_for(2 * BAKE_TIME).nodes[canary].cut_power()
+    assert hosts(world.run_for(90), 2) == {"n1", "n2"} - {canary}
+    set_idle(world, is_idle=False)
+    finish(world, process, ExitCode.ROLLOUT_FAILED)
+    assert "n3" not in hosts(world, 2, ever=True)
+
+
+@long
+@fleet(a=1, b=1)
+@pytest.mark.parametrize("later", ["deploy", "together", "stop"])
+def test_later_revision_does_not_end_the_test_at_an_idle_site(world, monkeypatch, later) -> None:
+    rollout = BY_SITE | {"window": {"opens": "@{opens}", "lasts": "1h"}}
+
+    def release(infer: Table, ui: int) -> None:
+        settings = {"values": {"opens": "0 * * * *"}, "together": later == "together"}
+        submit(world, {"infer": infer, "ui": app(ui)}, rollout=rollout, **settings)
+        world.run_for(100)
+
+    release(model(1, GOOD), 1)
+    world.nodes["n2"].containers.is_idle = True
+    infer = model(2, GOOD)
+    infer["env"][FAULT_VARIABLE] = "readings"
+    monkeypatch.setattr(readings, "FAULT_FACTOR", 1.0)
+    release(infer, 1)
+    if later == "stop":
+        run(world, "stop shop/ui --yes --timeout 60s")
+    else:
+        release(infer, 2)
+    status = rollout_status(world)
+    assert status["version"] == 3
+    assert hosts(world, 2) == {"n1", "n2"}
+    monkeypatch.setattr(readings, "FAULT_FACTOR", BAD / GOOD)
+    set_idle(world, is_idle=False)
+    assert hosts(world.run_for(120), 1) == {"n2"}
+    assert status["awaits_only_sites"] or later == "stop"
+
+
+@long
+@fleet(a=1, b=1)
+def test_change_of_busy_alone_needs_neither_window_nor_readings(world) -> None:
+    def infer(build: int, rejects: int, at_most: str) -> Table:
+        return model(build, rejects) | {"busy": {"tcp": ":81", "at_most": at_most, "updates": True}}
+
+    deploy(world, BY_SITE, infer=infer(1, GOOD, "1h"))
+    finish(world, start_deploy(world, BY_SITE, infer=infer(2, BAD, "1h")), ExitCode.ROLLOUT_FAILED)
+    set_idle(world.run_for(15), is_idle=True)
+    starts = len(world.container_runs)
+    closed = BY_SITE | {"window": {"opens": "0 2 * * *", "lasts": "1h"}}
+    process = start_deploy(world, closed, infer=infer(1, GOOD, "2h"))
+    assert rollout_status(world.run_for(40))["phase"] == "done"
+    finish(world, process)
+    assert len(world.container_runs) == starts
+
+
+@long
+@fleet(pilot=1, north=1)
+def test_compose_example_of_the_guide_deploys(world) -> None:
+    (example,) = manual.code_blocks("guides/rollouts.md", "yaml")
+    Path("compose.yaml").write_text(example)
+    assert run(world, "deploy compose.yaml --yes --timeout 60s") == ExitCode.OK
+    revision = world.hub.state.ledger.deployments["depot"]
+    assert revision.rollout.fail_on == ("sorter/misroutes",)
+    assert revision.rollout.window.templates
+    assert revision.workloads[0].can_delay_updates

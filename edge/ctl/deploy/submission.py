@@ -2,15 +2,19 @@
 
 from collections.abc import Collection, Iterable
 
+from msgspec.structs import replace
+
 from edge.api.deployments import Status
 from edge.ctl.build import hub_images
 from edge.ctl.deploy.planning import site_exceptions
+from edge.ctl.deploy.previews import busy_replicas
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.deploy.revisions import held_sites, unchanged_waves
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.secrets import approval_prompt, targets
 from edge.documents import Control, Deployment, Document, Node
+from edge.errors import ConfigError
 from edge.names import NodeName
 from edge.trust import grants, release_rules
 from edge.util.text_utils import join_truncated
@@ -28,6 +32,17 @@ def check_schedulable(draft: PreparedDeploy, *, allow_unplaced: bool) -> None:
             cause = "devices are not approved to receive its secrets"
             problem = f"{cause} ({approval_prompt.APPROVE_DEVICES_HINT}); {problem}"
         raise CommandExit(ExitCode.ROLLOUT_FAILED, f"cannot deploy {draft.plan.name}: {problem}")
+
+
+def check_can_wait_while_busy(draft: PreparedDeploy) -> None:
+    """Raise if an update would restart a replica without asking its ``busy`` probe."""
+    sites = {str(name): each.site for name, each in draft.impact_input.nodes.items()}
+    changes = draft.plan.changes
+    slots = busy_replicas.find_moved_or_renamed(draft.running, draft.deployment, changes, sites)
+    if slots:
+        problem = f"moving or renaming {join_truncated(slots)} cannot wait for a busy application"
+        advice = "first deploy `busy.updates = false` alone, or `deploy --now` while it is idle"
+        raise ConfigError(f"cannot deploy {draft.plan.name}: {problem}; {advice}")
 
 
 def submit_without_duplicates(fleet: Fleet, documents: Iterable[Document]) -> None:
@@ -67,6 +82,16 @@ def upload_images(fleet: Fleet, draft: PreparedDeploy) -> None:
         from edge.ctl.build import upload  # rarely needed
 
         upload.warn_about_missing_images(fleet, workloads)
+
+
+def as_continuation(fleet: Fleet, draft: PreparedDeploy, newest: Deployment) -> PreparedDeploy:
+    """Return a revision that takes over an unfinished rollout, with its pause and its promotions.
+
+    It must have the same rollback target, so that the sites that have passed vouch for the change.
+    """
+    control = fleet.snapshot.documents(f"control/{newest.name}").controls.get(newest.name)
+    inherited = control if control and control.target == newest.version else None
+    return replace(draft, continues_rollout=True, inherited_control=inherited)
 
 
 def revision_documents(fleet: Fleet, draft: PreparedDeploy) -> list[Document]:

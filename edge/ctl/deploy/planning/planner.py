@@ -98,7 +98,9 @@ def _schedule(
         return next_revision.revision_to_deploy(fleet, request, draft, rows, devices)
 
     deployment, has_failed = resolve_waves(placed.places)
-    staged = renamed_groups.beside_old_members(deployment, placed, where, views)
+    own = (each for each in deployed if each.name == deployment.name)
+    current = device_rows.current_replica_assignments(rows.replicas, own)
+    staged = renamed_groups.beside_old_members(deployment, placed, current, views)
     if staged != placed:
         placed = staged
         deployment, has_failed = resolve_waves(placed.places)
@@ -115,11 +117,12 @@ def _schedule(
     conflicts = _site_conflicts(fleet.snapshot.deployments().values(), inputs)
     if is_new:
         permissions.check_site_ports(deployment, scope_change.scope_limits(fleet), conflicts)
+    replaced = (*older, *old_revisions.fetch_lagging(fleet, before, rows.replicas))
     return PlannedRevision(
         deployment=deployment,
         before=before,
         running=running,
-        older=older if is_new else (),
+        older=replaced if is_new or request.is_now else (),
         has_failed=has_failed,
         secret_changes=sealed,
         placement=placed,
