@@ -29,11 +29,11 @@ Messages are MessagePack arrays, which the mesh encrypts per pair of devices.
 """
 
 from collections.abc import Iterable, Mapping
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
 import msgspec
 from msgspec import Meta, Struct, field
-from msgspec.structs import replace
+from msgspec.structs import astuple, replace
 
 from edge.names import Counter, Short, Slot, deployment_of
 from edge.placement.layout_edits.renames import RevisionOutline
@@ -168,6 +168,12 @@ LeaseMessage = LeaseRequest | LeaseGranted | LeaseDenied | LeaseReleased | Lease
 
 
 def encode(message: LeaseMessage) -> bytes:
+    """Encode a lease message. Only a leader's note has the field that 0.5.0 lacks."""
+    if isinstance(message, LeaseRequest | LeaseGranted):
+        note = message.copy_note
+        if note and not note.in_sync:
+            short: Any = astuple(note)[:-1]
+            message = replace(message, copy_note=short)
     return msgspec.msgpack.encode(message)
 
 

@@ -63,6 +63,12 @@ def test_earlier_releases_can_read_a_note():
     assert msgspec.json.decode(msgspec.json.encode(CopyNote(3)), type=ReleasedNote).term == 3
 
 
+def test_note_without_a_list_is_sent_as_by_earlier_releases():
+    request = protocol.LeaseRequest("shop/db.1", 1, 4.0, 1, 1, copy_note=CopyNote(1, 2, 3))
+    assert [1, 2, 3, None] in msgspec.msgpack.decode(protocol.encode(request))
+    assert protocol.decode(protocol.encode(request)) == request
+
+
 def test_new_list_is_saved_at_once_and_a_new_position_later(tmp_path):
     def open_store() -> FailoverStore:
         return FailoverStore(StateFolder(tmp_path), RunFolder(tmp_path))
