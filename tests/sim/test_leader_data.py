@@ -34,13 +34,13 @@ def rows_set_aside(site: LeaderSite, node: str) -> set[int]:
     return site.rows_on(node, "data-diverged-1")
 
 
-def leave_only_an_outdated_copy(site: LeaderSite) -> tuple[str, str]:
-    """Return the device with the outdated copy, and the one with the current copy, which is off."""
+def leave_only_an_outdated_copy(site: LeaderSite, fault: str) -> tuple[str, str]:
+    """Return the device with the outdated copy, and the failed one with the current copy."""
     current = site.leader
     (outdated,) = site.standbys
     site.inject("kill", outdated)
     site.wait(20)
-    site.inject("kill", current)
+    site.inject(fault, current)
     site.world.nodes[outdated].boot()
     site.wait(90)
     assert not site.leader
@@ -154,9 +154,10 @@ def test_copy_that_missed_a_restore_never_wins_with_its_newer_data() -> None:
         assert newer <= rows_set_aside(site, absent)
 
 
-def test_only_promote_continues_without_a_listed_copy_and_reports_the_loss() -> None:
+@pytest.mark.parametrize("fault", ["kill", "hung-disk"])
+def test_only_promote_continues_without_a_listed_copy_and_reports_the_loss(fault) -> None:
     with open_site(2) as site:
-        outdated, current = leave_only_an_outdated_copy(site)
+        outdated, current = leave_only_an_outdated_copy(site, fault)
         lost = site.acknowledged.keys() - site.rows_on(outdated)
         name = f"shop/data@{outdated}"
         assert f"edgectl volumes promote {name}" in site.run("doctor", ExitCode.FAILURE)
@@ -164,6 +165,7 @@ def test_only_promote_continues_without_a_listed_copy_and_reports_the_loss() -> 
         site.run(f"volumes promote {name} --yes")
         site.wait_for_write()
         assert "data-lost" in site.alerts()
+        site.world.nodes[current].cut_power()
         site.world.nodes[current].boot()
         site.wait_until_whole()
         assert site.leader == outdated
