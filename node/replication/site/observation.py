@@ -71,6 +71,10 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
 
     def unit_input(self, spec: UnitSpec, record: UnitRecord | None) -> UnitInput:
         """Return the input for a unit's decision."""
+        inputs = self._common_input(spec, record)
+        return self._with_leader(inputs, spec) if spec.leader_slot else inputs
+
+    def _common_input(self, spec: UnitSpec, record: UnitRecord | None) -> UnitInput:
         ledger = self.agent.ledger
         view = self.failover.view
         unit = spec.unit
@@ -82,7 +86,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         announced = self.announcements_about(spec, {owner, record.peer if record else ""})
         peers = [self._peer_data(spec, each, reachable) for each in announced]
         unseen = (each for each in view.peers.values() if each.state == "unknown")
-        inputs = UnitInput(
+        return UnitInput(
             me=ledger.me,
             now=self.now,
             unit=unit,
@@ -130,7 +134,6 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             local_interval=self._local_interval(spec),
             backup=self._backup(spec),
         )
-        return self._with_leader(inputs, spec) if spec.leader_slot else inputs
 
     def _with_leader(self, inputs: UnitInput, spec: UnitSpec) -> UnitInput:
         ledger = self.agent.ledger
