@@ -24,8 +24,10 @@ def test_leader_outlasts_a_restart_of_the_unit_and_is_killed_after_a_stop(tmp_pa
         leader = next(each for each in devices if each.name == before["node"])
 
         leader.run("systemctl restart edge-node")
-        ask = 'curl -s --unix-socket "$EDGE_LEADER_SOCKET" http://tutti/role'
-        assert json.loads(leader.shell(leader.container("till"), ask))["role"] == "leader"
+        # The unit counts as started before the daemon listens.
+        ask = 'curl -s --unix-socket "$EDGE_LEADER_SOCKET" http://tutti/role || true'
+        text = leader.wait(lambda: leader.shell(leader.container("till"), ask), "the new socket")
+        assert json.loads(text)["role"] == "leader"
         after = wait_for_leader(addresses)
         assert (after["run"], after["fence"]) == (before["run"], before["fence"])
 
