@@ -37,6 +37,10 @@ replicate = { copies = 2 }
 backup = { repository = "s3:s3.example/a", password_secret = "pw", keep = "all" }
 collect = [{ topic = "mqtt://broker.lan/+", values = { t = "." } }]
 alerts = { warm = { metric = "t", above = 8 } }
+[workload.elected]
+image = "registry.example/a:1"
+every = "*"
+leader = { lease = "4s" }
 [workload.job]
 build = { secrets = { token = { env = "TOKEN" } } }
 run = {}
@@ -79,6 +83,7 @@ def test_has_the_same_keys_as_the_parser(monkeypatch):
         names = {
             "service",
             "db",
+            "elected",
             "job",
             "nofile",
             "token",
