@@ -146,8 +146,11 @@ def _pause() -> None:
 
 
 def _container_processes(fleet: Fleet, deployment: str, workload: str) -> list[set[int]]:
-    containers = (each for each in fleet.containers(deployment) if f"_{workload}_" in each["Name"])
-    return [usage.process_tree(container["State"]["Pid"]) for container in containers]
+    return [
+        usage.process_tree(container["State"]["Pid"])
+        for container in fleet.containers(deployment)
+        if container["Config"]["Labels"]["tutti.workload"] == workload
+    ]
 
 
 def _measure_commits(who: str, address: str, port: int) -> Measurement:

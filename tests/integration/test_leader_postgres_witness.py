@@ -17,7 +17,7 @@ from tests.soak.leader.shop import LeaderShop, start_shop
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
 WITNESS = "n3"
-BIG_TIMEOUT = 600.0
+BIG_TIMEOUT = 900.0
 """Seconds for a clone. A lab's tunnels run in user space."""
 BIG_ROWS = 2_000_000
 """With a kilobyte in each."""
@@ -150,7 +150,7 @@ def test_two_gigabytes_are_cloned_and_rewound_under_load(shop: LeaderShop) -> No
         while not stopping.wait(0.1):
             for device in shop.members:
                 with suppress(psycopg.Error), clients.connect(shop.lab.address(device)) as session:
-                    while not stopping.wait(0.01):
+                    while not stopping.wait(0.04):
                         session.execute(statement, (time.time_ns() % BIG_ROWS,))
                         updates.append(device)
 

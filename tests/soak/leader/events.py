@@ -269,9 +269,12 @@ def run_event(shop: LeaderShop, event: str, within: float = PATIENCE) -> Result:
         shop.wait_for_redundancy(within)
         shop.wait_for_sales()
         outage = clients.longest_outage(shop.seller.writes, outcome.began_at, time.monotonic())
+        commits = [write for writer in shop.writers.values() for write in writer.writes]
+        direct = clients.longest_outage(commits, outcome.began_at, time.monotonic())
         lost = frozenset(shop.find_lost())
         log(
-            f"{event} {device}: outage {outage:.1f} s, leader {before} → {shop.leader()},"
+            f"{event} {device}: outage {outage:.1f} s (database {direct:.1f} s),"
+            f" leader {before} → {shop.leader()},"
             f" {len(lost)} of {len(shop.acknowledged())} writes lost,"
             f" recovered after {time.monotonic() - outcome.began_at:.0f} s"
         )
