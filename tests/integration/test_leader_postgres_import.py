@@ -15,7 +15,7 @@ pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 def read_steps() -> list[dict]:
     """Return the workloads that each step of the guide adds."""
     section = (DOCS / "guides/postgresql.md").read_text().split("\n## Move ")[1].split("\n## ")[0]
-    blocks = re.findall(r"```toml\n(.*?)```", section, re.DOTALL)
+    blocks = re.findall(r"```(?:toml|text)\n(.*?)```", section, re.DOTALL)
     return [tomli.loads(block)["workload"] for block in blocks]
 
 

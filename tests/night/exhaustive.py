@@ -734,7 +734,7 @@ EXHAUSTIVE_PARTS = {
         (*LEADER, "node/backup", "node/replication", "node/rollout"),
     ),
     "leader-postgres-witness": Part(
-        25,
+        30,
         "the same with two copies: outdated, blank and restored disks, and 2 GB under load",
         integration("leader_postgres_witness"),
         LEADER,

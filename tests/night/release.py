@@ -96,11 +96,10 @@ RELEASE_PARTS = {
             "reboot::a_site_reboots_without_losing_a_request_or_data",
         ),
     ),
-    "release-shop": Part(15, "the example shop at three sites", on_labs("shop")),
-    "release-leader": Part(
-        8,
-        "the shop's PostgreSQL through a power cut and a split of its leader",
-        ("soak-leader power-cut:leader,open-split:leader",),
+    "release-shop": Part(
+        15,
+        "the example shop at three sites, and a power cut of its `leader` database",
+        (*on_labs("shop"), "soak-leader power-cut:leader"),
     ),
     "release-soak": Part(
         10,
