@@ -107,7 +107,7 @@ def test_idle_line_waits_and_rolls_back_without_the_hub(lab):
 
 
 def test_last_reading_of_the_old_container_does_not_count(lab):
-    deploy(lab, "w2", last=99)
+    deploy(lab, "w2", last=50)  # below 97, or the next test could see it as the peak
     output = deploy(lab, "w3")
     assert "alert rule" not in output
     wait_for_model(lab, SECOND, "w3")
@@ -115,6 +115,6 @@ def test_last_reading_of_the_old_container_does_not_count(lab):
 
 def test_without_fail_on_deploy_warns_and_the_alert_then_fails_no_update(lab):
     output = deploy(lab, "bad", rejects=97, last=97, fail_on=[])
-    assert re.search(r"warning: .*infer/rejects.*\b97\b", output)
+    assert re.search(r"warning: .*infer/rejects.*\b97\b", output), output
     assert re.search(r"warning: .*infer/rejects", deploy(lab, "better", rejects=60))
     wait_for_model(lab, SECOND, "better")
