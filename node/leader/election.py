@@ -12,7 +12,7 @@ from math import inf
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from edge.names import Slot
+from edge.names import Slot, deployment_of
 from edge.trust.versions import VERSION_JUMP_MAX
 from node.leader import in_sync, messages
 from node.leader.in_sync import NO_LIST, VoterNotes
@@ -242,7 +242,11 @@ class LeaderElection(Struct, kw_only=True):
             position = None if self.vacant_since is None else report.position
             is_ready = report.ready and local.is_healthy
             return replace(
-                claim, priority=self._priority(now), position=position, is_ready=is_ready
+                claim,
+                priority=self._priority(now),
+                position=position,
+                is_ready=is_ready,
+                former_list=self._own_former_list,
             )
         recorded = self.leadership.recorded
         # A standby's `ready` does not mean that it has promoted its copy.
@@ -279,6 +283,33 @@ class LeaderElection(Struct, kw_only=True):
         """Return the position of this replica's copy, or -1 if it has none."""
         report = self.local.report
         return report.position if report and report.copy and report.position is not None else -1
+
+    def _former_list(self, *copies: ListedCopy) -> tuple[int, int]:
+        """Return the order of the newest list of a deleted workload with one of these copies."""
+        orders = (
+            note.order
+            for name, note in self.leasing.voter.copy_notes.items()
+            if name != self.name and deployment_of(name) == deployment_of(self.name)
+            if note.in_sync and note.in_sync.is_deleted and {*copies} & {*note.in_sync.copies}
+        )
+        return max(orders, default=(0, 0))
+
+    @property
+    def _own_former_list(self) -> tuple[int, int]:
+        """Return `LeaderClaim.former_list`, which counts until this workload has a newer list."""
+        former = self._former_list(self._own_copy)
+        known = in_sync.newest_note((self.leasing.voter.copy_notes.get(self.name), self._read))
+        return (0, 0) if in_sync.list_of(known).copies and known.order >= former else former
+
+    def _is_obsolete(self, note: CopyNote) -> bool:
+        """Return whether a list is from before a deletion, and must be begun again.
+
+        The volumes may be gone on purpose, or may since have been used under another name.
+        """
+        current = in_sync.list_of(note)
+        heard = (each.former_list for each in self.site.claims.values() if each.former_list)
+        newest = max([self._former_list(self._own_copy, *current.copies), *heard])
+        return current.is_deleted and (self.local.copy == "" or newest > note.order)
 
     def _is_chosen(self, current: InSyncList) -> bool:
         """Return whether an operator's order for this copy has yet to replace a list."""
@@ -355,6 +386,7 @@ class LeaderElection(Struct, kw_only=True):
         known = in_sync.newest_note((voter.copy_notes.get(self.name), self._read))
         fences = (each.fence for each in self.site.claims.values())
         own = max(self.term, voter.terms.get(self.name, (0, ""))[0], known.term)
+        own = max(own, self._own_former_list[0])  # so that the lists of all names are ordered
         self.term = self._next_term(own, fences)
         self.note = None
         self._is_bidding = True
@@ -418,7 +450,7 @@ class LeaderElection(Struct, kw_only=True):
         elif not in_sync.is_proven(notes, voter.voters, voter.version):
             silent = voter.voters - notes.keys()
             self.obstacle = ElectionWait("voters", (*map(in_sync.short_hash, sorted(silent)),))
-        elif current.is_deleted and self.local.copy == "":  # its volumes may be gone on purpose
+        elif self._is_obsolete(self._read):
             self._begin_list(NO_LIST)
         elif not self._may_lead(current):
             self.obstacle = ElectionWait("copy", tuple(each.device for each in current.copies))
@@ -437,17 +469,22 @@ class LeaderElection(Struct, kw_only=True):
             self._write(empty)
 
     def _replicas_with_more_data(self) -> list[str]:
-        """Return the devices that may have a better copy to begin an empty list with."""
+        """Return the devices that may have a better copy to begin an empty list with.
+
+        A deleted workload's list counts first: a deposed leader can have the highest position.
+        """
         if self.local.copy is None:
             return []
         if self.me not in self.site.replicas:  # the plan has yet to name the others too
             return [self.me]
         claims = {e: self.site.claims.get(e, LeaderClaim()) for e in self.site.replicas - {self.me}}
+        own = (self._own_former_list, self._own_position)
         return sorted(
             device
             for device, claim in claims.items()
             if not claim.has_reported
-            or (claim.copy and (claim.position is None or claim.position > self._own_position))
+            or (claim.copy and claim.position is None)
+            or (claim.copy and (claim.former_list or (0, 0), claim.position) > own)
         )
 
     def _write(self, wanted: InSyncList) -> None:

@@ -83,12 +83,21 @@ class LeaderClaim(Struct, frozen=True, kw_only=True, array_like=True):
     history: Position = 0
     listed: bytes = b""
     """A leader's recorded list: for each copy, the hashes of its device and of its ID."""
+    former_list: tuple[Counter, Counter] | None = None
+    """The `CopyNote.order` of the last list that had this copy, if it was a deleted workload's."""
 
-    def rank(self, device: str) -> tuple[bool, bool, int, int, str]:
+    def rank(self, device: str) -> tuple[bool, tuple[int, int], bool, int, int, str]:
         """Return a key by which the best candidate sorts highest."""
         position = -1 if self.position is None else self.position
         is_chosen = self.priority == Priority.CHOSEN
-        return is_chosen, not self.is_reluctant, self.priority, position, device
+        return (
+            is_chosen,
+            self.former_list or (0, 0),
+            not self.is_reluctant,
+            self.priority,
+            position,
+            device,
+        )
 
     @property
     def listed_devices(self) -> tuple[int, ...]:

@@ -4,10 +4,12 @@ import pytest
 from msgspec.structs import replace
 
 from edge import leaders
+from edge.ctl.output import toml
 from edge.names import Slot
+from edge.sim.device.volumes import SimFiles
 from edge.sim.leader_monitor import LeaderMonitor
 from node.leader import in_sync
-from tests.sim.leader_site import SITE, LeaderSite, open_site
+from tests.sim.leader_site import MANIFEST, SITE, LeaderSite, open_site
 
 LEASE_NAME = leaders.lease_name("shop", "db", SITE)
 
@@ -154,3 +156,33 @@ def test_deleted_deployment_starts_again_with_or_without_its_volumes(has_data) -
         site.deploy()
         site.wait_until_whole()
         assert (rows <= site.rows_on(site.leader)) is has_data
+
+
+def deploy_as(site: LeaderSite, name: str) -> str:
+    """Deploy db's settings under a workload name, and return the leader's device."""
+    MANIFEST.write_text(toml.format_manifest({"name": "shop", "workload": {name: site.settings}}))
+    site.run(f"deploy {MANIFEST} --yes --timeout 3m")
+    return site.world.leaders.leader(SITE, f"shop/{name}").run.node
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("old", "new"), [("db", "db"), ("db", "pg"), ("pg", "db")])
+def test_outdated_copy_with_a_higher_position_does_not_lead_after_a_deletion(old, new) -> None:
+    with open_site(copies=2) as site:
+        deposed = site.leader
+        if old != "db":  # the voters keep the list of db, which then becomes outdated
+            site.run("delete shop --yes")
+            deposed = deploy_as(site, old)
+        outdated = site.world.nodes[deposed]
+        outdated.cut_power()
+        volume = outdated.storage.volumes["shop", "data"]
+        unacknowledged = range(10**6, 10**6 + 500)
+        volume.files = SimFiles((*volume.files.rows, *unacknowledged), copy=volume.files.copy)
+        site.wait(40)
+        site.run("delete shop --yes --timeout 10s")
+        rows = set(site.world.leaders.acknowledged[SITE, f"shop/{old}"])
+        assert rows - site.rows_on(deposed)
+        outdated.boot()
+        site.wait(30)
+        assert deploy_as(site, new) != deposed
+        assert all(rows <= site.rows_on(each) for each in site.copies)
