@@ -5,7 +5,7 @@ the first half and this recipe the second: commits wait for a copy before it is 
 list, and until the voters have dropped it.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from enum import Enum, auto
 from typing import NamedTuple
@@ -18,6 +18,8 @@ class Promotion(NamedTuple):
     """Random, because two leaders can choose the same timeline number."""
     fence: int
     position: int
+    is_alone: bool = False
+    """Whether no other copy was listed. The voters may then have begun a new list."""
 
 
 class Action(Enum):
@@ -30,21 +32,38 @@ class Action(Enum):
     SET_ASIDE = auto()
 
 
-def choose_action(own: Sequence[Promotion], leader: Sequence[Promotion], position: int) -> Action:
+def choose_action(
+    own: Sequence[Promotion],
+    leader: Sequence[Promotion],
+    position: int | None,
+    *,
+    has_waited: bool = False,
+) -> Action:
     """Compare the history of a copy that has data with the leader's.
 
-    A leader of the same database has every acknowledged write, so a rewind or a clone discards
-    only writes that no client was promised. Any other data is kept.
+    A leader that has inherited the voters' list has every acknowledged write, so a rewind or a
+    clone discards only writes that no client was promised. Any other data is kept.
+
+    ``position`` is None if it is unknown. ``has_waited`` means that the leader has outlasted a
+    deposed one, so its lower fence is from a new lease.
     """
     if not own or own[0] != leader[0]:
         return Action.SET_ASIDE
-    if own[-1].fence > leader[-1].fence:
-        return Action.WAIT  # that leader has been deposed
-    if list(own) != list(leader[: len(own)]):
-        return Action.CLONE  # pg_rewind cannot tell two timelines with one number apart
-    if len(own) < len(leader) and position > leader[len(own)].position:
-        return Action.REWIND
-    return Action.STREAM
+    if list(own) == list(leader[: len(own)]):
+        fork = leader[len(own)] if len(leader) > len(own) else None
+        if fork is None or (position is not None and position <= fork.position):
+            return Action.STREAM
+        return Action.SET_ASIDE if fork.is_alone else Action.REWIND
+    if leader[-1] in own or own[-1].fence > leader[-1].fence:
+        return Action.SET_ASIDE if has_waited else Action.WAIT  # it may have been deposed
+    may_have_new_list = any(each.is_alone for each in {*own} ^ {*leader})
+    # pg_rewind cannot tell two timelines with one number apart.
+    return Action.SET_ASIDE if may_have_new_list else Action.CLONE
+
+
+def find_low_limits(own: Mapping[str, int], leader: Mapping[str, int]) -> dict[str, int]:
+    """Return the leader's values of the limits that are too low here for a standby to start."""
+    return {name: value for name, value in leader.items() if own[name] < value}
 
 
 def choose_standbys(available: AbstractSet[str], min_copies: int) -> frozenset[str] | None:

@@ -28,6 +28,8 @@ STALL_TIMEOUT = 8.0
 """Seconds without new WAL from a leader that answers, after which a standby repairs itself."""
 RECOVERY_TIMEOUT = 600.0
 """The same for a server that has not opened yet, and whose progress is unknown."""
+DEPOSED_TIMEOUT = 30.0
+"""Seconds after which a leader that seems deposed, but still answers, is followed after all."""
 HANG_TIMEOUT = 120.0
 """Seconds after which a leader gives up on its server. Two checkpoints must fit in."""
 LEADER_STATE = "SELECT pg_read_file(%s) WHERE NOT pg_is_in_recovery()"
@@ -45,6 +47,8 @@ class Replica:
         self._socket = RoleSocket(self._id)
         self._fence: int | None = None
         """That of the leader which the server follows."""
+        self._seen_at: dict[Promotion, float] = {}
+        """When each leader first answered."""
         self._position = 0
         self._progress_at = time.monotonic()
         self._last_repair: Action | None = None
@@ -107,7 +111,12 @@ class Replica:
         """Promote the server. Any error ends the program, and so causes an election."""
         print(f"promoting {self._id} with fence {answer['fence']}")
         self._socket.report["ready"] = False
-        promotion = Promotion(secrets.token_hex(4), answer["fence"], self.server.position())
+        promotion = Promotion(
+            token=secrets.token_hex(4),
+            fence=answer["fence"],
+            position=self.server.position(),
+            is_alone=len(answer["in_sync"]) == 1,
+        )
         storage.save(self._id, [*self._history, promotion])
         self.server.promote()
         primary = Primary(self.server, self._id)
@@ -134,6 +143,8 @@ class Replica:
         if not rows:
             return  # it has not been promoted yet
         _, history = storage.parse_state(rows[0][0])
+        if self._id and not self.server.is_running():
+            self.server.check_limits(host)
         is_stalled &= is_recovering or fence == self._fence  # a new leader gets its own timeout
         action = self._choose_action(history, is_stalled=is_stalled)
         if action == Action.WAIT:
@@ -153,7 +164,10 @@ class Replica:
             raise SystemExit("cannot start PostgreSQL on a new clone: see its messages above")
         if not self._id and not self.server.is_running():
             return Action.CLONE
-        action = decisions.choose_action(self._history, history, self._position)
+        now = time.monotonic()
+        has_waited = now > self._seen_at.setdefault(history[-1], now) + DEPOSED_TIMEOUT
+        position = None if self._id and not self._position else self._position
+        action = decisions.choose_action(self._history, history, position, has_waited=has_waited)
         if action == Action.STREAM and (is_stalled or not self.server.is_running()):
             action = Action.REWIND
         # pg_rewind needs a clean shutdown, and does not bring back WAL that the leader has removed.
@@ -173,7 +187,7 @@ class Replica:
             if action == Action.SET_ASIDE and self._id:
                 self.server.stop()
                 kept = DATA.rename(DATA.with_name(f"unrelated-{self._id}"))
-                print(f"warning: this data is not from the leader's database; kept it in {kept}")
+                print(f"warning: the leader may lack writes that this data has; kept it in {kept}")
                 self._drop_id()
             self._clone(source)
         self._last_repair = action

@@ -10,6 +10,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
+import decisions
 import psycopg2  # type: ignore[import-untyped]
 from storage import DATA
 
@@ -24,6 +25,10 @@ CATCH_UP_TIMEOUT = 1.0
 STANDBYS = """
 SELECT application_name, sync_priority, (replay_lsn - '0/0')::bigint FROM pg_stat_replication
 WHERE state = 'streaming' AND replay_lsn IS NOT NULL
+"""
+LIMITS = """
+SELECT name, setting::int FROM pg_settings WHERE name IN ('max_connections', 'max_wal_senders',
+    'max_worker_processes', 'max_prepared_transactions', 'max_locks_per_transaction')
 """
 POSITION = """
 SELECT (CASE WHEN pg_is_in_recovery()
@@ -91,6 +96,14 @@ class Server:
             raise SystemExit(f"cannot run data of PostgreSQL {stored} with {version}: roll back")
         if subprocess.call((*POSTGRES, "-C", "port"), stdout=subprocess.DEVNULL):
             raise SystemExit("cannot start PostgreSQL: correct postgresql.conf")
+
+    def check_limits(self, host: str) -> None:
+        """Exit if the settings are too low for this leader, which a clone would not change."""
+        leader = dict(query_once(conninfo(host), LIMITS))
+        own = {name: int(subprocess.check_output((*POSTGRES, "-C", name))) for name in leader}
+        if low := decisions.find_low_limits(own, leader):
+            needed = ", ".join(f"{name} = {value}" for name, value in low.items())
+            raise SystemExit(f"cannot follow the leader: postgresql.conf needs at least {needed}")
 
     def start(self) -> None:
         (DATA / "standby.signal").touch()
