@@ -18,6 +18,8 @@ MIN_DEVICES = 2
 """The fewest replicas at a site: a leader and a standby."""
 MAX_COPIES = 6
 """The most copies that the voters' list holds."""
+LEASE_NAME_MAX = 160
+"""The longest name that a lease message accepts."""
 
 
 def lease_name(deployment: str, workload: str, site: str) -> Slot:

@@ -606,6 +606,8 @@ def explain_together(failures: Iterable[Unplaced | Unmatched]) -> list[str]:
         if isinstance(failure, Unmatched):
             rejected.append((f"{failure.deployment}/{failure.workload}", why))
         elif failure.waits_for is None:
+            if "@" in failure.slot and [*failure.reasons.values()] == ["is drained"]:
+                why = f"{min(failure.reasons)} is drained"
             rejected.append((failure.slot, why))
         else:
             waiting.append(_explain_wait(failure, failure.waits_for))

@@ -252,6 +252,8 @@ def _site_problem(workload: Workload, needed: Workload) -> str:
     if workload.run and needed.run:
         return f"{problem}, and jobs pass their outputs as local files; {colocate}"
     if needed.every != "site" and needed.leader is None:
+        if needed.every:
+            colocate = f"`leader` if one of its replicas is the primary, or {colocate}"
         return f'{problem}; give {needed.name} every = "site", or {colocate}'
     # A pattern that matches the text of another pattern also matches all of that one's sites.
     if not all(matches_site(needed.sites, each) for each in workload.sites or ("*",)):

@@ -252,6 +252,8 @@ def _flatten(value: object, prefix: str = "") -> dict[str, object]:
         leaves |= _flatten_holds(value)
         leaves.pop("backup.fleet_id", None)  # no manifest has it
         leaves |= _flatten({f"collect[{at}]": each for at, each in enumerate(value.collect)})
+        if value.leader and not value.leader.min_copies:  # the default depends on the site
+            del leaves["leader.min_copies"]
     if isinstance(value, Rollout):
         leaves["waves"] = leaves.pop("written_waves") or value.waves
     return leaves
@@ -348,7 +350,6 @@ DURATION_FIELD_PATHS = (
 )
 FORMATTERS_BY_PATH: Mapping[str, Callable[[Any], str]] = {
     **dict.fromkeys(BYTE_SIZE_FIELD_PATHS, _unless_zero(units.format_exact_size)),
-    "leader.min_copies": _unless_zero(str),
     "resources.cpus": _unless_zero(units.format_number),
     "run.timeout": lambda seconds: _exact("none" if seconds == NO_TIMEOUT else seconds),
     "scale.cpu": "{}%".format,

@@ -66,7 +66,7 @@ GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = {
         "edgectl doctor",
     ),
     "replication-lag": ("replicas lack a recent copy of their volumes", "edgectl doctor"),
-    "data-lost": ("volumes were lost with revoked devices", "edgectl doctor"),
+    "data-lost": ("volumes have lost data", "edgectl doctor"),
     "backup-stale": ("replicas lack a recent backup", "edgectl doctor"),
     "backup-failed": ("replicas have a problem with their backups", "edgectl doctor"),
     "volume-vanished": ("volumes lost all of their files", "edgectl doctor"),

@@ -31,7 +31,7 @@ SUMMARIES: Mapping[AlertKind, str] = {
     "work-unplaced": "has a replica that cannot be scheduled",
     "data-left-behind": "has data that was left behind or has diverged",
     "replication-lag": "lacks a recent copy of its data",
-    "data-lost": "has lost data with a revoked device",
+    "data-lost": "has lost data",
     "backup-stale": "lacks a recent backup",
     "backup-failed": "has a problem with its backups",
     "volume-vanished": "has a volume that lost all of its files",

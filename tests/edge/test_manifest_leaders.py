@@ -7,6 +7,7 @@ from edge.documents import PlanSlot, schemas
 from edge.errors import ManifestError
 from edge.model import Leader, Workload
 from edge.rollout import order
+from edge.status import revision_diff
 from tests.support import compose_files
 
 
@@ -102,3 +103,11 @@ def test_rollout_that_cannot_take_the_leader_last_is_refused(key: str) -> None:
     with pytest.raises(ManifestError) as caught:
         workload('every = "*"\nleader = true', f"rollout = {{ {key} }}")
     assert caught.value.path == f"rollout.{key.split(maxsplit=1)[0]}"
+
+
+def test_diff_omits_a_min_copies_that_was_not_written() -> None:
+    text = 'name = "shop"\n[workload.db]\nimage = "registry.example/db:1"\nevery = "*"\n'
+    (plain,) = manifest.parse(text, file="shop.toml").workloads
+    (leading,) = manifest.parse(f"{text}leader = true\n", file="shop.toml").workloads
+    fields = revision_diff.diff_fields(leading.template, plain.template)
+    assert [each.path for each in fields] == ["leader.lease"]

@@ -292,3 +292,8 @@ def test_a_new_colocated_workload_joins_the_others() -> None:
     more = (*request.workloads, builders.workload("api"))
     result = places([msgspec.structs.replace(request, workloads=more)], THREE, held)
     assert set(result.values()) == {"n2"}
+
+
+def test_a_drained_device_is_the_subject_of_its_own_replicas_reason() -> None:
+    result = placement.assign([deployment(every="*")], [node("n1", scheduling="drained")], {})
+    assert "n1 is drained" in placement.explain(result.unplaced[0])

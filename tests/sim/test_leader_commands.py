@@ -59,6 +59,24 @@ def test_edit_of_the_election_is_refused(world, before: dict, after: dict) -> No
     assert deploy(world, before) == ExitCode.OK
     assert deploy(world, after) == REFUSED
     assert revision(world) == 1
+    Path("shop.toml").write_text(toml.format_manifest({"name": "shop", "workload": after}))
+    assert run(world, "plan shop.toml") == REFUSED
+
+
+@pytest.mark.parametrize("world", [{"s" * 60: 3}], indirect=True, ids=["long-site"])
+@pytest.mark.parametrize(("length", "code"), [(48, ExitCode.OK), (49, REFUSED)])
+def test_names_must_fit_into_a_lease(world, length: int, code: ExitCode) -> None:
+    content = {"name": "d" * 50, "workload": {"w" * length: DB | {"volumes": []}}}
+    Path("long.toml").write_text(toml.format_manifest(content))
+    assert run(world, "deploy long.toml --yes --timeout 1m") == code
+
+
+@long
+def test_stop_does_not_warn_about_the_voters() -> None:
+    with open_site() as site:
+        site.run(f"node drain {site.standbys[0]} --wait")
+        site.run("stop shop --site a --yes")
+        assert "voters" not in site.run("stop shop --yes")
 
 
 @long

@@ -112,7 +112,9 @@ def test_undo_takes_the_leader_last(site: LeaderSite, options: str) -> None:
 def test_bad_revision_never_reaches_the_leader(site: LeaderSite) -> None:
     restarts = Restarts(site)
     site.settings["env"] = {FAULT_VARIABLE: "crash"}
-    update(site, "2", ExitCode.ROLLOUT_FAILED)
+    output = update(site, "2", ExitCode.ROLLOUT_FAILED)
+    assert "may have changed" not in output
+    assert "promote" not in output
     site.wait_until_whole()
     assert restarts.leader not in restarts.order
     restarts.assert_no_outage()

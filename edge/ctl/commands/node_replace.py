@@ -259,7 +259,9 @@ def _confirm_revocation(fleet: Fleet, request: ReplaceRequest, old: EnrolledDevi
             advice = "switch it off, because it may not stop its replicas by itself"
         if is_needed or request.powered_off:
             raise CommandExit(ExitCode.FAILURE, f"cannot replace a running {old.name}; {advice}")
-        terminal.print_message(f"warning: {old.name} is still running; first {advice}")
+        terminal.print_message(
+            f"warning: {old.name} was running when last seen; if it still is, first {advice}"
+        )
     refusal = f"cannot revoke {old.name} without confirmation; add --yes"
     terminal.require_confirmation(f"Permanently revoke {old.name}?", refusal, is_yes=request.yes)
     fleet.snapshot.refresh()  # the answer may have taken long

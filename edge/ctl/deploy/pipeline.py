@@ -108,7 +108,10 @@ def prepare_deploy(
     if not draft.plan.is_new_version:
         return draft
     site_exceptions.check_stops(fleet, draft.running, draft.deployment)
-    problem = _leader_edit_problem(fleet, draft) or _reused_name_problem(fleet, draft)
+    leader_problem = _leader_edit_problem(fleet, draft) or leader_rules.find_site_problem(
+        draft.before, planned.failover.inputs, planned.current_nodes
+    )
+    problem = leader_problem or _reused_name_problem(fleet, draft)
     if not problem and (is_manifest or _mounts_other_volumes(draft)):
         inputs = replace(draft.impact_input, before=draft.running)
         problem = remounts.separated_volume_problem(inputs, draft.plan.changes)
@@ -120,14 +123,9 @@ def prepare_deploy(
         nodes = planned.scheduling.nodes
         problem = outdated_sites.outdated_site_problem(draft.deployment, nodes, hosts)
     if not problem:
-        inputs_with_voters = planned.failover.inputs
-        problem = leader_rules.find_site_problem(
-            draft.before, inputs_with_voters, planned.current_nodes
-        )
-    if not problem:
         return draft
     problem = f"cannot deploy {request.name}: {problem}"
-    if not request.is_dry:
+    if not request.is_dry or (leader_problem and is_manifest):
         raise ConfigError(problem)
     return replace(draft, plan=replace(draft.plan, warnings=(problem, *draft.plan.warnings)))
 

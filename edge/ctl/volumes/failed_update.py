@@ -11,11 +11,13 @@ from edge.ctl.output import tables
 from edge.ctl.volumes import versions
 from edge.ctl.volumes.rows import FleetVolumes, PointRow
 from edge.documents import Deployment
+from edge.model import Workload
 from edge.model.replication import DataStatus
 from edge.names import deployment_of, workload_of
 from edge.placement import slot_kinds
 from edge.placement.volumes import all_named_volumes, named_volumes, writable_mount_sources
 from edge.runs import dependencies
+from edge.status import leadership
 from edge.util.text_utils import join_truncated, pluralise
 from edge.util.units import format_duration
 
@@ -52,11 +54,7 @@ def affected_writers(
     ``earlier`` has the revisions since the last one that ran. A client can migrate the data of a
     workload that it needs, so that data counts until the client's old revision works on it.
     """
-    changed = [
-        workload
-        for workload in failed.workloads
-        if any(workload != each.workloads_by_name.get(workload.name) for each in earlier)
-    ]
+    changed = _changed_workloads(failed, earlier)
     if not changed or any(each.run for each in changed):  # a job may connect to anything
         return writers
     names = {each.name for each in changed}
@@ -68,6 +66,34 @@ def affected_writers(
         return writers
     needed = (dependencies.all_dependencies(failed.workloads_by_name, name) for name in names)
     return writers & names.union(*needed)
+
+
+def _changed_workloads(failed: Deployment, earlier: Sequence[Deployment]) -> list[Workload]:
+    return [
+        workload
+        for workload in failed.workloads
+        if any(workload != each.workloads_by_name.get(workload.name) for each in earlier)
+    ]
+
+
+def has_spared_leaders(
+    failed: Deployment, earlier: Sequence[Deployment], rolled_back: Sequence[ReplicaRow]
+) -> bool:
+    """Return whether a revision changed only replicated leaders, and has restarted none of them."""
+    changed = _changed_workloads(failed, earlier)
+    has_job = any(each.run and each.run.is_once for each in failed.workloads)
+    if has_job or not all(each.leader for each in changed):
+        return False
+    names = {each.name for each in changed}
+    groups = leadership.group_by_site(row for row in rolled_back if row.workload in names)
+    return bool(groups) and all(_has_older_leader(each, failed) for each in groups)
+
+
+def _has_older_leader(replicas: Sequence[ReplicaRow], failed: Deployment) -> bool:
+    state = leadership.read_leadership(replicas)
+    leading = (row for row in replicas if row.node == state.leader and row.healthy)
+    is_online = all(row.state != "unknown" for row in replicas)
+    return is_online and bool(state.in_sync) and any(e.since < failed.issued_at for e in leading)
 
 
 def untouched_volumes(deployment: Deployment, affected: set[str]) -> frozenset[str]:

@@ -62,6 +62,11 @@ def describe_failure(
     affected = writers
     if earlier := _fetch_replaced_revisions(fleet, deployment):
         affected = failed_update.affected_writers(deployment, earlier, writers, rolled_back)
+        is_spared = failed_update.has_spared_leaders(deployment, earlier, rolled_back)
+        if is_spared and not _may_have_elected(fleet, deployment):
+            yield f"note: only standbys ran revision {deployment.version}, so no restore is needed"
+            yield f"  {health}"
+            return
     if not affected:
         yield (
             f"note: revision {deployment.version} changed no job and no workload that writes to a"
@@ -85,6 +90,16 @@ def describe_failure(
             yield f"  {line}"
     except EdgeError as error:
         yield f"  cannot look for restore points: {error}; {MANUAL_ADVICE}"
+
+
+def _may_have_elected(fleet: Fleet, deployment: Deployment) -> bool:
+    """Return whether a leader may have been elected since a revision was signed."""
+    since = str(int(deployment.issued_at))
+    about = {"deployment": deployment.name, "kind": "elected", "since": since}
+    try:
+        return bool(fleet.hub.events(about=about).events)
+    except EdgeError:
+        return True
 
 
 def _fetch_replaced_revisions(fleet: Fleet, deployment: Deployment) -> list[Deployment]:

@@ -256,7 +256,9 @@ class Drain(Operation[FleetRows], kw_only=True):
         for row in (each for each in rows.nodes if each.name in self.tracker.requests):
             is_retry = row.name in self.retried
             if diverged := diverged_volumes([row]):
-                text = f"a failover has left writes in {join_truncated(sorted(diverged))}"
+                text = (
+                    f"a failover or a restore has left writes in {join_truncated(sorted(diverged))}"
+                )
                 yield text, is_retry or bool(diverged.difference(self._diverged or ()))
             moved = {each.slot for each in rows.replicas if each.wanted and each.node != row.name}
             kept = (e for e in row.data or () if e.role == "primary" and e.move != "handed-over")

@@ -227,3 +227,8 @@ def test_a_resolving_alert_suggests_no_command_until_its_problem_returns():
         state = lifecycle.update_alerts(state, problems, 1000.0 + 10 * step)
         advice.append(state.alerts.open[0].row.advice)
     assert [each == problem.advice for each in advice] == [True, False, True]
+
+
+def test_grouped_data_loss_names_no_cause_because_a_promotion_is_one_too() -> None:
+    text, _ = lifecycle.summarise_alert("data-lost", ["shop/data@n1", "shop/data@n2"], [])
+    assert "revoked" not in text

@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Iterator, Sequence
 
 from edge import leaders
+from edge.ctl.deploy.revisions import overrides
 from edge.ctl.failover.prediction import FailoverInput
 from edge.documents import Deployment
 from edge.model import Leader, Workload
@@ -56,7 +57,7 @@ def find_site_problem(
     """
     own = {slot for slot in running if deployment_of(slot) == inputs.deployment.name}
     for workload in inputs.deployment.workloads:
-        if workload.leader is None:
+        if workload.leader is None or overrides.is_stopped(workload):
             continue
         old = before.workloads_by_name.get(workload.name) if before else None
         is_kept = old and all(getattr(old, e) == getattr(workload, e) for e in PLACEMENT_FIELDS)
@@ -64,7 +65,8 @@ def find_site_problem(
         for site, devices in _devices_by_site(workload, inputs.nodes).items():
             if is_kept and not hosts.isdisjoint(devices):
                 continue
-            problem = _device_problem(workload, workload.leader, devices)
+            problem = _name_problem(inputs.deployment.name, workload.name, site)
+            problem = problem or _device_problem(workload, workload.leader, devices)
             if problem := problem or _voter_problem(site, inputs.voters.get(site, ())):
                 remedy = f"{problem}, or leave the site out of `sites`"
                 return f"workload.{workload.name}.leader: site {site} {remedy}"
@@ -76,6 +78,14 @@ def _devices_by_site(workload: Workload, nodes: Iterable[NodeView]) -> dict[str,
     for node in sorted(leaders.matching_devices(workload, nodes), key=lambda e: (e.site, e.name)):
         sites.setdefault(node.site, []).append(node.name)
     return sites
+
+
+def _name_problem(deployment: str, workload: str, site: str) -> str:
+    excess = len(leaders.lease_name(deployment, workload, site)) - leaders.LEASE_NAME_MAX
+    if excess <= 0:
+        return ""
+    remedy = f"shorten the deployment's or the workload's name by {pluralise(excess, 'character')}"
+    return f"would need a lease name of more than {leaders.LEASE_NAME_MAX} characters: {remedy}"
 
 
 def _device_problem(workload: Workload, settings: Leader, devices: Sequence[str]) -> str:
