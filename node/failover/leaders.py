@@ -97,7 +97,7 @@ class _Candidate(Struct, kw_only=True):
     process: Process | None = None
     reported_at: float = -inf
     answered_fence: int = 0
-    """The leadership of which the program has been told in answer to a report; 0 for none."""
+    """The fence of the last answer that made the program the leader; 0 for none."""
     handover_at: float = -inf
     unfit_at: float = -inf
     deadline: float | None = None
@@ -252,7 +252,7 @@ class LeaderCoordinator:
             self._loop.wakeup.set()
 
     def answer(self, slot: Slot, *, is_for_report: bool = True) -> RoleAnswer:
-        """Return what a program is told. A request without a report may be a health check's."""
+        """Return the socket's answer. A request without a report may be a health check."""
         candidate = self._candidates.get(slot)
         if candidate is None:
             return RoleAnswer(node=self._agent.device.name)

@@ -113,7 +113,7 @@ class FailoverStore:
             self.leader_notes = lists
 
     def unsaved_lists(self, notes: Mapping[str, CopyNote]) -> list[str]:
-        """Return the leases whose list on the disk differs in more than its position."""
+        """Return the leases whose in-sync list has unsaved changes other than its position."""
         return [
             slot
             for slot, each in notes.items()

@@ -40,7 +40,7 @@ class Local(Struct, frozen=True, kw_only=True):
     report: Report | None = None
     """None until the program is known either to have copies, or to be a plain hot standby."""
     reported_fence: int = 0
-    """The leadership that the program had been told of when it made that report; 0 for none."""
+    """The fence that the program had received as leader before that report; 0 for none."""
     is_healthy: bool = False
     is_eligible: bool = False
     """Whether the device and the container are fit to begin leading."""
@@ -190,7 +190,7 @@ class LeaderElection(Struct, kw_only=True):
         self._request_lease()
 
     def has_other_copy(self, copy: str | None) -> bool:
-        """Return whether a leader reports other data than it was elected with."""
+        """Return whether the leader reports a different copy ID than at its election."""
         if self.leadership is None or copy == self.leadership.copy:
             return False
         return self.leadership.copy != "" or copy is None

@@ -40,7 +40,7 @@ class RoleSource(Protocol):
 
 
 class LeaderSockets(OptionalService):
-    """Serves the programs of the coordinator's replicas."""
+    """Serves the leader socket of each replica on this device."""
 
     def __init__(self, folder: Path, coordinator: RoleSource) -> None:
         self._folder = folder

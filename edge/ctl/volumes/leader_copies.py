@@ -29,7 +29,7 @@ def leader_fence(row: ReplicaRow) -> str:
 
 
 def mark_roles(listing: FleetVolumes, replicas: Iterable[ReplicaRow]) -> FleetVolumes:
-    """Give the volumes of each such replica a reason that tells whether they are current."""
+    """Mark the volumes of each replica with ``leader`` as current or outdated."""
     reasons = {row.slot: _describe_role(row) for row in replicas}
 
     def mark(row: VolumeRow) -> VolumeRow:
