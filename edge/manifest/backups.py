@@ -205,8 +205,10 @@ def check_repositories(workloads: Sequence[Workload], top: Place, *, is_together
         place = top.at("workload", workload.name, "backup")
         address = workload.backup.repository.rstrip("/")
         if is_together and owners:
-            why = f"that of {min(owners.values())} covers the whole `together` group"
-            raise place.error(f"cannot have a second `backup` table: {why}; remove one")
+            raise place.error(
+                f"cannot have a second `backup` table: workload {min(owners.values())} has one, "
+                "which backs up all volumes of this `together` deployment; remove one of the tables"
+            )
         problem = _password_in_values_problem(workload.backup)
         if problem := problem or _placeholder_problem(workload, address):
             raise place.at("repository").error(problem)

@@ -24,7 +24,7 @@ from edge.sealing import SigningKey, is_key
 from edge.trust import recovery, root_history
 from edge.util import files
 
-RECOVERY_FILE_ADVICE = "replace that with `edgectl fleet recovery-file NEW_FILE`"
+RECOVERY_FILE_ADVICE = "to replace the file and its key, run `edgectl fleet recovery-file NEW_FILE`"
 
 no_passphrase_option = click.option(
     "--no-passphrase", is_flag=True, help="Store the new key unencrypted."
@@ -159,7 +159,8 @@ def _remove_key(fleet: Fleet, key: str, root_key: Path | None) -> None:
     if key not in trust.root.keys:
         raise not_found(f"cannot find the root key {key!r}; see `edgectl root list`")
     if key in recovery.spare_root_keys(trust):
-        raise ConfigError(f"cannot remove the key of the recovery file; {RECOVERY_FILE_ADVICE}")
+        problem = "cannot remove this key: it belongs to the recovery file"
+        raise ConfigError(f"{problem}; {RECOVERY_FILE_ADVICE}")
     trust_chain.check_root_key_count(len(trust.root.keys) - 1)
     signer = fleet.root_key(root_key)
     if signer.public == key:

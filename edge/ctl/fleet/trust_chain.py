@@ -104,7 +104,8 @@ def without_trusted_operator(trust: Trust, name: str, version: int, now: float) 
 def _check_not_recovery_file(name: str) -> None:
     if recovery.is_entry_name(name):
         problem = f"cannot change operator {name!r}: the name is reserved for a recovery file"
-        raise ConfigError(f"{problem}; replace that with `edgectl fleet recovery-file NEW_FILE`")
+        advice = "to replace the file, run `edgectl fleet recovery-file NEW_FILE`"
+        raise ConfigError(f"{problem}; {advice}")
 
 
 def _next(trust: Trust, version: int, now: float, **changes: object) -> Trust:
