@@ -54,7 +54,7 @@ def check_site_stops(rows: FleetRows) -> Iterator[Problem]:
     """Yield the stops that an online device does not know of, such as after a downgrade."""
     for name in rows.ledger.stops:
         online = (e for e in rows.replicas if e.deployment == name and e.state != "unknown")
-        covered = (each for each in online if each.node and rows.is_to_stop(each))
+        covered = (each for each in online if each.node and rows.has_site_stop(each))
         if unaware := [each for each in covered if not conditions.is_stopped(each)]:
             replicas = join_truncated(f"{each.replica} on {each.node}" for each in unaware)
             summary = f"{name} is stopped at some sites, but the stop has not reached {replicas}"
@@ -97,7 +97,7 @@ def _unmatched_workloads(rows: FleetRows) -> Iterator[Problem]:
 
 
 def _outage(rows: FleetRows, group: Sequence[ReplicaRow], at_site: str) -> Iterator[Problem]:
-    wanted = tuple(row for row in group if row.wanted and not rows.is_to_stop(row))
+    wanted = tuple(row for row in group if row.wanted and not rows.has_site_stop(row))
     if not wanted or any(_is_available(rows, row) for row in group):
         return
     if all(replicas.awaits_delayed_update(rows, row) for row in wanted):

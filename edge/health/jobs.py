@@ -28,7 +28,7 @@ def check_runs(rows: FleetRows) -> Iterator[Problem]:
     for workload in (each for each in rows.workloads if each.is_job):
         spec = workload.spec
         for row in (each for each in workload.replicas if each.wanted):
-            if rows.is_to_stop(row) and not is_stopped(row):
+            if rows.has_site_stop(row) and not is_stopped(row):
                 continue  # `deployments.check_site_stops` reports it
             if not is_tolerated_failure(row, rows):
                 yield from _failed_run(rows, row)

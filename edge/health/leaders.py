@@ -13,7 +13,9 @@ from edge.util.text_utils import pluralise
 
 
 def is_meant_to_run(rows: FleetRows, row: ReplicaRow) -> bool:
-    return bool(row.node and row.wanted) and not (rows.is_to_stop(row) or conditions.is_paused(row))
+    return bool(row.node and row.wanted) and not (
+        rows.has_site_stop(row) or conditions.is_paused(row)
+    )
 
 
 def site_groups(rows: FleetRows) -> Iterator[Sequence[ReplicaRow]]:

@@ -231,8 +231,11 @@ class FleetRows(Struct, frozen=True, kw_only=True, dict=True):
         """The ledger sorts all stops on each access, which is too slow for every replica."""
         return self.ledger.stops
 
-    def is_to_stop(self, row: ReplicaRow) -> bool:
-        """Return whether a replica's site has a stop for it, even if its device is unaware."""
+    def has_site_stop(self, row: ReplicaRow) -> bool:
+        """Return whether an operator has stopped a replica with `stop --site`.
+
+        Its device may not have received that stop yet.
+        """
         stop = self._stops.get(row.deployment, {}).get(row.site)
         return stop is not None and stop.stops(row.slot)
 

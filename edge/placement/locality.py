@@ -206,11 +206,15 @@ class VolumeIndex:
 
     def remounted_data_location(self, ask: Ask, slot: Slot) -> NodeName | None:
         """Return the allowed device with the unreplicated volumes that a replica's own lacks."""
-        name = self._remounted(_members(ask, slot))
+        name = self._find_device_with_volumes(_members(ask, slot))
         return name if name and _is_allowed(ask, self._nodes[name]) else None
 
-    def _remounted(self, members: Members) -> NodeName | None:
-        """Find named volumes elsewhere, if the last device has at most those of the image."""
+    def _find_device_with_volumes(self, members: Members) -> NodeName | None:
+        """Return the device that stores this group's named volumes.
+
+        Return None if the volumes are replicated or were handed over. Also return None if the
+        group's last device already has one of them. Its anonymous volumes do not count.
+        """
         if _replicated_volumes(members):
             return None
         for slot, workload in members:
@@ -287,7 +291,7 @@ class VolumeIndex:
             if member not in self._current and workload.volumes:
                 yield from self._renamed(member, workload)
         has_run = any(member in self._current or member in self._last for member, _ in members)
-        if has_run and (remounted := self._remounted(members)):
+        if has_run and (remounted := self._find_device_with_volumes(members)):
             yield ReplicaDataLocation(node=remounted)
         for member, workload in members:
             yield from self._last_device(member, workload)

@@ -145,13 +145,15 @@ def minimise_moves(desired: DesiredPlacement, current: CurrentPlacement) -> dict
 
 def previous_replica_placements(current: CurrentPlacement) -> PreviousPlacements:
     """Return the devices that currently have each replica. During a move there can be two."""
-    last = (_without_outdated(each, current) for each in current.last.values())
+    last = (_drop_superseded_replicas(each, current) for each in current.last.values())
     return _previous_places(last, current.taken_over)
 
 
-def _without_outdated(old: Assignment, current: CurrentPlacement) -> Assignment:
-    """Drop a replaced device's replicas once its namesake has them, or has another revision.
+def _drop_superseded_replicas(old: Assignment, current: CurrentPlacement) -> Assignment:
+    """Return a replaced device's assignment without the replicas that its successor supersedes.
 
+    The successor is the new device with the same name. It supersedes a replica if it has that
+    replica, or has only other revisions of the deployment.
     A revoked device gets no further assignment, so a later rollout would revive them.
     """
     status = current.statuses.get(NodeName(old.node))

@@ -301,7 +301,10 @@ def _peer_entries(view: MeshView, key: str) -> Iterator[ReadinessEntry]:
 
 
 def _wait_key(need: str, stopped: str) -> str:
-    """Name the wait for a need that follows the stop of one workload."""
+    """Return the key under which the last stop of the workload `stopped` is recorded.
+
+    After that stop, the dependency `need` must become ready again.
+    """
     return f"{need} {stopped}"
 
 

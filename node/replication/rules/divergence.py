@@ -176,7 +176,8 @@ def demote_replaced(inputs: UnitInput, record: UnitRecord) -> RecordChange:
 
 def demote_copy(inputs: UnitInput, record: UnitRecord, reason: str) -> RecordChange:
     """Set volumes aside that are no fork, and that only an operator may remove."""
-    return _set_aside(_demoting(inputs, record, reason).with_divergence(is_replaced=True))
+    new = _new_demoting_record(inputs, record, reason)
+    return _set_aside(new.with_divergence(is_replaced=True))
 
 
 def demote_unused(record: UnitRecord, copy: Snapshot, winner: PeerData) -> RecordChange:
@@ -197,8 +198,9 @@ def demote_loser(inputs: UnitInput, record: UnitRecord, winner: PeerData) -> Rec
         f"the original on {inputs.name(inputs.me)} until {inputs.name(winner.device)} took over"
     )
     if history.vanished:
-        return _set_aside(_demoting(inputs, record, f"{reason}, after files had vanished"))
-    new = _demoting(inputs, record, reason)
+        reason += ", after files had vanished"
+        return _set_aside(_new_demoting_record(inputs, record, reason))
+    new = _new_demoting_record(inputs, record, reason)
     if (match := find_takeover(lineage, record.sync, winner)) is None:
         is_known = winner.device in inputs.heard or inputs.settings is None
         return _set_aside(new) if is_known else None
@@ -243,7 +245,7 @@ def after_comparison(inputs: UnitInput, record: UnitRecord, result: OrderResult)
     return RecordChange(new, text, cause="unchanged")
 
 
-def _demoting(inputs: UnitInput, record: UnitRecord, reason: str) -> UnitRecord:
+def _new_demoting_record(inputs: UnitInput, record: UnitRecord, reason: str) -> UnitRecord:
     history = History(is_linked=True, cause=inputs.cause(reason))
     return UnitRecord(unit=record.unit, role="demoting", history=history)
 
