@@ -26,6 +26,8 @@ STOP_TIMEOUT = 2.0
 """The most seconds that a leader has to exit in a handover, before the guard kills it."""
 POSITION_WAIT = 1.0
 """Seconds for which a candidate waits for its rivals' positions. The highest saves a rewind."""
+START_WAIT = 30.0
+"""The most seconds that a candidate waits for a rival whose program is still starting."""
 REREAD_INTERVAL = 30.0
 """Seconds until an unlisted replica reads the list again, in case it has missed a leader."""
 READ_REQUEST = CopyNote(in_sync=NO_LIST)
@@ -116,6 +118,7 @@ class LeaderElection(Struct, kw_only=True):
     """The newest note that the voters have returned."""
     _reread_at: float = -inf
     _rivals: frozenset[str] = frozenset()
+    _start_wait_until: float | None = None
     _lapsed: tuple[str, int] | None = None
     """The device and fence of a leader that has let this voter's promise expire."""
 
@@ -175,6 +178,7 @@ class LeaderElection(Struct, kw_only=True):
         self.leadership = None
         self.refusal = ""
         self.vacant_since = None
+        self._start_wait_until = None
         self._withdraw()
         self._request_lease()
 
@@ -268,6 +272,8 @@ class LeaderElection(Struct, kw_only=True):
         times = [self._reread_at]
         if self.vacant_since is not None:
             times.append(self.vacant_since + POSITION_WAIT)
+        if self._start_wait_until is not None:
+            times.append(self._start_wait_until)
         if promise and promise.device != self.me:
             times.append(promise.until)
         if holder and self.role == "stopping":
@@ -343,6 +349,10 @@ class LeaderElection(Struct, kw_only=True):
             self.vacant_since = None
         elif self.vacant_since is None:
             self.vacant_since = now
+        if has_leader or not self._needs_starting_rival(now):
+            self._start_wait_until = None
+        elif self._start_wait_until is None:
+            self._start_wait_until = now + START_WAIT
         if has_leader or not self._is_first(now):
             self._withdraw()
         elif not self._is_bidding or self._is_term_outdated():
@@ -366,6 +376,18 @@ class LeaderElection(Struct, kw_only=True):
                 self._lapsed = None
         return any(e != self._lapsed and e[0] not in self.site.resigned for e in leaders.items())
 
+    def _needs_starting_rival(self, now: float) -> bool:
+        """Return whether writes cannot resume until a rival's program has started.
+
+        Waiting for its position then costs no time. If that rival is ahead of the elected leader,
+        it must rewind, and writes wait for the rewind too.
+        """
+        if not self.local.copy or self._priority(now) != Priority.LISTED:
+            return False
+        claims = self.site.claims.values()
+        started = 1 + sum(bool(each.copy) and each.position is not None for each in claims)
+        return started < self.site.min_copies and any(each.is_starting for each in claims)
+
     def _is_first(self, now: float) -> bool:
         """Return whether no other replica should ask for the lease before this one."""
         own = self.claim(now)
@@ -373,6 +395,8 @@ class LeaderElection(Struct, kw_only=True):
             return False
         if self.note and self._is_bidding:
             return True
+        if self._start_wait_until is not None and now < self._start_wait_until:
+            return False
         is_early = self.vacant_since is not None and now < self.vacant_since + POSITION_WAIT
         for device, claim in self.site.claims.items():
             is_undecided = is_early and bool(claim.copy) and claim.position is None
@@ -482,8 +506,7 @@ class LeaderElection(Struct, kw_only=True):
         return sorted(
             device
             for device, claim in claims.items()
-            if not claim.has_reported
-            or (claim.copy and claim.position is None)
+            if claim.is_starting
             or (claim.copy and (claim.former_list or (0, 0), claim.position) > own)
         )
 

@@ -100,6 +100,11 @@ class LeaderClaim(Struct, frozen=True, kw_only=True, array_like=True):
         )
 
     @property
+    def is_starting(self) -> bool:
+        """Return whether the replica may have data whose position is not known yet."""
+        return not self.has_reported or (bool(self.copy) and self.position is None)
+
+    @property
     def listed_devices(self) -> tuple[int, ...]:
         starts = range(0, len(self.listed), 2 * HASH_BYTES)
         return tuple(int.from_bytes(self.listed[at : at + HASH_BYTES], "big") for at in starts)

@@ -8,7 +8,9 @@ from edge.ctl.output import toml
 from edge.names import Slot
 from edge.sim.device.volumes import SimFiles
 from edge.sim.leader_monitor import LeaderMonitor
+from node.failover.leaders import LeaderCoordinator
 from node.leader import in_sync
+from node.leader.messages import Report
 from tests.sim.leader_site import MANIFEST, SITE, LeaderSite, open_site
 
 LEASE_NAME = leaders.lease_name("shop", "db", SITE)
@@ -117,6 +119,51 @@ def test_best_candidate_gives_way_if_it_cannot_lead(fault, monkeypatch) -> None:
         site.world.nodes[former].daemon.site.leaders.hand_over(Slot(f"shop/db@{former}"))
         site.wait_until(lambda: site.leader not in {"", former}, 8)
         assert site.leader != best
+
+
+def boot_with_slow_programs(site: LeaderSite, seconds: float, monkeypatch) -> str:
+    """Cut the site's power, and return the device whose program starts first afterwards.
+
+    The other copies have one more row, which no client was promised.
+    """
+    first = site.standbys[0]
+    slow = [each for each in site.copies if each != first]
+    for name in site.copies:
+        site.world.nodes[name].cut_power()
+    rows = max(
+        (site.world.nodes[e].storage.volumes["shop", "data"].files.rows for e in slow), key=len
+    )
+    for name in slow:
+        volume = site.world.nodes[name].storage.volumes["shop", "data"]
+        volume.files = SimFiles((*rows, 10**6), copy=volume.files.copy)
+    started_at = site.now + seconds
+    take_report = LeaderCoordinator.report
+
+    def hide_position(coordinator, slot, report) -> None:
+        is_recovering = site.now < started_at and not slot.endswith(first)
+        take_report(
+            coordinator, slot, Report(copy=report.copy, ready=False) if is_recovering else report
+        )
+
+    monkeypatch.setattr(LeaderCoordinator, "report", hide_position)
+    for name in site.copies:
+        site.world.nodes[name].boot()
+    return first
+
+
+def test_first_copy_to_start_lets_a_copy_that_is_ahead_lead(monkeypatch) -> None:
+    """Otherwise both other copies would rewind, and no write succeeds until one has."""
+    with open_site() as site:
+        first = boot_with_slow_programs(site, 25, monkeypatch)
+        site.wait_for_write(30)
+        assert site.leader != first
+
+
+def test_first_copy_to_start_leads_if_the_others_take_too_long(monkeypatch) -> None:
+    with open_site() as site:
+        first = boot_with_slow_programs(site, 90, monkeypatch)
+        site.wait_until(lambda: site.leader == first, 60)
+        site.wait_until_whole()
 
 
 def test_leader_without_a_successor_refuses_a_handover() -> None:
