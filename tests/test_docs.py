@@ -22,6 +22,11 @@ PAGE_PATH = re.compile(r"docs/[\w/-]+\.md")
 REPLICA_PAGE = ROOT / "docs/internals/life-of-a-replica.md"
 # A path or a module, and optionally a name that it defines: `node/a.py:B.c` or `node.a.B.c`.
 CODE_REFERENCE = re.compile(r"`((?:edge|hub|netmesh|node)[/.][\w/.:]*)`")
+GUIDES_AND_CONCEPTS = sorted(
+    page for part in ("start", "guides", "concepts") for page in (manual.DOCS / part).glob("*.md")
+)
+WORDS_PER_PAGE_MAX = 2500
+"""About ten minutes of reading. The manual as a whole has no limit."""
 RELEASED_PAGES = (
     *("brokers", "edgectl", "firmware", "images", "install"),
     *("observability", "operations", "protocol", "systemd", "reference/systemd"),
@@ -48,6 +53,13 @@ def test_the_manual_lists_exactly_the_registry_hosts_used_without_tls():
     section = manual.section("guides/deploy.md#what-deploy-does")
     hosts = re.findall(r"`(localhost|\d*[.:][\d.:]+)`", section)
     assert set(hosts) == resolver.LOOPBACK_HOSTS
+
+
+def test_no_guide_or_concept_page_is_too_long():
+    """Split a long page by the reader's task. Do not make its sentences shorter."""
+    words = {page: len(page.read_text().split()) for page in GUIDES_AND_CONCEPTS}
+    assert words
+    assert {page: count for page, count in words.items() if count > WORDS_PER_PAGE_MAX} == {}
 
 
 def is_broken(page, link):

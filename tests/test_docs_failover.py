@@ -1,4 +1,4 @@
-"""The claims, numbers and limits in docs/concepts/failover.md are backed by tests."""
+"""The claims, numbers and limits in the pages about failover are backed by tests."""
 
 import importlib
 import re
@@ -18,8 +18,9 @@ CONSTANT_ROW = re.compile(r"\| (?P<value>\d+\.\d) \| `(?P<module>[\w.]+)\.(?P<na
 SLOT = "till/till.1"
 
 
-def test_each_claim_names_an_existing_section_and_test():
-    assert check.problems("concepts/failover.md") == []
+@pytest.mark.parametrize("name", ["failover", "strict-mode", "sick-devices"])
+def test_each_claim_names_an_existing_section_and_test(name):
+    assert check.problems(f"concepts/{name}.md") == []
 
 
 @pytest.mark.parametrize(("value", "module", "name"), CONSTANT_ROW.findall(PAGE))
@@ -35,7 +36,8 @@ def test_the_pattern_finds_every_documented_constant():
 
 def test_the_documented_lease_matches_the_default():
     fields = {each.name: each.default for each in msgspec.structs.fields(Workload)}
-    assert f'`lease = "{fields["lease"]:g}s"`' in PAGE
+    introduction = manual.section("concepts/strict-mode.md#strict-mode")
+    assert f'`lease = "{fields["lease"]:g}s"`' in introduction
 
 
 def test_a_paused_machine_still_considers_its_lease_valid():

@@ -1,31 +1,31 @@
-"""The claims and examples in docs/guides/rollouts.md are backed by tests."""
+"""The claims and examples in the guides to rollouts are backed by tests."""
 
-import re
 import tomllib
-from pathlib import Path
 
 import pytest
 
 from edge import manifest
 from tests.claims import check
+from tests.support import manual
 
-ROOT = Path(__file__).parent.parent
-PAGE = (ROOT / "docs/guides/rollouts.md").read_text()
-EXAMPLE = re.compile(r"```toml\n(?P<text>.*?)```", re.DOTALL)
+NAMES = ("rollouts", "rollout-strategies", "update-windows", "fail-on", "layout-edits")
+PAGES = [f"guides/{name}.md" for name in NAMES]
+EXAMPLES = [text for page in PAGES for text in manual.code_blocks(page, "toml")]
 WORKLOAD = 'name = "web"\n[workload.web]\nimage = "registry.example:5000/web:2"\n'
 
 
-def test_each_claim_names_an_existing_section_and_test():
-    assert check.problems("guides/rollouts.md") == []
+@pytest.mark.parametrize("page", PAGES)
+def test_each_claim_names_an_existing_section_and_test(page):
+    assert check.problems(page) == []
 
 
-@pytest.mark.parametrize("text", EXAMPLE.findall(PAGE))
+@pytest.mark.parametrize("text", EXAMPLES)
 def test_each_example_is_a_manifest(text):
     """An example is a complete manifest or a single table."""
     whole = text if "name" in tomllib.loads(text) else f"{WORKLOAD}{text}"
     assert manifest.parse(whole, file="web.toml").rollout is not None
 
 
-def test_the_page_has_examples():
+def test_the_pages_have_examples():
     """Otherwise the test above would pass vacuously."""
-    assert EXAMPLE.findall(PAGE)
+    assert EXAMPLES

@@ -367,7 +367,7 @@ def test_change_of_busy_alone_needs_neither_window_nor_readings(world) -> None:
 @long
 @fleet(pilot=1, north=1)
 def test_compose_example_of_the_guide_deploys(world) -> None:
-    (example,) = manual.code_blocks("guides/rollouts.md", "yaml")
+    (example,) = manual.code_blocks("guides/update-windows.md", "yaml")
     Path("compose.yaml").write_text(example)
     assert run(world, "deploy compose.yaml --yes --timeout 60s") == ExitCode.OK
     revision = world.hub.state.ledger.deployments["depot"]

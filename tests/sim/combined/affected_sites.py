@@ -42,7 +42,7 @@ def rollout_sites(facts: Facts, revision: Deployment) -> set[str]:
     """Return the sites that a rollout has reached or waits for.
 
     A site of a later wave counts only if its replicas use up a fleet-wide ``max_unavailable``
-    (guides/rollouts.md#disruption-limits).
+    (guides/rollout-strategies.md#disruption-limits).
     """
     rollout = revision.rollout
     assert rollout is not None

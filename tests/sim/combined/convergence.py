@@ -27,13 +27,15 @@ class Cause(StrEnum):
     NO_DEVICE = "no device qualifies (guides/placement.md)"
     NO_SECRET = "the secret's value is not sealed for a suitable device (guides/secrets.md)"
     NO_VALUE = "no suitable device has a value (reference/manifest.md#per-device-values)"
-    NO_QUORUM = "half of the voters are lost (concepts/failover.md#voters-and-quorum)"
+    NO_QUORUM = "half of the voters are lost (concepts/strict-mode.md#voters-and-quorum)"
     DATA_ELSEWHERE = "the data cannot reach a suitable device (guides/volumes.md#placement)"
     NO_DATA = "the data needs a promotion (guides/recovery.md#a-workload-waits-for-its-data)"
     JOB_INTERRUPTED = "the job's attempts were interrupted (guides/jobs.md#device-failure)"
     MOVE_INTERRUPTED = "a move failed (guides/replication.md#move-a-workload-with-its-data)"
     ROLLOUT_HALTED = "the rollout has halted (guides/rollouts.md#effect-on-other-devices)"
-    NO_CANARY = "the first site cannot test a workload (guides/rollouts.md#waves-of-sites)"
+    NO_CANARY = (
+        "the first site cannot test a workload (guides/rollout-strategies.md#waves-of-sites)"
+    )
     OUTSIDE_HOURS = "a workload is outside its hours (guides/deploy.md#operating-hours)"
     UNKNOWN_TAKEOVER = "a move to another site left a duplicate (concepts/failover.md#limitations)"
     NEED_STOPPED = "a dependency is stopped at a site (guides/customers.md#stop-a-site)"

@@ -47,18 +47,22 @@ MINOR_RULES = {
 class Limit(StrEnum):
     """Why a replica may be down or run twice for now. See also `convergence.Cause`."""
 
-    BECOMING_STRICT = "an `available` copy is out of reach (concepts/failover.md#strict-mode)"
-    LEAVING_STRICT = "most voters missed a change to `none` (concepts/failover.md#strict-mode)"
-    NO_PAIR = "a rename has also changed the mode (concepts/failover.md#strict-mode)"
-    NAME_KEPT = "a rename also edits and reuses a name (concepts/failover.md#strict-mode)"
+    BECOMING_STRICT = (
+        "an `available` copy is out of reach (concepts/strict-mode.md#changing-the-mode)"
+    )
+    LEAVING_STRICT = (
+        "most voters missed a change to `none` (concepts/strict-mode.md#changing-the-mode)"
+    )
+    NO_PAIR = "a rename has also changed the mode (concepts/strict-mode.md#renames)"
+    NAME_KEPT = "a rename also edits and reuses a name (concepts/strict-mode.md#renames)"
     NO_FAILOVER = "the replica cannot fail over (concepts/failover.md#choosing-a-failover-mode)"
     NO_STANDBY = "no neighbour qualifies (concepts/failover.md#takeover-order)"
-    NO_MAJORITY = "too few devices are connected (concepts/failover.md#voters-and-quorum)"
+    NO_MAJORITY = "too few devices are connected (concepts/strict-mode.md#voters-and-quorum)"
     NOT_DEAD = "a device half works (concepts/failover.md#failure-detection-and-heartbeats)"
-    RESTART_GRACE = "a daemon has announced a restart (concepts/failover.md#strict-mode)"
+    RESTART_GRACE = "a daemon has announced a restart (concepts/strict-mode.md#daemon-restarts)"
     BOOT_WAIT = "the site has booted with a device missing (concepts/failover.md#available-mode)"
     NO_COPY = "no standby has a recent copy (guides/replication.md#when-a-device-is-lost)"
-    MOVING = "a move needs both devices and the hub (concepts/failover.md#strict-mode)"
+    MOVING = "a move needs both devices and the hub (concepts/strict-mode.md#planned-moves)"
     DEPENDENCY = "a dependency is not ready (reference/manifest.md#start-order)"
 
 
@@ -68,7 +72,7 @@ class Allowance(StrEnum):
     # Downtime
     CLOCK_RESTARTED = f"the time allowed for an outage began again after a limit {UNDOCUMENTED}"
     STOP_FIRST = (
-        "the old container stops before the new one starts (guides/rollouts.md#update-order)"
+        "the old container stops before the new starts (guides/rollout-strategies.md#update-order)"
     )
     NEIGHBOUR_AWAITED = "a device has just started (concepts/failover.md#timing-constants)"
     CANCELLED_MOVE = "a move has left a copy (guides/replication.md#move-a-workload-with-its-data)"
@@ -81,13 +85,15 @@ class Allowance(StrEnum):
         "a pause keeps an earlier revision (guides/rollouts.md#effect-on-other-devices)"
     )
     BLUE_GREEN_PAIR = (
-        "both revisions run until a promotion (guides/rollouts.md#blue-green-deployments)"
+        "both revisions run until a promotion (guides/rollout-strategies.md#blue-green-deployments)"
     )
-    SIGNER_REVOKED = "a rollout is blocked after a revocation (guides/rollouts.md#waves)"
+    SIGNER_REVOKED = "a rollout is blocked after a revocation (guides/rollout-strategies.md#waves)"
     # Safety
     STARTS_EMPTY = "a replica without `replicate` has left its data (guides/volumes.md#placement)"
     BLUE_GREEN_VOLUME = "blue and green share a volume (reference/manifest.md#rollout-rules)"
-    JUST_RESUMED = "a device has resumed (concepts/failover.md#when-a-strict-replica-can-run-twice)"
+    JUST_RESUMED = (
+        "a device has resumed (concepts/strict-mode.md#when-a-strict-replica-can-run-twice)"
+    )
     JOB_MOVED = "the next device has repeated an attempt (guides/jobs.md#stop-and-drain)"
     STOP_MISSED = "a device was offline during a stop (guides/deploy.md#scale-stop-and-start)"
     # Commands that exit with 0
@@ -108,7 +114,7 @@ class Allowance(StrEnum):
     )
     STEP_UNFINISHED = f"a deploy has not waited for a run-once job with `needs` {UNDOCUMENTED}"
     NOT_YET_EXCLUSIVE = (
-        "a container from before `strict` is reported (concepts/failover.md#strict-mode)"
+        "a container from before `strict` is reported (concepts/strict-mode.md#changing-the-mode)"
     )
     DRAIN_WARNED = (
         "a warning names a replica that has no device (reference/edgectl.md#edgectl-node-drain)"
