@@ -1,6 +1,7 @@
 """A progress bar on a terminal, or one line for each step elsewhere."""
 
 import sys
+import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import cache
@@ -17,13 +18,15 @@ BAR_RESOLUTION = 1000
 BAR_WIDTH = 24
 STEP_TEXT_MAX = 40
 """The most characters of the current step's description that are shown beside the bar."""
+REPEAT_INTERVAL = 30.0
+"""Seconds without output after which a log gets the current step, so that it does not look hung."""
 
 
 @contextmanager
 def show_progress(label: str) -> Iterator[ProgressCallback]:
     """Yield a callback that takes the current step and the progress from 0 to 1."""
     if not sys.stderr.isatty():
-        yield _line_reporter()
+        yield line_reporter(time.monotonic)
         return
     bar = click.progressbar(
         length=BAR_RESOLUTION,
@@ -71,14 +74,19 @@ def show_output(label: str, *, is_verbose: bool) -> Iterator[Notify]:
             terminal.print_message(line)
 
 
-def _line_reporter() -> ProgressCallback:
-    """Return a callback that prints each kind of step once, to keep logs short."""
+def line_reporter(clock: Callable[[], float]) -> ProgressCallback:
+    """Return a callback that prints each kind of step once, and its progress if it takes long."""
     printed: set[str] = set()
+    printed_at = clock()
 
-    def report(what: str, _share: float) -> None:
+    def report(what: str, share: float) -> None:
+        nonlocal printed_at
         kind = what.partition(" ")[0]
-        if kind and kind not in printed:
-            printed.add(kind)
-            terminal.print_message(what)
+        is_repeat = kind in printed
+        if not kind or (is_repeat and clock() - printed_at < REPEAT_INTERVAL):
+            return
+        terminal.print_message(f"{what} ({share:.0%})" if is_repeat else what)
+        printed.add(kind)
+        printed_at = clock()
 
     return report

@@ -32,6 +32,12 @@ PROGRESS_AFTER_DOWNLOAD, PROGRESS_AFTER_INSTALL = 0.15, 0.75
 """Overall progress before and after the packages are installed."""
 PROGRESS_PER_OUTPUT_LINE = 0.0013
 """How far the progress bar (0 to 1) advances per dpkg line; 230 packages print two each."""
+HOOK_LINE_PATTERN = re.compile(r"I: running --customize-hook .*/hooks/(\w+)")
+HOOK_STEPS = {
+    "tryboot": "compiling the tryboot module",
+    "customize": "creating the bytecode and the initrd",
+}
+"""The hooks that take minutes when they are emulated, and their progress messages."""
 
 
 def resolve_packages(spec: ImageRecipe, options: BuildOptions) -> list[str]:
@@ -83,6 +89,8 @@ def _install(
         if line.startswith(("Setting up ", "Unpacking ")):
             progress = min(progress + PROGRESS_PER_OUTPUT_LINE, PROGRESS_AFTER_INSTALL)
             report(line.partition(" (")[0].lower(), progress)
+        elif (hook := HOOK_LINE_PATTERN.match(line)) and hook[1] in HOOK_STEPS:
+            report(HOOK_STEPS[hook[1]], progress)
 
     report("fetching packages", PROGRESS_AFTER_DOWNLOAD / 2)
     # Our hook builds the initrd once. The kernel package would build it twice, the
