@@ -28,7 +28,7 @@ test: _bytecode
 _bytecode:
     @python -m compileall -q -j 0 edge hub netmesh node tests/support
 
-# List the parts of the long suite, or run some: `./dev night failover`, `./dev night all`
+# List the subjects of the long suite, or run subjects and parts: `./dev night storage`
 night *PARTS:
     @python -m tests.everything night {{ PARTS }}
 

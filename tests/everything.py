@@ -209,18 +209,25 @@ def list_changed_parts(revision: str) -> int:
 
 
 def main(suite: str = "test", *parts: str) -> int:
-    """Return 1 if a step failed, and 2 for an unknown part."""
+    """Return 1 if a step failed, and 2 for an unknown subject or part."""
     started_at = time.monotonic()
-    names = night.expand_groups(parts)
+    is_listing = parts[:1] == ("list",)
+    names = night.expand_subjects(parts[1:] if is_listing else parts)
     if len(parts) == 2 and parts[0] == "changed":
         return list_changed_parts(parts[1])
     if suite == "test":
         results = [retry(each) for each in run_in_parallel(FOREGROUND, BACKGROUND)]
-    elif names and set(names) <= set(night.PARTS):
+    elif unknown := [name for name in names if name not in night.PARTS]:
+        emit(f"no subject or part is named {unknown[0]}; `./dev night` lists the subjects")
+        return 2
+    elif is_listing:
+        emit(night.format_parts(names or night.PARTS))
+        return 0
+    elif names:
         results = run_night(names)
     else:
-        emit(f"{night.USAGE}\n\n{night.format_parts(night.PARTS)}")
-        return 2 if names else 0
+        emit(f"{night.USAGE}\n\n{night.format_subjects()}")
+        return 0
     heading = f"\n===== all steps, {time.monotonic() - started_at:.0f} s"
     emit("\n".join((heading, *summary(results))))
     return int(any(result.is_failure for result in results))

@@ -149,8 +149,49 @@ def test_no_part_of_the_night_is_planned_for_more_than_half_an_hour():
     assert max(part.minutes for part in night.PARTS.values()) <= 30
 
 
-def test_a_release_is_planned_for_at_most_four_hours():
-    assert sum(night.PARTS[name].minutes for name in night.expand_groups(["release"])) <= 240
+def test_a_release_is_planned_for_at_most_five_hours():
+    assert sum(part.minutes for part in night.RELEASE_PARTS.values()) <= 300
+
+
+def test_each_name_of_the_night_has_one_meaning():
+    subjects = (subject for name, subject in night.SUBJECTS.items() if name != "all")
+    parts = [name for subject in subjects for name in subject.parts]
+    names = ["changed", "list", *night.SUBJECTS, *parts]
+    assert sorted(names) == sorted(set(names))
+
+
+def test_the_list_of_subjects_fits_on_a_screen(capsys):
+    assert everything.main("night") == 0
+    lines = capsys.readouterr().out.splitlines()
+    assert set(night.SUBJECTS) <= {line.partition(" ")[0] for line in lines}
+    assert len(lines) < 24
+    assert max(map(len, lines)) <= 80
+
+
+def test_the_parts_of_a_subject_can_be_listed(capsys):
+    assert everything.main("night", "list", "storage") == 0
+    _, *rows = capsys.readouterr().out.splitlines()
+    assert [row.split()[0] for row in rows] == list(night.SUBJECTS["storage"].parts)
+
+
+@pytest.fixture
+def started_steps(monkeypatch) -> list[str]:
+    """Record the steps that the runner starts, and run `true` instead."""
+    steps = []
+    monkeypatch.setenv("TUTTI_SEED", "1")
+    monkeypatch.setattr(everything, "command", lambda step: steps.append(step) or ("true",))
+    return steps
+
+
+def test_a_subject_runs_its_parts_and_a_part_only_itself(started_steps):
+    assert everything.main("night", "security", "failover") == 0
+    parts = (*night.SUBJECTS["security"].parts.values(), night.PARTS["failover"])
+    assert started_steps == [step for part in parts for step in part.steps]
+
+
+def test_nothing_runs_if_a_name_is_unknown(started_steps):
+    assert everything.main("night", "security", "no-such-part") == 2
+    assert started_steps == []
 
 
 def test_every_exhaustive_part_guards_existing_paths():

@@ -1,9 +1,10 @@
-"""Every `long` test, and more seeds for the random tests."""
+"""Every `long` test, and more seeds for the random tests, by subject."""
 
 from tests.night.steps import (
     STOCK_NETWORK,
     STOCK_SYSTEM,
     Part,
+    Subject,
     firmware,
     firmware_with,
     firmware_without,
@@ -31,7 +32,7 @@ FORMATS = ("edge/documents", "edge/model", "edge/api", "node/device", "hub/store
 HTTP_PROXY = ("edge/web/tunnel.py", "node/uplink", "hub/router")
 UPDATER = ("node/upgrade", "edge/image/layout", "firmware-images")
 
-EXHAUSTIVE_PARTS = {
+SIMULATION_PARTS = {
     "unit": Part(
         15,
         "unit tests with new examples",
@@ -62,18 +63,6 @@ EXHAUSTIVE_PARTS = {
         "simulated sites",
         ("sim-sites 1000",),
         (*FAILOVER, "edge/sim", "edge/placement", "hub/placement"),
-    ),
-    "lease-search": Part(
-        5,
-        "every order of events in small lease scenarios",
-        ("unit-long tests/node/lease/test_search.py",),
-        ("node/lease",),
-    ),
-    "leader-search": Part(
-        5,
-        "every order of events in small scenarios of leader election",
-        ("unit-long tests/node/leader/test_lost_writes.py",),
-        ("node/lease", "node/leader"),
     ),
     "sim-strict-1": Part(
         30, "simulated strict leases", ("sim-strict 1000",), (*FAILOVER, "node/lease")
@@ -126,6 +115,21 @@ EXHAUSTIVE_PARTS = {
     "sim-rollouts": Part(
         5, "simulated rollouts", ("sim-rollouts 300",), ("hub/rollouts", "edge/rollout")
     ),
+    "lease-search": Part(
+        5,
+        "every order of events in small lease scenarios",
+        ("unit-long tests/node/lease/test_search.py",),
+        ("node/lease",),
+    ),
+    "leader-search": Part(
+        5,
+        "every order of events in small scenarios of leader election",
+        ("unit-long tests/node/leader/test_lost_writes.py",),
+        ("node/lease", "node/leader"),
+    ),
+}
+
+DEPLOYMENT_PARTS = {
     "rollouts": Part(
         10,
         "canary and blue-green rollouts under faults",
@@ -177,6 +181,15 @@ EXHAUSTIVE_PARTS = {
         integration("offline_bundles ctl_bundles"),
         ("edge/bundles", "edge/ctl/bundles", "node/bundles", "node/rollout"),
     ),
+    "watch": Part(
+        5,
+        "`deploy --watch`, and large folders",
+        integration("deploy_watch"),
+        ("edge/ctl/commands/autodeploy",),
+    ),
+}
+
+SECURITY_PARTS = {
     "pipelines": Part(
         9,
         "deploy keys, read-only operators and root keys",
@@ -217,6 +230,15 @@ EXHAUSTIVE_PARTS = {
         integration("handover departures"),
         ("edge/trust", "edge/ctl/secrets"),
     ),
+    "recovery-file": Part(
+        3,
+        "the recovery file: lost machines, restored hubs and interrupted commands",
+        integration("recovery_file"),
+        ("edge/ctl/keys", "edge/ctl/fleet", "edge/ctl/home", "edge/ctl/secrets", "edge/trust"),
+    ),
+}
+
+CONTAINERS_PARTS = {
     "workloads": Part(
         18,
         "Compose, autoscaling, VMs, the examples and the demo",
@@ -247,6 +269,28 @@ EXHAUSTIVE_PARTS = {
         integration("cdi"),
         ("node/device/cdi_specs.py", "node/device/cdi_watcher.py", "edge/placement/cdi.py"),
     ),
+    "jobs": Part(
+        15,
+        "jobs and functions",
+        integration(
+            "runs runs_daemon runs_power"
+            " update_order update_order_fleet functions function_summaries"
+            " compose_health"
+        ),
+        ("node/runs", "node/functions", "node/reconcile", "edge/runs"),
+    ),
+    "runtime": Part(
+        10,
+        "container hardening, secret files, exec and mDNS",
+        integration("hardening mounts secret_files peers podman_runtime exec_output exec_signals"),
+        ("node/containers", "netmesh"),
+    ),
+    "self-healing": Part(
+        6,
+        "stale PID files, swapped adapters, and Podman's Btrfs driver",
+        integration("self_healing stale_mounts storage_drivers"),
+        ("node/containers", "node/reconcile"),
+    ),
     "builds": Part(
         10,
         "images built with Podman and Docker",
@@ -259,56 +303,50 @@ EXHAUSTIVE_PARTS = {
         integration("image_store release_transfer"),
         ("hub/blobs", "edge/blobs", "node/upgrade"),
     ),
-    "backups": Part(
-        20,
-        "replaced devices restore PostgreSQL and SQLite from their backups",
-        integration("backup_replacements backup_exclusions backup_jobs"),
-        ("node/backup", "hub/placement/restores.py", "hub/fleet/backup_records.py"),
-    ),
-    "backup-units": Part(
+    "registries": Part(
         15,
-        "a backup, a wipe and a restore under systemd",
-        integration("backup_units"),
-        ("node/backup", "node/wipe.py", "node/systemd"),
+        "registries and common container images",
+        integration("common_deploys common_images registry_faults pulls image_collection"),
+        ("node/images", "edge/registry", "edge/ctl/registry", "edge/web"),
     ),
-    "backup-servers": Part(
-        15,
-        "backups with damaged, full, shared and append-only repositories",
-        integration("backup_repositories backup_sites"),
-        ("node/backup",),
+    "pack-pulls": Part(
+        8,
+        "pulls of packs, with faults",
+        integration("pack_pulls hub_pulls pull_restarts"),
+        ("node/images", "edge/blobs"),
     ),
-    "series-history": Part(
-        10,
-        "application metrics and daily totals at the hub",
-        integration("series_history daily_totals"),
-        ("hub/readings",),
-    ),
-    "watch": Part(
+    "sharing": Part(
         5,
-        "`deploy --watch`, and large folders",
-        integration("deploy_watch"),
-        ("edge/ctl/commands/autodeploy",),
+        "a site downloads each image once",
+        integration("image_sharing"),
+        ("node/images", "edge/blobs"),
     ),
+    "image-mounts": Part(
+        6,
+        "mounted images",
+        integration("image_mounts"),
+        ("node/containers", "edge/ctl/build", "edge/ctl/release"),
+    ),
+    "image-origin": Part(
+        6,
+        "images of deploy keys",
+        integration("image_origin image_origin_site"),
+        ("node/images", "edge/blobs"),
+    ),
+}
+
+STORAGE_PARTS = {
     "volumes": Part(
         10,
         "volumes and their data",
         integration("data duplicate_volumes rename_in_outage image_volumes volume_seeds"),
         ("edge/ctl/volumes", "node/remote/volumes", "node/containers"),
     ),
-    "full-disk": Part(
+    "volume-versions": Part(
         20,
-        "remote repair of a full disk",
-        integration("disk_reserve full_disk full_disk_systemd"),
-        ("node/disk", "node/device"),
-    ),
-    "no-false-sickness": Part(
-        20,
-        "boards under full load, and a full disk, are not sick",
-        integration("no_false_sickness full_disk_is_no_sickness"),
-        ("node/device/sickness.py", "node/disk", "node/reconcile", "node/network/monitor.py"),
-    ),
-    "log-forwarding": Part(
-        6, "a log collector on a packaged device", integration("log_forwarding"), ("node/logs",)
+        "restore points, promotions and restores",
+        integration("volume_versions"),
+        (*REPLICATION, "edge/ctl/volumes"),
     ),
     "replication": Part(
         20,
@@ -328,11 +366,29 @@ EXHAUSTIVE_PARTS = {
         integration("replication_tails replication_tails_upgrade"),
         REPLICATION,
     ),
-    "volume-versions": Part(
+    "replication-engine": Part(
+        8,
+        "replicated databases through 200 power cuts, and full disks",
+        integration("replication_power_cuts replication_engine"),
+        ("node/replication/engine",),
+    ),
+    "backups": Part(
         20,
-        "restore points, promotions and restores",
-        integration("volume_versions"),
-        (*REPLICATION, "edge/ctl/volumes"),
+        "replaced devices restore PostgreSQL and SQLite from their backups",
+        integration("backup_replacements backup_exclusions backup_jobs"),
+        ("node/backup", "hub/placement/restores.py", "hub/fleet/backup_records.py"),
+    ),
+    "backup-units": Part(
+        15,
+        "a backup, a wipe and a restore under systemd",
+        integration("backup_units"),
+        ("node/backup", "node/wipe.py", "node/systemd"),
+    ),
+    "backup-servers": Part(
+        15,
+        "backups with damaged, full, shared and append-only repositories",
+        integration("backup_repositories backup_sites"),
+        ("node/backup",),
     ),
     "backup-cuts": Part(
         25,
@@ -340,11 +396,17 @@ EXHAUSTIVE_PARTS = {
         integration("backup_power_cuts local_copies"),
         (*REPLICATION, "node/backup"),
     ),
-    "replication-engine": Part(
-        8,
-        "replicated databases through 200 power cuts, and full disks",
-        integration("replication_power_cuts replication_engine"),
-        ("node/replication/engine",),
+}
+
+MONITORING_PARTS = {
+    "series-history": Part(
+        10,
+        "application metrics and daily totals at the hub",
+        integration("series_history daily_totals"),
+        ("hub/readings",),
+    ),
+    "log-forwarding": Part(
+        6, "a log collector on a packaged device", integration("log_forwarding"), ("node/logs",)
     ),
     "collect": Part(
         10,
@@ -364,17 +426,28 @@ EXHAUSTIVE_PARTS = {
         integration("collect_formats"),
         ("edge/telemetry", "node/readings", "hub/alerts"),
     ),
-    "jobs": Part(
-        15,
-        "jobs and functions",
-        integration(
-            "runs runs_daemon runs_power"
-            " update_order update_order_fleet functions function_summaries"
-            " compose_health"
-        ),
-        ("node/runs", "node/functions", "node/reconcile", "edge/runs"),
-    ),
     "alerts": Part(15, "alerts and their notifications", integration("alerts"), ("hub/alerts",)),
+    "interop": Part(
+        25,
+        "third-party programs",
+        ("interop --ignore tests/interop/test_remote_write.py",),
+        (
+            "hub/integrations",
+            "hub/telemetry",
+            "node/telemetry",
+            "edge/telemetry",
+            "edge/ctl/integrations",
+        ),
+    ),
+    "remote-write": Part(
+        20,
+        "a week's backlog to Prometheus and VictoriaMetrics",
+        ("interop -k remote_write",),
+        ("hub/remote_write", "hub/readings", "node/readings"),
+    ),
+}
+
+AVAILABILITY_PARTS = {
     "failover": Part(
         20,
         "failover and gossip",
@@ -387,12 +460,42 @@ EXHAUSTIVE_PARTS = {
         integration("lease_stalls"),
         (*FAILOVER, "node/lease"),
     ),
+    "slow-restarts": Part(
+        10,
+        "daemon restarts on small boards, also beside 0.3.0",
+        integration("slow_restarts"),
+        (*FAILOVER, "node/lease"),
+    ),
+    "rounds": Part(
+        20, "50 failovers of a strict replica", ("rounds 50",), (*FAILOVER, "node/lease")
+    ),
+    "floating-address": Part(
+        20,
+        "the floating address, on a lab and in the simulator",
+        (*integration("floating_address"), "sim-addresses 1000"),
+        ("node/floating", "node/network", "netmesh"),
+    ),
     "leader-election": Part(
         10,
         "the leader socket of a shell program, in the lab and under systemd",
         integration("leader_election leader_systemd"),
         (*FAILOVER, "node/lease", "node/leader"),
     ),
+    "leader-postgres": Part(
+        30,
+        "the shop's PostgreSQL with three copies: failures, updates, replacements and restores",
+        integration("leader_postgres leader_postgres_import"),
+        (*LEADER, "node/backup", "node/replication", "node/rollout"),
+    ),
+    "leader-postgres-witness": Part(
+        30,
+        "the same with two copies: outdated, blank and restored disks, and 2 GB under load",
+        integration("leader_postgres_witness"),
+        LEADER,
+    ),
+}
+
+NETWORKING_PARTS = {
     "network": Part(
         10,
         "network policy, site gateways, the hub proxy and IPv6",
@@ -402,29 +505,23 @@ EXHAUSTIVE_PARTS = {
         ),
         (*NETWORK, "hub/relay", "node/uplink", "node/readings"),
     ),
-    "proxied-site": Part(
-        20,
-        "a site behind Squid: pulls, backups, the proxy's faults and its password",
-        integration("proxied_site http_proxy"),
-        ("edge/web", "edge/mqtt", "node/uplink", "node/backup", "node/device", "node/images"),
-    ),
-    "floating-address": Part(
-        20,
-        "the floating address, on a lab and in the simulator",
-        (*integration("floating_address"), "sim-addresses 1000"),
-        ("node/floating", "node/network", "netmesh"),
-    ),
-    "slow-restarts": Part(
-        10,
-        "daemon restarts on small boards, also beside 0.3.0",
-        integration("slow_restarts"),
-        (*FAILOVER, "node/lease"),
-    ),
     "network-faults": Part(
         18,
         "broken network programs, clients during updates, and changed addresses",
         integration("network_faults serving_container port_switch address_swap host_network"),
         NETWORK,
+    ),
+    "network-trials": Part(
+        15,
+        "changes of a device's proxy: right, wrong, and with a power cut",
+        integration("network_trials"),
+        ("node/network_trial.py", "edge/ctl/actions/network_trials.py"),
+    ),
+    "proxied-site": Part(
+        20,
+        "a site behind Squid: pulls, backups, the proxy's faults and its password",
+        integration("proxied_site http_proxy"),
+        ("edge/web", "edge/mqtt", "node/uplink", "node/backup", "node/device", "node/images"),
     ),
     "lan-faults": Part(
         12,
@@ -437,6 +534,21 @@ EXHAUSTIVE_PARTS = {
         "connections through link breaks, daemon restarts and power cuts",
         integration("connections conntrack shared_network"),
         NETWORK,
+    ),
+}
+
+DEVICE_HEALTH_PARTS = {
+    "full-disk": Part(
+        20,
+        "remote repair of a full disk",
+        integration("disk_reserve full_disk full_disk_systemd"),
+        ("node/disk", "node/device"),
+    ),
+    "no-false-sickness": Part(
+        20,
+        "boards under full load, and a full disk, are not sick",
+        integration("no_false_sickness full_disk_is_no_sickness"),
+        ("node/device/sickness.py", "node/disk", "node/reconcile", "node/network/monitor.py"),
     ),
     "faults": Part(
         15,
@@ -465,6 +577,15 @@ EXHAUSTIVE_PARTS = {
         integration("sick_commands"),
         (*SICKNESS, "edge/health", "edge/ctl/waiting", "hub/fleet"),
     ),
+    "reboots": Part(
+        10,
+        "planned reboots, and the system's journal",
+        integration("reboot journal"),
+        ("node/reboot",),
+    ),
+}
+
+MANAGEMENT_PARTS = {
     "hub": Part(
         15,
         "one hub: crashes, restores, moves and external brokers",
@@ -474,29 +595,23 @@ EXHAUSTIVE_PARTS = {
         ),
         ("hub/store", "hub/broker", "hub/keys", "hub/intake", "edge/mqtt"),
     ),
-    "recovery-file": Part(
-        3,
-        "the recovery file: lost machines, restored hubs and interrupted commands",
-        integration("recovery_file"),
-        ("edge/ctl/keys", "edge/ctl/fleet", "edge/ctl/home", "edge/ctl/secrets", "edge/trust"),
-    ),
-    "runtime": Part(
-        10,
-        "container hardening, secret files, exec and mDNS",
-        integration("hardening mounts secret_files peers podman_runtime exec_output exec_signals"),
-        ("node/containers", "netmesh"),
-    ),
-    "self-healing": Part(
-        6,
-        "stale PID files, swapped adapters, and Podman's Btrfs driver",
-        integration("self_healing stale_mounts storage_drivers"),
-        ("node/containers", "node/reconcile"),
-    ),
     "hubs": Part(
         20,
         "leader election among several hubs",
         integration("hubs hubs_lab"),
         ("hub/leader_election", "hub/store"),
+    ),
+    "hub-container": Part(
+        10,
+        "the hub under Docker Compose: a new image, a crash and a restore",
+        integration("hub_container"),
+        ("hub/container", "hub/api_probe.py", "edge/image/package", "docs/guides/hub-container.md"),
+    ),
+    "shared-port": Part(
+        5,
+        "the API and the broker behind HAProxy",
+        integration("shared_port"),
+        ("hub/router", "hub/api/connections", "edge/trust/shared_port.py"),
     ),
     "console": Part(
         6,
@@ -530,36 +645,20 @@ EXHAUSTIVE_PARTS = {
             "edge/ctl/audit",
         ),
     ),
-    "registries": Part(
-        15,
-        "registries and common container images",
-        integration("common_deploys common_images registry_faults pulls image_collection"),
-        ("node/images", "edge/registry", "edge/ctl/registry", "edge/web"),
+    "device-access": Part(
+        10,
+        "ssh, rsync and Ansible to a packaged device whose Podman is stopped; the inventory",
+        integration("device_access inventory ctl_device_access"),
+        (
+            "node/remote",
+            "edge/remote",
+            "edge/ctl/commands/node_ssh.py",
+            "hub/api/inventory_rows.py",
+        ),
     ),
-    "pack-pulls": Part(
-        8,
-        "pulls of packs, with faults",
-        integration("pack_pulls hub_pulls pull_restarts"),
-        ("node/images", "edge/blobs"),
-    ),
-    "sharing": Part(
-        5,
-        "a site downloads each image once",
-        integration("image_sharing"),
-        ("node/images", "edge/blobs"),
-    ),
-    "image-mounts": Part(
-        6,
-        "mounted images",
-        integration("image_mounts"),
-        ("node/containers", "edge/ctl/build", "edge/ctl/release"),
-    ),
-    "image-origin": Part(
-        6,
-        "images of deploy keys",
-        integration("image_origin image_origin_site"),
-        ("node/images", "edge/blobs"),
-    ),
+}
+
+VERSIONS_PARTS = {
     "upgrade": Part(
         28,
         "upgrades from each release before the last",
@@ -592,40 +691,11 @@ EXHAUSTIVE_PARTS = {
             *("edge/events", "edge/health", "hub/alerts", "hub/telemetry"),
         ),
     ),
-    "image-bridge": Part(
-        30,
-        "upgrades of an image of 0.2.0",
-        firmware_without("bridge", "failed"),
-        (*UPDATER, "edge/ctl/upgrade"),
-    ),
-    "image-bridge-back": Part(
-        22,
-        "a rollback to that image",
-        firmware_with("bridge", "failed"),
-        (*UPDATER, "edge/ctl/upgrade"),
-    ),
-    "image-proxy": Part(
-        15,
-        "an image behind a proxy that allows only port 443",
-        firmware("proxy"),
-        (*HTTP_PROXY, "node/boot"),
-    ),
     "package-upgrades": Part(
         25,
         "`edgectl upgrade` of packaged devices under systemd",
         integration("package_upgrades"),
         (*PACKAGES, "node/upgrade", "edge/ctl/upgrade"),
-    ),
-    "device-access": Part(
-        10,
-        "ssh, rsync and Ansible to a packaged device whose Podman is stopped; the inventory",
-        integration("device_access inventory ctl_device_access"),
-        (
-            "node/remote",
-            "edge/remote",
-            "edge/ctl/commands/node_ssh.py",
-            "hub/api/inventory_rows.py",
-        ),
     ),
     "package-last": Part(
         10,
@@ -651,57 +721,14 @@ EXHAUSTIVE_PARTS = {
         integration("hub_upgrade"),
         ("hub/self_upgrade", "hub/systemd", "edge/image/package"),
     ),
-    "hub-container": Part(
-        10,
-        "the hub under Docker Compose: a new image, a crash and a restore",
-        integration("hub_container"),
-        ("hub/container", "hub/api_probe.py", "edge/image/package", "docs/guides/hub-container.md"),
-    ),
-    "shared-port": Part(
-        5,
-        "the API and the broker behind HAProxy",
-        integration("shared_port"),
-        ("hub/router", "hub/api/connections", "edge/trust/shared_port.py"),
-    ),
-    "workflows": Part(1, "the GitHub workflows, with actionlint", ("workflows",), (".github",)),
-    "reboots": Part(
-        10,
-        "planned reboots, and the system's journal",
-        integration("reboot journal"),
-        ("node/reboot",),
-    ),
-    "network-trials": Part(
-        15,
-        "changes of a device's proxy: right, wrong, and with a power cut",
-        integration("network_trials"),
-        ("node/network_trial.py", "edge/ctl/actions/network_trials.py"),
-    ),
+}
+
+EXAMPLES_PARTS = {
     "tutorials": Part(
         12,
         "tutorials and README",
         integration("tutorial first_fleet readme api_example"),
         ("README.md", "docs/start", "docs/examples/api", "edge/ctl/commands"),
-    ),
-    "interop": Part(
-        25,
-        "third-party programs",
-        ("interop --ignore tests/interop/test_remote_write.py",),
-        (
-            "hub/integrations",
-            "hub/telemetry",
-            "node/telemetry",
-            "edge/telemetry",
-            "edge/ctl/integrations",
-        ),
-    ),
-    "remote-write": Part(
-        20,
-        "a week's backlog to Prometheus and VictoriaMetrics",
-        ("interop -k remote_write",),
-        ("hub/remote_write", "hub/readings", "node/readings"),
-    ),
-    "chaos": Part(
-        15, "ten minutes of random faults in a lab", ("chaos 600",), (*FAILOVER, "node/reconcile")
     ),
     "cold-rooms": Part(
         30,
@@ -727,17 +754,12 @@ EXHAUSTIVE_PARTS = {
         integration("shop"),
         ("docs/examples/shop", "hub/rollouts", "node/desired", "node/failover", "node/replication"),
     ),
-    "leader-postgres": Part(
-        30,
-        "the shop's PostgreSQL with three copies: failures, updates, replacements and restores",
-        integration("leader_postgres leader_postgres_import"),
-        (*LEADER, "node/backup", "node/replication", "node/rollout"),
-    ),
-    "leader-postgres-witness": Part(
-        30,
-        "the same with two copies: outdated, blank and restored disks, and 2 GB under load",
-        integration("leader_postgres_witness"),
-        LEADER,
+    "workflows": Part(1, "the GitHub workflows, with actionlint", ("workflows",), (".github",)),
+}
+
+SOAK_PARTS = {
+    "chaos": Part(
+        15, "ten minutes of random faults in a lab", ("chaos 600",), (*FAILOVER, "node/reconcile")
     ),
     "soak-leader-3": Part(
         25, "a `leader` database with three copies through 25 failures", ("soak-leader 25",), LEADER
@@ -790,9 +812,9 @@ EXHAUSTIVE_PARTS = {
         ("soak 25 +2 --profile board",),
         ("edge/lab/board", "node/failover", "node/lease", "node/replication"),
     ),
-    "rounds": Part(
-        20, "50 failovers of a strict replica", ("rounds 50",), (*FAILOVER, "node/lease")
-    ),
+}
+
+DEBIAN_PARTS = {
     "stock-12": Part(20, "packages and units on Debian 12", stock(12, STOCK_SYSTEM), PACKAGES),
     "stock-13": Part(20, "the same on Debian 13", stock(13, STOCK_SYSTEM), PACKAGES),
     "stock-13-first-fleet": Part(
@@ -870,6 +892,30 @@ EXHAUSTIVE_PARTS = {
     "debian-runtime-13": Part(
         30, "the same on Debian 13", on_debian(13, "debian_runtime"), ("node/containers",)
     ),
+    "arm64-package": Part(
+        30, "the arm64 package, emulated", ("_emulation", *firmware("arm64_package")), PACKAGES
+    ),
+}
+
+FIRMWARE_PARTS = {
+    "image-bridge": Part(
+        30,
+        "upgrades of an image of 0.2.0",
+        firmware_without("bridge", "failed"),
+        (*UPDATER, "edge/ctl/upgrade"),
+    ),
+    "image-bridge-back": Part(
+        22,
+        "a rollback to that image",
+        firmware_with("bridge", "failed"),
+        (*UPDATER, "edge/ctl/upgrade"),
+    ),
+    "image-proxy": Part(
+        15,
+        "an image behind a proxy that allows only port 443",
+        firmware("proxy"),
+        (*HTTP_PROXY, "node/boot"),
+    ),
     "image-build": Part(
         20,
         "building, flashing and booting a device image",
@@ -925,10 +971,27 @@ EXHAUSTIVE_PARTS = {
     ),
     "image-boards": Part(20, "Wi-Fi and USB on a booted image", firmware("boards"), IMAGES),
     "image-arm64": Part(20, "the arm64 image, emulated", ("image-test-arm64",), IMAGES),
-    "arm64-package": Part(
-        30, "the arm64 package, emulated", ("_emulation", *firmware("arm64_package")), PACKAGES
-    ),
     "image-pi": Part(
         30, "building the Raspberry Pi image", ("_emulation", *firmware("raspberry_pi")), IMAGES
     ),
+}
+
+EXHAUSTIVE_SUBJECTS = {
+    "simulation": Subject("simulated fleets, forged messages and unit tests", SIMULATION_PARTS),
+    "deployment": Subject("rollouts, placement, bundles and deletions", DEPLOYMENT_PARTS),
+    "security": Subject("keys, operators and secrets", SECURITY_PARTS),
+    "containers": Subject("workloads, Compose, Kubernetes and registries", CONTAINERS_PARTS),
+    "storage": Subject("volumes, replication and backups", STORAGE_PARTS),
+    "monitoring": Subject("readings, alerts, logs and third-party programs", MONITORING_PARTS),
+    "availability": Subject(
+        "failover, leader election and the floating address", AVAILABILITY_PARTS
+    ),
+    "networking": Subject("service networks, proxies and network faults", NETWORKING_PARTS),
+    "device-health": Subject("full disks, sick devices and reboots", DEVICE_HEALTH_PARTS),
+    "management": Subject("the hub, the dashboard and remote access", MANAGEMENT_PARTS),
+    "versions": Subject("upgrades, rollbacks and compatibility", VERSIONS_PARTS),
+    "examples": Subject("tutorials, examples and GitHub workflows", EXAMPLES_PARTS),
+    "soak": Subject("real applications through random faults", SOAK_PARTS),
+    "debian": Subject("the packages on Debian, in virtual machines", DEBIAN_PARTS),
+    "firmware": Subject("device images, in virtual machines", FIRMWARE_PARTS),
 }

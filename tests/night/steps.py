@@ -1,5 +1,6 @@
-"""A part of the long suite, and the builders of its steps."""
+"""The parts and subjects of the long suite, and the builders of their steps."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 
@@ -13,6 +14,14 @@ class Part:
     steps: tuple[str, ...]
     guards: tuple[str, ...] = ()
     """The source files and folders whose changes call for this part."""
+
+
+@dataclass(frozen=True, slots=True)
+class Subject:
+    """Related parts, which one name runs. No subject has the name of a part."""
+
+    summary: str
+    parts: Mapping[str, Part]
 
 
 def integration(names: str) -> tuple[str]:
