@@ -20,7 +20,7 @@ class ApiStatus(msgspec.Struct, frozen=True):
 
 
 def fetch_status(config: Settings) -> ApiStatus | None:
-    """Return None if the hub does not answer, or if another program has its port."""
+    """Query the local hub's status; None if it does not answer or another program has its port."""
     api = config.api_address
     with suppress(OSError, http.client.HTTPException, *decoding.DECODE_ERRORS):
         context = ssl.create_default_context(cafile=config.state / CA_CERT_FILE)

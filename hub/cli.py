@@ -239,7 +239,7 @@ def _broker(options: argparse.Namespace, config: Settings) -> int:
 
 
 def _router(_options: argparse.Namespace, config: Settings) -> int:
-    """Print HAProxy's configuration. It needs no hub, so its container needs no hub's keys."""
+    """Print HAProxy's configuration. This needs no hub keys, so its container has none."""
     from hub.router import haproxy
 
     print(haproxy.render_config(config, has_ipv6=socket.has_dualstack_ipv6()), end="")

@@ -115,7 +115,7 @@ def _require_free_shared_port(config: Settings) -> None:
 
 
 def _remove_router() -> tuple[steps.InstallStep, ...]:
-    """Return the steps that remove the router's unit, also if it has failed."""
+    """Return the steps that remove HAProxy's systemd unit, even if that unit has failed."""
     path = f"{steps.ETC_SYSTEMD_UNIT_DIR}/{ROUTER_UNIT}"
     if not Path(path).exists():
         return ()

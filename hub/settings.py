@@ -161,7 +161,7 @@ class Settings:
 
     @property
     def routed_api_address(self) -> HostPort | None:
-        """Return where the API listens for the router, or None without a shared port.
+        """Return the address at which the API listens for HAProxy; None without a shared port.
 
         Connections to it name their client by the PROXY protocol, so it is always on loopback.
         """
@@ -240,7 +240,7 @@ def load(
 
 
 def _check_shared_port(settings: Settings) -> None:
-    """Raise `ConfigError` if the router's ports collide with others of the hub."""
+    """Raise `ConfigError` if a port that HAProxy needs is also another port of the hub."""
     routed = settings.routed_api_address
     if routed is None:
         return

@@ -108,7 +108,10 @@ def detect(problems: Iterable[Problem], rows: FleetRows) -> list[DetectedProblem
 
 
 def _with_grace(entry: DetectedProblem, problem: Problem, rows: FleetRows) -> DetectedProblem:
-    """A workload is back with its first replica, but a device's loss lasts until the last."""
+    """Return a problem with its grace period: the time its replicas need to recover unaided.
+
+    A workload has recovered with its first replica. A lost device has only with the last one.
+    """
     if problem.severity == "uncertain":  # the site may come back from a power cut
         return structs.replace(entry, grace=recovery.TAKEOVER_TIME, starts_grace=True)
     times = [recovery.recovery_time(rows, row) for row in problem.replicas]

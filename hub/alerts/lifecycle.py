@@ -185,7 +185,11 @@ def _unnotified_keys(alerts: AlertList) -> set[ProblemKey]:
 def _without_repeats(
     problems: Iterable[DetectedProblem], alerts: AlertList
 ) -> Iterator[DetectedProblem]:
-    """Let an occurrence that has notified only sustain its alert, until it is over."""
+    """Yield the problems, changed so that a one-off event does not notify a second time.
+
+    An event (occurrence) that has notified only keeps its alert open, and is dropped once it is
+    over.
+    """
     notified = set(alerts.occurrences)
     for problem in problems:
         if problem.occurrence not in notified:
@@ -324,7 +328,7 @@ def _start_or_extend(alerts: list[Alert], due: list[DetectedProblem], now: float
 
 
 def _group_name(entry: Alert | DetectedProblem) -> str:
-    """Return what the problems of one alert have in common. It is the start of the alert's ID."""
+    """Return the key by which problems are grouped into one alert; it starts the alert's ID."""
     advisory = "-advisory" if entry.is_advisory else ""
     duplicate = "-duplicate" if entry.duplicate_of else ""
     return f"{entry.kind}{advisory}{duplicate}"

@@ -301,7 +301,10 @@ def alerts_to_update(before: AlertList, after: AlertList) -> Iterator[Alert]:
 
 
 def _is_listed_as_advisory(alert: Alert) -> bool:
-    """Clients of release 0.4.0 read only ``alerts``, and expect data without a standby there."""
+    """Return whether the API lists an alert among the advisories instead of in ``alerts``.
+
+    Clients of release 0.4.0 read only ``alerts``, and expect data without a standby there.
+    """
     return alert.is_advisory and alert.kind != "replication-lag"
 
 

@@ -120,7 +120,10 @@ async def mark_notified(writer: StateWriter, rows: Sequence[SeriesExcursion]) ->
 
 
 def _missing_series(silent: Sequence[SilentSensor], alerts: AlertList) -> frozenset[SeriesKey]:
-    """A new device or a restarted hub gets time to deliver, but an open alert stays open."""
+    """Return the silent series that raise a ``metric-missing`` alert.
+
+    A new device or a restarted hub gets time to deliver readings, but an open alert stays open.
+    """
     subjects = {s for each in alerts.open if each.kind == "metric-missing" for s in each.subjects}
     return frozenset(e.key for e in silent if e.is_overdue or format_series(e.key) in subjects)
 
@@ -128,9 +131,10 @@ def _missing_series(silent: Sequence[SilentSensor], alerts: AlertList) -> frozen
 def _end_if_outdated(
     row: SeriesExcursion, series: StoredSeries | None, workload: Workload | None, now: float
 ) -> SeriesExcursion:
-    """Treat an excursion as past if its payloads' times were stale before it had an alert.
+    """Mark an excursion beyond a limit as ended if its readings are already stale.
 
-    The stored excursion stays open, so a current reading beyond the limit still starts its alert.
+    This applies only if the readings carry their own time and no alert has started. The stored
+    excursion stays open, so a current reading beyond the limit still starts its alert.
     """
     excursion = row.excursion
     if excursion.ended_at or row.has_alert or series is None or workload is None:
@@ -166,7 +170,7 @@ def _replicas_with_rules(rows: FleetRows, lookup: RuleLookup) -> Iterator[tuple[
 def _awaited_sources(
     rows: FleetRows, series: Iterable[StoredSeries], lookup: RuleLookup
 ) -> Iterator[str]:
-    """Yield the sources that lack a replica only until their site's device has been replaced."""
+    """Yield the metric sources at sites that are waiting for a replacement device."""
     sites = set(rows.awaited_replacements)
     for site, devices in rows.devices_by_site.items():
         if not any(rows.reported_at.get(each.name) for each in devices):  # it has only just joined

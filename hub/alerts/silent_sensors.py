@@ -85,7 +85,11 @@ def _silent_at_empty_site(
 def _expected_series(
     source: str, workload: Workload, own: Sequence[StoredSeries]
 ) -> Iterator[tuple[SeriesKey, float, float, str]]:
-    """Yield series and unmatched patterns, with their last reading and their strictest rule."""
+    """Yield the series that a workload's ``missing_for`` rules expect readings from.
+
+    Each comes with the time of its last reading, and the period and name of its strictest rule. A
+    sensor pattern that matches no series is yielded as a series without a reading.
+    """
     for series in own:
         rules = matching_rules(workload, series.key)
         if periods := [(rule.missing_for, name) for name, rule in rules if rule.missing_for]:

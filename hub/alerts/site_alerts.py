@@ -1,4 +1,4 @@
-"""The alerts of single sites, for their dashboard links and for receivers that are limited to them.
+"""Keeps separate alerts for each site that has its own dashboard link or alert receiver.
 
 The fleet's alerts group several sites into one text. So each of these sites runs the lifecycle by
 itself, on the problems of `hub.alerts.site_problems`.
@@ -32,7 +32,7 @@ class SiteAlerts(Struct, kw_only=True):
     _loaded: set[str] = field(default_factory=set)
 
     def track(self, sites: Collection[str], read_stored: Callable[[str], str]) -> None:
-        """Add and drop sites. ``read_stored`` returns what a key had when the hub started."""
+        """Set the sites to track. ``read_stored`` loads a site's alerts from the database."""
         for site in self.states.keys() - set(sites):
             del self.states[site]
             self.unsaved.add(site)
@@ -51,7 +51,7 @@ class SiteAlerts(Struct, kw_only=True):
         excursions: list[SeriesExcursion],
         rows: FleetRows,
     ) -> AlertList:
-        """Advance a site's alerts; return them, with all that have just ended."""
+        """Update a site's alerts from its problems; return them, including just-ended ones."""
         before = self.states[site]
         state = lifecycle.update_alerts(before, tuple(problems), rows.now)
         alerts = state.alerts
@@ -83,7 +83,7 @@ class SiteAlerts(Struct, kw_only=True):
 
 
 def notification_row(alert: Alert, site: str) -> AlertRow:
-    """Return a site's alert for a receiver, which may get the same alert from another site."""
+    """Return a site's alert for a notification, with the site added to its ID and text."""
     row = alert.row
     text = f"{site}: {row.text.removeprefix(f'{site}: ')}"
     return replace(row, id=f"{row.id}-{site}", text=text, sites=(site,))

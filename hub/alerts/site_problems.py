@@ -1,4 +1,4 @@
-"""Restates the fleet's problems for an audience that may know only one site.
+"""Rewrites the fleet's problems for viewers who may see only one site.
 
 A summary can quote a device, or name the other end of a move, so no filter makes it safe. Each
 problem is therefore described again from its kind and its subject. Only sensor problems have
@@ -57,7 +57,7 @@ _SITE_SUFFIX = re.compile(r"~([a-z0-9-]+)")
 
 
 class SiteProblems(Struct):
-    """The input of one site's alerts."""
+    """One site's problems and sensor excursions, from which its alerts are built."""
 
     problems: list[Problem] = field(default_factory=list)
     excursions: list[SeriesExcursion] = field(default_factory=list)
@@ -87,7 +87,7 @@ def split_by_site(
 
 
 def replica_site(row: ReplicaRow, ledger: Ledger) -> str:
-    """Return the site that a replica serves; "" if it is left from its device's former site."""
+    """Return a replica's site; "" if the replica is a leftover from its device's former site."""
     named = names.site_and_number(row.slot)[0]
     site = row.site or named
     deployment = ledger.deployments.get(row.deployment)
@@ -131,7 +131,7 @@ def _name_subject(problem: Problem, site: str, ledger: Ledger) -> str:
 
 
 def _own_part(row: SeriesExcursion, series: StoredSeries | None) -> SeriesExcursion | None:
-    """Return an excursion without the start and the peak that it had at a former site."""
+    """Return the part of a limit excursion that happened at the series' present site, if any."""
     since = site_history.readable_since(series, row.site)
     excursion = row.excursion
     if series is None or since is None:

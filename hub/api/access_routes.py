@@ -1,4 +1,4 @@
-"""API routes for read-only access: dashboard share links and MQTT certificates.
+"""API routes for read-only access: dashboard links and MQTT certificates.
 
 Only operators with fleet-wide permissions (no scope) may create or revoke them.
 """
@@ -53,7 +53,7 @@ class DashboardLinkRoutes(Struct):
         errors=(400, 409, 413),
     )
     async def create(self, request: Request) -> Response:
-        """Create a dashboard share link. Its URL is returned only in this response."""
+        """Create a dashboard link. Its URL is returned only in this response."""
         return await self._create(request, site="")
 
     @Route(
@@ -65,7 +65,11 @@ class DashboardLinkRoutes(Struct):
         errors=(400, 409, 413),
     )
     async def create_for_site(self, request: Request) -> Response:
-        """It has a route of its own, because an older hub would ignore a field and show all."""
+        """Create a dashboard link that shows only one site.
+
+        This is a separate route, because an older hub would ignore a field and show the whole
+        fleet.
+        """
         return await self._create(request, site=request.path_params["name"])
 
     async def _create(self, request: Request, *, site: str) -> Response:
@@ -99,7 +103,7 @@ class DashboardLinkRoutes(Struct):
 
     @Route("DELETE /v1/links/{name}", Access.OPERATOR, "Revoke a dashboard link", Links)
     async def revoke(self, request: Request) -> Response:
-        """Revoke a dashboard share link; browsers that use it lose access."""
+        """Revoke a dashboard link; browsers that use it lose access."""
         operator = require_fleet_wide_operator(request, self._writer.state.ledger, "revoke a link")
         name = request.path_params["name"]
         for key in self._db_keys(name):
@@ -117,7 +121,7 @@ class DashboardLinkRoutes(Struct):
         errors=(400, 413),
     )
     async def set_series(self, request: Request) -> Response:
-        """The link keeps its URL and its expiry."""
+        """Change which series a dashboard link shows. It keeps its URL and its expiry."""
         operator = require_fleet_wide_operator(request, self._writer.state.ledger, "change a link")
         name = request.path_params["name"]
         series = requests.decode_body(await _read_link_request(request), LinkSeries).series
@@ -129,7 +133,10 @@ class DashboardLinkRoutes(Struct):
         return await self.list(request)
 
     def _db_keys(self, name: str) -> tuple[str, ...]:
-        """Both lists can have the name if an older release has created a link meanwhile."""
+        """Return the database keys of the lists (fleet or site links) that have a named link.
+
+        Both lists can have the name if an older release has created a link meanwhile.
+        """
         keys = {each.db_key for each in self._retained_links() if each.name == name}
         if not keys:
             raise requests.not_found(f"there is no dashboard link {name[:63]!r}")

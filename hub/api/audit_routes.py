@@ -25,7 +25,10 @@ from hub.store.database_thread import DatabaseThread
 
 
 def _without_newer_revision(item: AuditItem, schema: int) -> AuditItem:
-    """Leave out a revision that the client cannot read, and so would report as tampering."""
+    """Return an audit entry without its signed revision, if the client is too old to read it.
+
+    The client would report that revision as tampering.
+    """
     newer = (codec.payload_type(Deployment, e) for e in schemas.supported_schemas() if e > schema)
     with suppress(WireError):
         if envelope.decode(item.envelope.encode()).payload_type in newer:
@@ -34,7 +37,7 @@ def _without_newer_revision(item: AuditItem, schema: int) -> AuditItem:
 
 
 def _without_support_record(item: AuditItem, ledger: Ledger) -> AuditItem:
-    """Leave out a support key's record, which an older client would report as tampering."""
+    """Strip a support key's signed record from an audit entry; old clients see it as tampering."""
     is_support = item.stream.startswith("call/") and item.operator not in ledger.operators
     return replace(item, envelope="") if is_support else item
 

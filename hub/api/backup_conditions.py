@@ -1,4 +1,4 @@
-"""Adds the state of a unit's backups to the row of the replica that has the `backup` table."""
+"""Adds the backup status to the API rows of the replicas whose workload has a `backup` table."""
 
 from collections.abc import Mapping
 from functools import lru_cache
@@ -72,7 +72,10 @@ def _with_backup(
 
 @lru_cache(maxsize=1024)  # a workload may run on thousands of devices
 def _stale_at(at: str, zone: str, after: float) -> float:
-    """Allow the next run three quarters of an interval, for its spread, the upload and retries."""
+    """Return the time from which the backup made at ``after`` counts as overdue.
+
+    The next run is allowed three quarters of an interval, for its jitter, the upload and retries.
+    """
     run = Run(at=at, zone=zone)
     due_at = schedule.next_scheduled_time(run, after) or after
     following = schedule.next_scheduled_time(run, due_at) or due_at

@@ -126,7 +126,10 @@ class RemoteCallRoutes:
             raise RequestError(HTTPStatus.CONFLICT, "too-old", problem)
 
     def _require_support_keys(self, node: str) -> None:
-        """Explain why an older device would take a support key for a read-only operator."""
+        """Raise a clear error if a device is too old to accept support keys.
+
+        Such a device would take a support key for a read-only operator.
+        """
         state = self.writer.state
         latest = state.reports.get(state.ledger.names[node])
         if latest and latest.schema < SUPPORT_SCHEMA:

@@ -103,5 +103,5 @@ class RequestGuard:
         return address
 
     def refund(self, address: str) -> None:
-        """Return the token that `admit` took, because the request was accepted."""
+        """Give back the rate limit token that `admit` took, as the request was accepted."""
         self._rate_limits.refund_token(address)

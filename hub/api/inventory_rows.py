@@ -16,7 +16,7 @@ UNKNOWN_SYSTEM = SystemInfo()
 
 
 def paginate_inventory(view: FleetView, operator_key: str, after: str, limit: int) -> InventoryPage:
-    """Return up to ``limit`` unrevoked devices of an operator's scope, after a name."""
+    """Return one page of the inventory: the unrevoked devices that an operator may see."""
     visible = (
         device
         for name, device in view.statuses.items()

@@ -28,7 +28,7 @@ class LossRoutes(Struct):
         LostVolumes,
     )
     async def forget_loss(self, request: Request) -> Response:
-        """Return the losses that were forgotten; idempotent."""
+        """Forget that a volume was lost, and return the removed records. Idempotent."""
         node = request.path_params["node"]
         deployment = request.path_params["deployment"]
         volume = request.path_params["volume"]

@@ -1,4 +1,4 @@
-"""The access levels of routes, and which of them each kind of restricted key has."""
+"""The access levels of API routes, and which of them each kind of restricted key is granted."""
 
 from enum import Enum, auto
 

@@ -181,7 +181,7 @@ def _data_rows(data: tuple[DataStatus, ...] | None) -> tuple[DataStatusRow, ...]
 
 
 def _handovers(device: DeviceStatus) -> tuple[HandoverRow, ...] | None:
-    """A report that was shortened has neither conditions nor handovers."""
+    """Return a device's reported handovers, or None if its report is too old or was shortened."""
     if device.latest is None or not {TRANSITIONS_FEATURE, conditions.FEATURE} <= {*device.features}:
         return None
     return tuple(HandoverRow(**structs.asdict(each)) for each in device.latest.report.handovers)
@@ -324,13 +324,13 @@ def _is_unreachable(device: DeviceStatus, link: Connectivity) -> bool:
 
 
 def _sick_reason(device: DeviceStatus, link: Connectivity) -> str:
-    """Return why a device is sick, or "" if it is not, or has been switched off since."""
+    """Return why a device is sick (has a local fault); "" if it is not, or has since died."""
     is_gone = link.state in FAILOVER_STATES
     return device.sickness.summary if device.sickness and not is_gone else ""
 
 
 def _is_in_doubt(device: DeviceStatus, status: ReplicaStatus) -> bool:
-    """Return whether a sick device's report may no longer describe a replica.
+    """Return whether a replica's status may be outdated because its device is sick.
 
     Only a device that can report its own sickness would also report that a replica has recovered.
     """

@@ -146,7 +146,7 @@ def bind(address: str, port: int, advice: str = "choose another with --listen") 
 
 
 def bind_routed(address: HostPort | None) -> socket.socket | None:
-    """Return the listener for the router of the shared port, or None if there is no router."""
+    """Open the socket to which HAProxy forwards the shared port; None without a shared port."""
     advice = "the shared port needs it; free it, or choose another API port with --listen"
     return bind(address.host, address.port, advice) if address else None
 

@@ -1,7 +1,8 @@
-"""Finds the replicas whose clients need tunnels that carry no traffic.
+"""Finds the replicas that clients cannot reach because the mesh's tunnels carry no traffic.
 
-In a pair, neither device can tell whose tunnels are at fault, so neither becomes sick. Its replicas
-pass their health checks, but clients that arrive through the other device do not reach them.
+At a site with two devices, neither can tell whose tunnels are at fault, so neither becomes sick.
+The replicas pass their health checks, but clients that arrive through the other device do not reach
+them.
 """
 
 from collections.abc import Collection
@@ -32,7 +33,7 @@ def with_unknown_reachability(rows: list[ReplicaRow], view: FleetView) -> list[R
 
 
 def find_cut_off_replicas(view: FleetView, device: DeviceStatus) -> Collection[str]:
-    """Return the replicas of a device without working tunnels that have clients behind them."""
+    """Return a device's replicas that some clients cannot reach, as its tunnels are broken."""
     if all(each.kind != TUNNEL_PROBLEM for each in device.problems):
         return ()
     assigned = {each.slot for each in device.assigned_replicas(view.assignments)}

@@ -40,7 +40,7 @@ def upload_scope(key: RestrictedKey) -> str:
 
 
 def is_releasable_image(state: HubState, key: RestrictedKey, image_id: str) -> bool:
-    """Return whether a kept revision has this image where it names a deploy key."""
+    """Return whether a stored revision uses this image in a workload that names the deploy key."""
     return any(
         key.name in target.deploy_keys and use.name == target.image.reference
         for use in related_image_uses(state, image_id)

@@ -176,10 +176,10 @@ def missing_documents(
 def usable_documents(
     status: DeviceStatus, documents: Iterable[CachedDocument]
 ) -> Iterator[CachedDocument]:
-    """Yield the documents that a device can read.
+    """Yield the documents that a device's release can read.
 
-    A deployment that is new to it is left out after a stop that it cannot read, or a replacement
-    with an older release would run it.
+    If the device cannot read a site's stop order, the deployment is left out too, unless the device
+    already has it. A replacement device with an older release would otherwise run it.
     """
     withheld: set[str] = set()
     for document in documents:

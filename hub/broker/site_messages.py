@@ -92,7 +92,7 @@ def failover_plan_message(
 def _superseded_revisions(
     source: FailoverPlanDocuments, plan: Plan, signed_plan: CachedDocument
 ) -> tuple[CachedDocument, ...]:
-    """Return the old revisions that a standby needs. It accepts them only after the plan."""
+    """Return the superseded revisions that a site's standbys need, to send after the plan."""
     if not site_features.has_transitions(plan):
         return ()
     keys = sorted(superseded_in_plan(plan.slots, source.ledger.deployments))

@@ -1,7 +1,7 @@
 """Loads a page's application metrics, and caches its charts for up to a minute.
 
-They are not live parts, because they depend on the viewer, and because a slow query must not delay
-the other updates. The browser polls for them.
+They are not pushed with the page's live updates, because they depend on the viewer, and because a
+slow query must not delay those updates. The browser polls for them.
 """
 
 import asyncio
@@ -53,7 +53,7 @@ class ChartLoader:
     def fleet_rows(
         self, snapshot: DashboardSnapshot, operator: str, patterns: Sequence[str]
     ) -> list[SeriesRow]:
-        """Return the series that an operator, or the holder of a link with patterns, may see."""
+        """Return the series that an operator may see, limited to a link's ``patterns``."""
         may_read = cache(partial(may_read_series, operator, ledger=self._writer.state.ledger))
         is_shared = cache(partial(links.matches_series, patterns))
         rows = self._writer.series.rows(snapshot.rollouts.fleet, self._writer.clock())
@@ -62,7 +62,7 @@ class ChartLoader:
     def site_rows(
         self, site: str, snapshot: DashboardSnapshot, series: Sequence[str]
     ) -> list[SeriesRow]:
-        """Return the series that a site's share link may see."""
+        """Return the series that a site's dashboard link may see."""
         rows = []
         for row in self._writer.series.rows(snapshot.rollouts.fleet, self._writer.clock()):
             since = self._readable_since(row) if row.site == site else None
@@ -95,13 +95,13 @@ class ChartLoader:
     async def read_site_points(
         self, row: SeriesRow, since: int, until: int, limit: int
     ) -> list[SeriesPoint]:
-        """Return unmerged points of a series from `site_rows`, in turn with the charts."""
+        """Return the raw points of a series from `site_rows`, one query at a time."""
         read = partial(self._writer.series.points, row.id, until=until, limit=limit)
         async with self._lock:
             return await self._read_own(row, since, read)
 
     def export_totals(self, path: str, query: str, rows: Sequence[SeriesRow]) -> AsyncIterator[str]:
-        """Return the CSV of the bars of all counters that a query selects, on any page."""
+        """Return, as CSV, the hourly or daily totals of all counters that a query selects."""
         selection = self.select(path, query, rows)
         counters = selection.filters.select_series(e for e in rows if is_counter(e.metric))
         if not selection.fits_csv(len(counters)):
@@ -115,7 +115,7 @@ class ChartLoader:
     async def _format_totals(
         self, rows: Sequence[SeriesRow], selection: MetricsSelection
     ) -> AsyncIterator[str]:
-        """A database error breaks the connection, so that no partial file looks complete."""
+        """Yield counters' totals as CSV. A database error aborts the download visibly."""
         yield export.format_csv([export.TOTAL_COLUMNS])
         for row in rows:
             async with self._lock:
@@ -138,7 +138,10 @@ class ChartLoader:
     async def _read_own(
         self, row: SeriesRow, since: int, read: Callable[[int], Awaitable[list[ItemT]]]
     ) -> list[ItemT]:
-        """Read only the history of the row's site, even if the series moves during the query."""
+        """Call ``read`` for only the time that a series has spent at its present site.
+
+        The query is repeated if the series moves to another site meanwhile.
+        """
         while (start := self._readable_since(row)) is not None:
             items = await read(max(since, start))
             if self._readable_since(row) == start:

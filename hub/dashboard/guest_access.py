@@ -27,7 +27,7 @@ from hub.keys import links
 from hub.keys.links import ShareLink
 
 GUEST_COOKIE_NAME = "__Host-tutti"
-"""The cookie that holds a share link's secret. ``__Host-`` limits it to this host and HTTPS."""
+"""The cookie that holds a dashboard link's secret. ``__Host-`` limits it to this host and HTTPS."""
 ERROR_PAGE_TITLES: dict[int, str] = {
     HTTPStatus.UNAUTHORIZED: "A dashboard link is required",
     HTTPStatus.FORBIDDEN: "Access denied",
@@ -37,7 +37,7 @@ NEW_LINK_HINT = "an operator can create a link with `edgectl dashboard --wall` o
 
 
 class SharedDashboardApp:
-    """The ASGI application that serves the dashboard to holders of a share link."""
+    """The ASGI application that serves the dashboard to holders of a dashboard link."""
 
     def __init__(
         self,
@@ -47,7 +47,7 @@ class SharedDashboardApp:
         monotonic: Callable[[], float],
         sites: SiteRoutes | None = None,
     ) -> None:
-        """Set up the routes. ``rate_limits`` throttles clients that use invalid share links."""
+        """Set up the routes. ``rate_limits`` throttles clients that use invalid dashboard links."""
         self._writer = writer
         self._rate_limits = rate_limits
         self._monotonic = monotonic
@@ -65,7 +65,7 @@ class SharedDashboardApp:
         self.app.router.redirect_slashes = False
 
     async def log_in_with_share_link(self, request: Request) -> Response:
-        """Store a share link's secret in a browser cookie that lasts until the link expires."""
+        """Store a dashboard link's secret in a browser cookie that lasts until the link expires."""
         secret = request.path_params["secret"]
         link = self._link(request, secret)
         max_age = int(link.ends_at - self._writer.clock())
@@ -75,7 +75,7 @@ class SharedDashboardApp:
         return Response(body, media_type=HTML_MEDIA_TYPE, headers=headers)
 
     def require_share_link(self, endpoint: Endpoint) -> Endpoint:
-        """Wrap an endpoint so that it requires a share link that grants access to the page."""
+        """Wrap an endpoint so that it requires a dashboard link that grants access to the page."""
 
         async def guarded(request: Request) -> Response:
             name = _cookie_name(request.path_params.get("site", ""))
@@ -99,7 +99,7 @@ class SharedDashboardApp:
         return guarded
 
     def _link(self, request: Request, secret: str) -> ShareLink:
-        """Return the share link that has this secret; rate-limit clients with invalid secrets."""
+        """Return the dashboard link with this secret; rate-limit clients with invalid ones."""
         link = self._find(secret) if secret else None
         if link is not None:
             return link
@@ -127,7 +127,7 @@ class SharedDashboardApp:
 
 
 def _cookie_name(site: str) -> str:
-    """Each site has its own cookie, so that one browser can hold the links of several."""
+    """Return a dashboard link's cookie name. It differs by site, so a browser can hold several."""
     return f"{GUEST_COOKIE_NAME}-{site}" if site else GUEST_COOKIE_NAME
 
 

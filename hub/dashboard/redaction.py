@@ -1,4 +1,4 @@
-"""Hides the sites' values from all share links, and readings from those with a series filter."""
+"""Hides placeholder values from all dashboard links, and sensor readings from filtered links."""
 
 from msgspec.structs import replace
 
@@ -8,13 +8,13 @@ from hub.alerts.lifecycle import SENSOR_KINDS
 from hub.dashboard.model.snapshot import DashboardSnapshot
 
 GUEST_QUERY_SUFFIX = "&guest"
-"""Is added to a share link's queries, because viewers with equal queries share a rendering."""
+"""Is added to a dashboard link's queries, because viewers with equal queries share a rendering."""
 REDACTED_QUERY_SUFFIX = "&redacted"
 """Follows it if the link may not show every series."""
 
 
 def redact_readings(snapshot: DashboardSnapshot) -> DashboardSnapshot:
-    """Leave only the kinds, sites and times of sensor alerts, and drop their events."""
+    """Return the snapshot without sensor events, and with sensor alerts stripped of values."""
     alerts = tuple(map(redact_alert, snapshot.extras.alerts))
     events = tuple(each for each in snapshot.extras.events if not _is_sensor_event(each))
     return replace(snapshot, extras=replace(snapshot.extras, alerts=alerts, events=events))

@@ -153,7 +153,7 @@ class Dashboard:
         return Response(html, page.status, media_type=HTML_MEDIA_TYPE, headers=PAGE_HEADERS)
 
     async def download_totals(self, request: Request) -> Response:
-        """Send the bars of the counters that the query selects, as CSV."""
+        """Send the hourly or daily totals of the counters that the query selects, as CSV."""
         path, query = _path_and_query(request)
         if self._charts is None:
             raise _not_found(path)
@@ -249,7 +249,7 @@ def _path_and_query(request: Request) -> tuple[str, str]:
 
 
 def _series_filter(request: Request) -> Sequence[str]:
-    """Return a share link's patterns. An operator's session has no such filter."""
+    """Return the patterns of the series that a dashboard link may show; all for an operator."""
     return getattr(request.state, "series", ALL_SERIES)
 
 

@@ -28,7 +28,7 @@ RECENT_EVENTS_MAX = 1000
 
 
 class DashboardService:
-    """Serves the dashboard to operators on the API port, and to guests who have a share link."""
+    """Serves the dashboard to operators on the API port, and to guests who have a link."""
 
     def __init__(self, writer: StateWriter, api: Api, info: ApiInfo) -> None:
         """Add the dashboard's routes to the API."""
@@ -40,7 +40,7 @@ class DashboardService:
         api.app.router.routes += self._dashboard.routes(api.guard.require_session, self._may_act)
 
     async def serve_shared_dashboard(self, settings: Settings, log: Callable[[str], None]) -> None:
-        """Serve the dashboard to guests with a share link, if configured, until cancelled."""
+        """Serve the dashboard to guests with a dashboard link, if configured, until cancelled."""
         if not settings.dashboard:
             return
         await self._save_series_filters()
@@ -53,7 +53,10 @@ class DashboardService:
             await certificate.serve_with_tls(guests.app, settings, counters, log, self._set_problem)
 
     async def _save_series_filters(self) -> None:
-        """Store the filters of older links, which a new metrics database would otherwise change."""
+        """Persist the series filters that were derived for links from older releases.
+
+        They depend on the age of the metrics database, so a new database would change them.
+        """
         writer = self._writer
         stored = links.decode_share_links(writer.get_db_metadata(links.SHARE_LINKS_DB_KEY))
         if stored != self._fleet_links():

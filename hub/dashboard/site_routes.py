@@ -1,4 +1,4 @@
-"""The routes of a site's share link: its page, and its readings and totals as CSV."""
+"""The routes of a site's dashboard link: its page, and its readings and totals as CSV."""
 
 from collections.abc import AsyncIterator, Sequence
 
@@ -34,7 +34,7 @@ CSV_POINTS_PER_QUERY = 5000
 
 
 class SiteRoutes(Struct, frozen=True):
-    """Serves a site. The access check has compared the site in the path with the link's."""
+    """Serves a site's dashboard link. The access check has already matched the link to the site."""
 
     writer: StateWriter
     snapshots: SnapshotCache[DashboardSnapshot]
@@ -83,7 +83,7 @@ class SiteRoutes(Struct, frozen=True):
     async def _format_points(
         self, rows: Sequence[SeriesRow], times: TimeAxis
     ) -> AsyncIterator[str]:
-        """A database error breaks the connection, so that no partial file looks complete."""
+        """Yield the series' points as CSV. A database error aborts the download visibly."""
         yield export.format_csv([export.CSV_COLUMNS])
         for row in rows:
             since = times.since

@@ -30,13 +30,13 @@ BackupsByDevice = Mapping[str, Sequence[VolumeBackup]]
 
 
 def volume_key(slot: str, volume: str) -> str:
-    """Return a name such as ``shop/data~berlin``, which no rename or replacement changes."""
+    """Return a volume's key, such as ``shop/data~berlin``; it survives renames and replacements."""
     _, separator, suffix = parts_of(slot)
     return f"{deployment_of(slot)}/{volume}{separator}{suffix}"
 
 
 def may_report(slot: str, node: str, site: str, assignment: Assignment | None) -> bool:
-    """Return whether a device can have a replica's data. A false record would block a restore."""
+    """Return whether a device may report a replica's backups; false ones would block a restore."""
     _, separator, suffix = parts_of(slot)
     if separator == ".":
         return assignment is not None and any(each.slot == slot for each in assignment.replicas)
@@ -46,9 +46,10 @@ def may_report(slot: str, node: str, site: str, assignment: Assignment | None) -
 def merge_statuses(
     kept: Sequence[VolumeBackup], statuses: Iterable[BackupStatus], reported_at: float, now: float
 ) -> tuple[VolumeBackup, ...]:
-    """Return a device's records after a new report; its previous one arrived at ``reported_at``.
+    """Return a device's backup records, updated from its new report.
 
-    A new backup succeeded between the two reports, whatever the device's clock says.
+    Its previous report arrived at ``reported_at``. A new backup is dated between the two reports,
+    whatever the device's clock says.
     """
     earlier = {each.volume: each for each in kept}
     merged = {}
@@ -66,7 +67,10 @@ def merge_statuses(
 
 
 def _is_known(new: BackupRecord, old: BackupRecord | None) -> bool:
-    """Return True also for the older snapshot that a restored disk reports."""
+    """Return whether a backup is not new: it is the recorded snapshot, or an older one.
+
+    A device whose disk was restored reports an older snapshot.
+    """
     if old is None or (old.repository, old.address) != (new.repository, new.address):
         return False
     is_older = new.counter < old.counter and new.taken_at <= old.taken_at
@@ -83,7 +87,10 @@ def newest_by_volume(by_device: BackupsByDevice) -> dict[str, VolumeBackup]:
 
 
 def newest(candidates: Sequence[VolumeBackup]) -> VolumeBackup:
-    """Return the highest snapshot in the repository used last, or else the longest wait for one."""
+    """Return the newest of a volume's backup records, from the repository that was used last.
+
+    If there is no snapshot yet, return the record that has waited longest for one.
+    """
     ordered = sorted(candidates, key=lambda each: each.at)
     stored = [(each.record, each) for each in ordered if each.record]
     if not stored:

@@ -95,7 +95,7 @@ class ReceivedReport(Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def suspicions(self) -> dict[str, float]:
-        """Return `suspected_since` by device ID."""
+        """Return the time since which the reporter has suspected each neighbour, by device ID."""
         return {e.device: at for e, at in zip(self.suspects, self.suspected_since, strict=True)}
 
 
@@ -209,7 +209,7 @@ class DeviceStatus(Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def problems(self) -> tuple[DeviceProblem, ...]:
-        """Return the device's sickness, and the fallbacks and faults in its last report."""
+        """Return the device's problems: its sickness, if any, and the others that it reported."""
         reported = self.latest.report.problems if self.latest else ()
         if self.sickness is None:
             return reported
@@ -333,9 +333,10 @@ def device_statuses(
 def _sick_according_to_neighbours(
     statuses: Mapping[NodeName, DeviceStatus],
 ) -> Iterator[DeviceStatus]:
-    """Yield the devices that are too sick to report it, with the cause that neighbours pass on.
+    """Yield the status of each device that is reported as sick only by its neighbours.
 
-    One witness confirms the sickness of an offline device, which the hub does not rely on anyway.
+    One neighbour is enough to confirm this for an offline device, which the hub does not rely on
+    anyway.
     """
     causes: dict[NodeName, dict[NodeName, str]] = {}
     for witness in statuses.values():
@@ -352,7 +353,10 @@ def _sick_according_to_neighbours(
 
 
 def _can_testify(witness: DeviceStatus, subject: DeviceStatus) -> bool:
-    """Return whether a neighbour's report counts. A connected device's own later one wins."""
+    """Return whether to accept a neighbour's report that a device is sick.
+
+    It is ignored if that device is connected and has sent a later report itself.
+    """
     if subject.sickness or subject.is_revoked or subject is witness or subject.site != witness.site:
         return False
     if witness.is_revoked or not (witness.is_approved and witness.is_reporting):
@@ -377,7 +381,7 @@ def liveness_known_at(ledger: Ledger, signals: LivenessData) -> float:
 def device_status(
     ledger: Ledger, signals: LivenessData, name: str, now: float
 ) -> DeviceStatus | None:
-    """Return the status of the device with this name, if any, without its neighbours' view."""
+    """Return a named device's status, if it exists, ignoring what its neighbours report."""
     enrolled = ledger.member_named(name)
     return _build_status(ledger, enrolled.member, signals, now) if enrolled else None
 
@@ -474,9 +478,10 @@ def _build_status(
 def _is_too_old_for_site(
     ledger: Ledger, device: str, reports: Mapping[str, ReceivedReport]
 ) -> bool:
-    """Return whether a site's plan would lose replicas or secrets if a new device had to read it.
+    """Return whether a new device's release is too old to join its site's failover plan.
 
-    The device joins all the same if it brings replicas, or if the quorum needs its vote.
+    It is if the plan would have to drop replicas or secrets that the device cannot read. The device
+    joins all the same if it brings replicas, or if the quorum needs its vote.
     """
     latest = reports.get(device)
     if latest is None or latest.schema >= schemas.SITE_SCHEMA:

@@ -113,7 +113,7 @@ class DocumentCache(Struct):
         yield from self.old_revisions(name, {cached.fallback, *handover} - {0, *cached.counter})
 
     def old_revisions(self, name: str, numbers: Iterable[int]) -> Iterator[CachedDocument]:
-        """Yield those of a deployment's revisions that the hub still has, oldest first."""
+        """Yield the revisions with these numbers that the hub still stores, oldest first."""
         for number in sorted(numbers):
             if revision := self.history.revision(name, number):
                 yield CachedDocument(

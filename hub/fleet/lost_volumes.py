@@ -25,7 +25,7 @@ REMEMBERED_MAX = 4096  # those of a closed site are never restored or accepted
 
 
 class LossLog(Struct, frozen=True):
-    """The losses that are neither restored nor accepted."""
+    """The record of the lost volumes that an operator has neither restored nor given up."""
 
     examined: frozenset[str] = frozenset()
     """The IDs of the revoked devices, and of the promotions, whose losses have been determined."""
@@ -46,7 +46,7 @@ class LossLog(Struct, frozen=True):
 
 
 def load_log(meta: Mapping[str, str], ledger: Ledger) -> LossLog:
-    """Without a stored log, ignore the revocations that an older hub has handled."""
+    """Load the log of lost volumes. A new log skips the devices that are already revoked."""
     stored = decoding.try_decode(meta.get(META_KEY, ""), LossLog)
     return stored or LossLog(frozenset(filter(ledger.is_revoked, ledger.members)))
 
@@ -54,7 +54,7 @@ def load_log(meta: Mapping[str, str], ledger: Ledger) -> LossLog:
 def update_log(
     log: LossLog, ledger: Ledger, reports: Mapping[str, ReceivedReport], backups: BackupsByDevice
 ) -> LossLog | None:
-    """Return the log after revocations, restores and edits, or None if it is unchanged."""
+    """Return the updated log of lost volumes, or None if it is unchanged."""
     revoked = set(filter(ledger.is_revoked, reports)) - log.examined if ledger.revocation else set()
     missing = _without_restored(log.unrestored, ledger, reports)
     missing += (e for device in sorted(revoked) for e in _find_losses(device, ledger, reports))
@@ -74,7 +74,7 @@ def update_log(
 def losses_by_device(
     lost: Iterable[LostVolume], ledger: Ledger, last_node: Callable[[Slot], str]
 ) -> dict[str, tuple[LostVolume, ...]]:
-    """Return the losses by the ID of the device that has their replicas, even stopped ones."""
+    """Group lost volumes by the ID of the device that has their replica, even if it is stopped."""
     losses: dict[str, tuple[LostVolume, ...]] = {}
     for loss in lost:
         for node in sorted({last_node(Slot(each)) for each in _current_slots(loss, ledger)}):
@@ -85,7 +85,7 @@ def losses_by_device(
 
 
 def selected_node(slot: Slot, ledger: Ledger, reports: Mapping[str, ReceivedReport]) -> str:
-    """Return the device name in a per-device replica's ID, or "" if it no longer gets the replica.
+    """Return the device in a per-device replica's ID, or "" if the workload no longer selects it.
 
     The name may have passed to a replacement. A stopped workload still selects its devices.
     """
@@ -106,9 +106,10 @@ def losses_of_newcomers(
     reports: Mapping[str, ReceivedReport],
     join_time: Callable[[str], float],
 ) -> Iterator[tuple[str, LostVolume]]:
-    """Yield the per-device losses with the IDs of likely replacements under another name.
+    """Yield the ID of each device that probably replaced a lost one, with each lost volume.
 
-    Those joined the site after the old device's last report, and never restore its backup.
+    Only per-device volumes count. The device has another name, and joined the site after the old
+    device's last report. It never restores the old device's backup.
     """
     unrestored = (each for each in log.unrestored if not _has_leader(each.slot, ledger))
     per_device = [each for each in (*log.volumes, *unrestored) if "@" in each.slot]
@@ -153,7 +154,7 @@ def _current_slots(loss: LostVolume, ledger: Ledger) -> list[str]:
 def _find_promotions(
     reports: Mapping[str, ReceivedReport],
 ) -> Iterator[tuple[str, list[LostVolume]]]:
-    """Yield the ID and the volumes of each promotion that gave up acknowledged writes."""
+    """Yield the ID and volumes of each forced promotion of a copy that lost acknowledged writes."""
     for report in (each.report for each in reports.values()):
         for status in (each for each in report.data if each.loss):
             slot = status.slots[0]
@@ -249,7 +250,7 @@ def _without_restored(
 def _with_backup(
     losses: Collection[LostVolume], ledger: Ledger, backups: BackupsByDevice
 ) -> Collection[LostVolume]:
-    """Return the volumes that a replacement restores before it starts."""
+    """Return the lost volumes that have a backup, which a replacement device will restore."""
     if not losses:
         return ()
     stored = {each.volume for kept in backups.values() for each in kept if each.record}
@@ -270,6 +271,6 @@ def _backup_slot(slot: str, site: str, ledger: Ledger) -> str:
 
 
 def _covers(slot: str, names: Collection[str], volume: VolumeStatus) -> bool:
-    """Return whether a unit has this site's or device's instance of a volume."""
+    """Return whether ``volume`` is one of the volumes ``names`` of the replica ``slot``."""
     is_same_instance = parts_of(slot)[1:] == parts_of(volume.slot)[1:]
     return is_same_instance and deployment_of(slot) == volume.deployment and volume.volume in names

@@ -215,14 +215,14 @@ def _reports_of_absence(
 
 
 def _is_lasting(status: DeviceStatus, report: PeerObservation, now: float) -> bool:
-    """Return whether a live device would have met the observer by now, or reported its loss."""
+    """Return whether a device has been missing for too long to be merely slow to reconnect."""
     return now > max(report.since, status.last_seen) + UNSEEN_AFTER
 
 
 def _uncontested_absence(
     status: DeviceStatus, reports: Sequence[PeerObservation], now: float
 ) -> list[PeerObservation]:
-    """Return the reports that a device is dead or unseen, if it has sent nothing since."""
+    """Return the neighbours' reports that a device is gone, unless its own reports dispute them."""
     dead = _reports_of_absence(status, reports, now)
     suspects = status.latest.suspects if status.latest else ()
     lost = {each.device for each in suspects if each.state != "suspect"}

@@ -92,14 +92,17 @@ def with_recovery_advice(
 
 
 def _may_be_stranded(row: ReplicaRow, sick: Container[str]) -> bool:
-    """Return False for a replica that may serve: a promotion would set its writes aside."""
+    """Return whether a replica may be stuck without its data, so that a promotion could help.
+
+    Return False if it may still be serving, because a promotion would set its writes aside.
+    """
     if conditions.find(row, conditions.MAY_SERVE):
         return False
     return row.state in {"unknown", "waiting"} or (row.node in sick and not row.healthy)
 
 
 def _without_promotion_on(sick: Container[str], row: ReplicaRow) -> ReplicaRow:
-    """Drop a device's advice to promote a copy that is on a sick device."""
+    """Remove the advice to promote a copy from a replica's row, if that copy's device is sick."""
     promotion = conditions.find_promotion(row)
     if promotion is None or promotion.node not in sick:
         return row
@@ -108,7 +111,10 @@ def _without_promotion_on(sick: Container[str], row: ReplicaRow) -> ReplicaRow:
 
 
 def _with_advice_to_wait(recovery: Recovery, nodes: Iterable[str]) -> Recovery:
-    """Withhold a remedy that loses writes: after a hub restart, every device looks offline."""
+    """Replace a remedy that would lose writes with the advice to wait for devices to reconnect.
+
+    After a hub restart, every device looks offline at first.
+    """
     return replace(
         recovery,
         state="devices are still reconnecting to the hub",
@@ -140,7 +146,7 @@ def _with_device_names(row: ReplicaRow, ledger: Ledger) -> ReplicaRow:
 
 
 def _fails_over(deployment: Deployment, row: ReplicaRow) -> bool:
-    """Return whether a row is that of a lost replica, which a standby may still take over."""
+    """Return whether a lost replica may still be taken over by a standby."""
     workload = deployment.workloads_by_name.get(row.workload)
     return row.state != "waiting" and workload is not None and workload.failover != "none"
 

@@ -66,7 +66,7 @@ class RevisionHistory:
             del by_number[version]
 
     def pinned_revisions(self, name: str) -> tuple[int, ...]:
-        """Return the revisions that are kept beyond the limit, besides the rollback target."""
+        """Return the revisions that must not be pruned, apart from the rollback target."""
         in_use = self.in_use.get(name, ())
         kept = self.deployments(name)
         noted = (find_noted_revision(kept, each) for each in (*in_use, max(kept, default=0)))

@@ -371,7 +371,7 @@ def _place(
     targets: DeploymentsToSchedule,
     lapsed: LapsedRevisions,
 ) -> tuple[Placement, dict[NodeName, NodeView], dict[Slot, Held]]:
-    """Run the scheduler; also return its devices, and `DesiredPlacement.unreported`."""
+    """Run the scheduler; return its placement, its devices and `DesiredPlacement.unreported`."""
     sealed = devices.secret_names_by_device(state.ledger)
     sizes = snapshot.sizes
     before = (replica_counts.with_replica_counts(each, sizes) for each in state.placed.values())
@@ -408,7 +408,7 @@ def _place(
 
 
 def _renaming(state: HubState, targets: DeploymentsToSchedule) -> set[str]:
-    """Return the deployments that remove a workload, whose successor may need its resources."""
+    """Return the deployments whose new revision removes a workload, and so may rename it."""
     return {
         old.name
         for old in (*state.placed.values(), *targets.previous.values())

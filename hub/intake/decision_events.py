@@ -84,7 +84,7 @@ def accepted_document_events(
 def ended_link_events(
     links: Iterable[ShareLink], former_operators: Mapping[str, str], now: float
 ) -> Iterator[PendingEvent]:
-    """Yield an event for each working share link of these operators, given as key → name."""
+    """Yield a "revoked" event for each unexpired dashboard link created by a former operator."""
     for link in sorted(links, key=lambda each: each.name):
         if link.key in former_operators and link.ends_at > now:
             shown = f"site {link.site}" if link.site else link.shows

@@ -463,7 +463,7 @@ def _affects_upgrade(state: HubState, before: Report | None, report: Report) -> 
 
 
 def _affects_sickness(before: ReceivedReport | None, after: ReceivedReport) -> bool:
-    """Return whether a report may change which devices and replicas have resigned."""
+    """Return whether a report may change which devices are sick and give up their replicas."""
     old = [(each.device, each.sickness) for each in before.sick_neighbours] if before else []
     new = [(each.device, each.sickness) for each in after.sick_neighbours]
     return old != new or sickness.find_problem(after.report.problems) is not None

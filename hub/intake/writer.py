@@ -143,7 +143,7 @@ class StateWriter:
         """When the last commit failed, and why."""
         self._meta: dict[str, str] = {}
         self._link_creators: dict[str, str] = {}
-        """Key → name of the operators whose share links work under the last trust document."""
+        """Key → name of the operators whose dashboard links work under the last trust document."""
         self._pending_events: list[PendingEvent] = []
         """The current decision's events, emitted once it is committed."""
 
@@ -202,7 +202,7 @@ class StateWriter:
 
     @property
     def is_awaiting_devices(self) -> bool:
-        """Return whether no device has shown yet which documents this hub may have lost."""
+        """Return whether the hub still awaits a device's report to learn if it lost documents."""
         if self._handler.last_counters:
             return False
         ledger = self.state.ledger
@@ -564,7 +564,7 @@ class StateWriter:
         self._report_ended_links()
 
     def _report_ended_links(self) -> None:
-        """Emit an event for each share link that the new trust document has ended."""
+        """Emit an event for each dashboard link that the new trust document has ended."""
         ledger = self.state.ledger
         keys = readers.fleet_wide_operator_keys(ledger)
         former = {key: name for key, name in self._link_creators.items() if key not in keys}

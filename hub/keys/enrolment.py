@@ -63,7 +63,8 @@ def without_former_devices(
 ) -> tuple[IssuedCertificate, ...]:
     """Return the certificates that count towards the limit of the device that has ``key``.
 
-    Those of its revoked predecessors do not, or a name could be replaced only a few times.
+    The certificates of revoked devices do not count. Otherwise a device could be replaced under the
+    same name only a few times.
     """
     former = _revoked_keys(ledger) - {key}
     return tuple(each for each in issued if each.key not in former)

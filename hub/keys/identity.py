@@ -153,7 +153,10 @@ def pending_signing_key(folder: Path) -> SigningKey | None:
 
 
 def begin_rekey(folder: Path) -> SigningKey:
-    """Save the next signing key. An interrupted run's is kept: the database may name it already."""
+    """Create and save the hub's next signing key, or return that of an interrupted rekey.
+
+    The database may already name that key.
+    """
     key = pending_signing_key(folder) or generate_signing_key()
     files.write(folder / PENDING_KEY_FILE, sealing.to_text(key.seed).encode())
     return key

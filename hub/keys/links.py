@@ -1,4 +1,4 @@
-"""Read-only dashboard share links, for wall screens, phones and single sites.
+"""Read-only dashboard links, for wall screens, phones and single sites.
 
 The hub stores a digest of a link's secret, never the secret. A link stops working when it expires
 or is revoked, or when the operator who created it is removed or loses fleet-wide permissions.
@@ -21,7 +21,7 @@ from edge.web import pages
 from hub.keys import readers
 
 SHARE_LINKS_DB_KEY = "links"
-"""The key under which dashboard share links are stored in the database's metadata table."""
+"""The key under which dashboard links are stored in the database's metadata table."""
 SITE_LINKS_DB_KEY = "site-links"
 """The key of the links for one site. Under the other, release 0.4.0 would show them every site."""
 SHARE_LINKS_MAX = 200
@@ -64,17 +64,21 @@ def read_share_links(get_metadata: Callable[[str], str]) -> tuple[ShareLink, ...
 
 @lru_cache(maxsize=2)  # each request of a guest needs both lists
 def decode_share_links(text: str) -> tuple[ShareLink, ...]:
-    """Decode the stored dashboard share links; corrupt data yields none, so access is denied."""
+    """Decode the stored dashboard links; corrupt data yields none, so access is denied."""
     return decoding.try_decode(text, tuple[ShareLink, ...]) or ()
 
 
 def encode_share_links(links: Sequence[ShareLink]) -> str:
-    """Encode the dashboard share links as JSON for the database."""
+    """Encode the dashboard links as JSON for the database."""
     return msgspec.json.encode(links).decode()
 
 
 def with_series_filter(link: ShareLink, metrics_since: float | None) -> ShareLink:
-    """Let an older release's link show series only if the hub had them when it was created."""
+    """Return a dashboard link with a series filter, adding one if an older release created it.
+
+    Such a link shows all series if the hub already stored metrics at its creation, and none
+    otherwise.
+    """
     if link.series is not None:
         return link
     had_series = metrics_since is not None and metrics_since <= link.made_at
@@ -86,14 +90,14 @@ def matches_series(patterns: Sequence[str], deployment: str, metric: str) -> boo
 
 
 def hash_share_link_secret(secret: str) -> str:
-    """Return the digest under which a dashboard share link's secret is stored."""
+    """Return the digest under which a dashboard link's secret is stored."""
     return hashlib.sha256(secret.encode()).hexdigest()
 
 
 def valid_share_links(
     links: Sequence[ShareLink], ledger: Ledger, now: float
 ) -> tuple[ShareLink, ...]:
-    """Return the dashboard share links that currently grant access, sorted by name."""
+    """Return the dashboard links that currently grant access, sorted by name."""
     return tuple(each for each in retained_share_links(links, ledger, now) if each.ends_at > now)
 
 
@@ -107,13 +111,13 @@ def retained_share_links(
 
 
 def find_share_link(links: Sequence[ShareLink], secret: str) -> ShareLink | None:
-    """Return the dashboard share link that has this secret, or None."""
+    """Return the dashboard link that has this secret, or None."""
     wanted = hash_share_link_secret(secret)
     return next((each for each in links if each.digest == wanted), None)
 
 
 def share_link_allows_path(link: ShareLink, path: str) -> bool:
-    """Return whether a dashboard share link grants access to the page at a URL path."""
+    """Return whether a dashboard link grants access to the page at a URL path."""
     if link.site:
         page = site_page_path(link.site)
         return path in {page, page + CSV_SUFFIX, page + TOTALS_CSV_SUFFIX}
@@ -123,7 +127,7 @@ def share_link_allows_path(link: ShareLink, path: str) -> bool:
 
 
 def share_link_home_path(link: ShareLink) -> str:
-    """Return the URL path of the page that a dashboard share link opens."""
+    """Return the URL path of the page that a dashboard link opens."""
     if link.site:
         return site_page_path(link.site)
     return "/" if link.shows == "all" else "/wall"
@@ -134,7 +138,7 @@ def site_page_path(site: str) -> str:
 
 
 def share_link_rows(links: Sequence[ShareLink], ledger: Ledger) -> tuple[LinkRow, ...]:
-    """Return the dashboard share links as rows of an API response."""
+    """Return the dashboard links as rows of an API response."""
     operators = ledger.trust.operators if ledger.trust else ()
     names = {each.key: each.name for each in operators}
     return tuple(

@@ -252,7 +252,10 @@ def _revert_causeless_moves(
 def _needs_taken_port(
     desired: DesiredPlacement, current: CurrentPlacement, place: ReplicaPlace, node: DeviceStatus
 ) -> bool:
-    """Return whether an updated or waiting replica needs a host port that another one gets."""
+    """Return whether a replica's host port conflicts with another replica on its device.
+
+    Only a replica that is due for an update, or already waits for a port, is checked.
+    """
     spec = moves.find_replica_spec(desired.deployments, Slot(place.slot))
     if spec is None or place.slot not in desired.places:
         return False

@@ -68,9 +68,10 @@ def replicas_drained_by_peers(inputs: DrainInput, now: float) -> frozenset[Slot]
 def targets_of_removed_replicas(
     inputs: DrainInput, places: Mapping[Slot, NodeName]
 ) -> dict[Slot, NodeName]:
-    """Return a neighbour for each drained replica that only an outgoing revision has.
+    """Choose a new device for each replica of a drained device that a rollout will remove.
 
-    ``places`` are the scheduler's devices for all other replicas.
+    Only an outgoing revision has such a replica, so the scheduler does not place it. ``places`` are
+    the scheduler's devices for all other replicas.
     """
     drained = {name for name, each in inputs.statuses.items() if each.scheduling == "drained"}
     if not (drained and inputs.outgoing):
@@ -113,7 +114,10 @@ def _is_draining(inputs: DrainInput, status: DeviceStatus, now: float) -> bool:
 
 
 def _spec_for(inputs: DrainInput, slot: Slot, holder: DeviceStatus) -> moves.WorkloadSpec | None:
-    """Return a replica's own settings; None if its site has begun an update that removes it."""
+    """Return the deployment and workload of a replica on a drained device.
+
+    Return None if its site has begun an update that removes the replica.
+    """
     spec = moves.find_replica_spec(inputs.deployments, slot)
     plan = inputs.plans.get(holder.site)
     if spec or plan is None:

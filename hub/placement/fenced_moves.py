@@ -40,7 +40,10 @@ def fence_replicas(
     owners: ReplicaOwners,
     places: dict[Slot, NodeName],
 ) -> FencedPlacement:
-    """Remove the replicas that could run beside their old copy, predecessor or successor."""
+    """Hold back the ``strict`` replicas that could otherwise run twice.
+
+    A replica stays unassigned while its old copy, or the same workload under another name, may run.
+    """
     places = predecessor_fencing.drop_predecessors(desired, current, previous, places)
     fenced_terms = predecessor_fencing.still_fenced_terms(current, previous, owners, places)
     current = replace(current, fenced_terms=fenced_terms)
@@ -65,7 +68,8 @@ def _follows_data(
 ) -> bool:
     """Return whether a replica in a rollout has stopped, and its data was handed to ``node``.
 
-    It moves at once, because an unassigned replica has no revision to keep.
+    Such a replica is assigned to ``node`` at once. If it were unassigned in between, the hub would
+    lose track of its revision.
     """
     owner = current.slot_owners.get(slot) if slot in desired.versions else None
     if owner is None or owner.node == node:
@@ -124,7 +128,7 @@ def _with_colocated(
     places: Mapping[Slot, NodeName],
     waiting: dict[Slot, tuple[NodeName, str]],
 ) -> dict[Slot, tuple[NodeName, str]]:
-    """Add the group members that arrive on a device together with a waiting replica."""
+    """Extend ``waiting`` to the ``together`` group members that move with a waiting replica."""
     if not waiting:
         return waiting
     arriving = {s: node for s, node in places.items() if s not in owners or owners[s].node != node}
@@ -138,7 +142,11 @@ def _has_failed(
     owner: ReplicaOwner,
     node: NodeName,
 ) -> bool:
-    """Return whether a move waits only for a lost device from which the replica could fail over."""
+    """Return whether a replica's move is blocked only by its old device being unreachable.
+
+    The move must be within an upgraded site. Every revision of the replica that the old device
+    reported must allow failover.
+    """
     if not fencing.is_within_upgraded_site(fences, owner.node, node):
         return False
     others = fencing.without_lost_owner(fences, slot, owner.node)
@@ -154,7 +162,10 @@ def _has_failed(
 def _stays_strict(
     desired: DesiredPlacement, current: CurrentPlacement, slot: Slot, holder: DeviceStatus
 ) -> bool:
-    """Return whether a replica needs its site's lease in every revision that a device may run."""
+    """Return whether a replica is ``strict`` in every revision that a device may still run.
+
+    Return False if a device at another site reports the replica, or a reported revision is unknown.
+    """
     devices = (each for each in current.statuses.values() if each is holder or not each.is_revoked)
     copies = [(device, e.version) for device in devices for e in device.replicas if e.slot == slot]
     if any(device.site != holder.site for device, _ in copies):
@@ -179,7 +190,11 @@ def _own_lease(
     slot: Slot,
     node: NodeName,
 ) -> dict[Slot, float]:
-    """Return the lease length of an arriving replica's old copy, if the hub must wait for it."""
+    """Return a moving ``strict`` replica's lease length, if the hub must wait for it to expire.
+
+    The result is empty if the replica stays ``strict`` within an upgraded site, because the site's
+    voters then prevent a second copy.
+    """
     if not _is_moving(owners, slot, node):
         return {}
     specs = [moves.find_replica_spec(e, slot) for e in (desired.deployments, desired.previous)]

@@ -91,7 +91,11 @@ def _takeover_problem(inputs: FencingInput, site: str) -> str:
 def may_have_unreported_copy(
     inputs: FencingInput, slot: Slot, before: NodeName, after: NodeName
 ) -> bool:
-    """Return whether a replica leaves a site at which a silent device may hold its lease."""
+    """Return whether a replica changes sites while an old copy may be running unreported.
+
+    That copy could be on a revoked or replaced device, or on one that has not confirmed the old
+    site's newest failover plan.
+    """
     holder = inputs.statuses.get(before)
     successor = inputs.statuses.get(after)
     if holder is None or successor is None or holder.site == successor.site:
@@ -114,7 +118,7 @@ def _was_on_replaced_device(inputs: FencingInput, slot: Slot, report: Report) ->
 
 
 def _unconfirmed_devices(inputs: FencingInput, site: str) -> Iterator[DeviceStatus]:
-    """Yield the devices of an upgraded site that have not reported its newest plan."""
+    """Yield an upgraded site's devices that have not confirmed its newest failover plan."""
     plan = inputs.plans.get(site)
     if plan is None or site not in inputs.voters or not has_transitions(plan):
         return
@@ -123,7 +127,7 @@ def _unconfirmed_devices(inputs: FencingInput, site: str) -> Iterator[DeviceStat
 
 
 def is_within_upgraded_site(inputs: FencingInput, before: NodeName, after: NodeName) -> bool:
-    """Return whether the same voters grant a replica's leases before and after a move."""
+    """Return whether a move stays in one upgraded site, whose voters grant both leases."""
     holder = inputs.statuses.get(before)
     if holder is None or holder.site != inputs.statuses[after].site:
         return False
@@ -131,7 +135,10 @@ def is_within_upgraded_site(inputs: FencingInput, before: NodeName, after: NodeN
 
 
 def without_lost_owner(inputs: FencingInput, slot: Slot, owner: NodeName) -> FencingInput | None:
-    """Return the input without a replica's previous device, or None if it may renew its lease."""
+    """Return the fencing input without a replica's previous device, if that is unreachable.
+
+    Return None if the device may still renew the replica's lease.
+    """
     holder = inputs.statuses[owner]
     if holder.is_revoked or not _is_lost(inputs, holder):
         return None
@@ -141,7 +148,10 @@ def without_lost_owner(inputs: FencingInput, slot: Slot, owner: NodeName) -> Fen
 
 
 def former_owners(inputs: FencingInput, places: Mapping[Slot, NodeName]) -> Iterator[FormerOwner]:
-    """Yield the working devices that still run a replica for which its new device is waiting."""
+    """Yield the reachable devices that still run a replica which has moved within their site.
+
+    Each comes with the replica's status. The new device must not have started the replica yet.
+    """
     for device in inputs.statuses.values():
         if device.is_revoked or device.site not in inputs.voters:
             continue

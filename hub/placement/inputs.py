@@ -34,7 +34,7 @@ ReplicaOwners = Mapping[Slot, ReplicaOwner]
 
 
 class FormerOwner(Struct, frozen=True, kw_only=True):
-    """The device whose next report shows whether a replica's volumes were ever created."""
+    """A replica's previous device, whose next report shows whether it created the volumes."""
 
     node: NodeName
     device: str

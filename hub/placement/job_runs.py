@@ -15,7 +15,7 @@ def finished_runs(
     previous: PreviousPlacements,
     unassigned: Iterable[Slot],
 ) -> dict[Slot, int]:
-    """Return the next `CurrentPlacement.finished_runs`."""
+    """Return the last finished run of each unassigned job, for `CurrentPlacement.finished_runs`."""
     return {
         slot: ended
         for slot in unassigned

@@ -19,7 +19,10 @@ from hub.placement.moves import WorkloadSpec
 
 
 def kept_revision(slot: str, source: DeviceStatus, target: DeviceStatus, plan: Plan | None) -> int:
-    """Return the revision with which a replica arrives; 0 if the target has no record of it."""
+    """Return the revision that a replica keeps when it moves from ``source`` to ``target``.
+
+    Return 0 if the target has no record of that revision, as after a move between sites.
+    """
     if plan is None or source.site != target.site or not site_features.has_transitions(plan):
         return 0
     planned = next((each.version for each in plan.slots if each.slot == slot), 0)
@@ -41,10 +44,10 @@ def handover_target(
 def device_with_data(
     spec: WorkloadSpec | None, place: ReplicaPlace, holder: DeviceStatus, plan: Plan | None
 ) -> NodeName | None:
-    """Return where a drained replica belongs that only the old revision ``spec`` has.
+    """Return the device for a drained replica with data, which a rollout will remove.
 
-    The scheduler does not know such a replica. It stays until its device has handed its data over.
-    None means that it has no data to follow.
+    Only the old revision ``spec`` has the replica, so the scheduler does not know it. It stays on
+    its device until that has handed the data over. Return None if it has no data to follow.
     """
     if spec is None or holder.is_revoked or not site_features.has_transitions(plan):
         return None

@@ -19,7 +19,11 @@ REMOVAL_SCHEMA = 14
 def leaves_in_rollback(
     desired: DesiredPlacement, spec: WorkloadSpec | None, slot: Slot, device: DeviceStatus | None
 ) -> bool:
-    """Return whether a replica leaves its device in a rollback to ``spec``. Data keeps it there."""
+    """Return whether a rollback to ``spec`` must move a replica off its device.
+
+    It must if the device lacks a placeholder value that the older revision needs. A replica with
+    data on the device stays.
+    """
     if spec is None or device is None or not device.is_working or device.schema < REMOVAL_SCHEMA:
         return False
     group = colocation.colocated_workloads(*spec)

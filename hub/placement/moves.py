@@ -135,7 +135,7 @@ def is_move_back_to_data_requested(
 def is_updated_without_data(
     spec: WorkloadSpec | None, place: ReplicaPlace, node: DeviceStatus | None
 ) -> bool:
-    """Return whether a newer revision finds a replica on a device that reports waiting for data."""
+    """Return whether a replica is due for an update while its device still waits for its data."""
     if spec is None or node is None or node.volumes is None or spec[0].version <= place.version:
         return False
     if any(volumes.replica_mounts_volume(each, place.slot, spec[1]) for each in node.volumes):
@@ -237,7 +237,7 @@ def stays_until_replaced(
 def find_released_runs(
     devices: Iterable[DeviceStatus], last_owner: Callable[[Slot], str]
 ) -> ReleasedRuns:
-    """Return the attempts that drained devices and last owners report; no other device counts."""
+    """Return each job's run attempts, as reported by drained devices and by its last owner."""
     released: ReleasedRuns = {}
     for device in devices:
         if device.latest is None or device.is_revoked:
@@ -254,7 +254,10 @@ def handed_attempts(
     released: ReleasedRuns,
     last: Assignment | None,
 ) -> tuple[str, ...]:
-    """Encode the attempts that a device's jobs had at other sites, which its voters lack."""
+    """Encode the run attempts that a device's jobs made at other sites, for its assignment.
+
+    The voters of the device's own site do not know of those attempts.
+    """
     before = last.former_deployments if last else ()
     if not (released or before) or TRANSITIONS_FEATURE not in target.features:
         return ()

@@ -6,7 +6,7 @@ MQTT:
 - Every assignment for the device is marked ``ahead`` and is not published. The device could
   otherwise skip its turn in a rollout, or be told to undo what the bundle did.
 - Rollouts treat the device as offline, at the revisions that it last reported. It uses none of
-  their disruption budget, and no deadline runs for it.
+  their disruption limits, and no deadline runs for it.
 
 The first decision after that report signs a normal assignment with a higher number. All of this
 state is in the signed assignment, so it survives a restart or a change of leader.

@@ -26,7 +26,10 @@ RESTORE_SCHEMA = schemas.SCHEMA_VERSION_BY_FEATURE[schemas.SchemaFeature(Assignm
 
 
 class RestorePlanner:
-    """Finds the permits of one scheduling decision. It indexes the fleet only if one may be due."""
+    """Decides which devices get a permit to restore or create volumes, in one scheduling run.
+
+    It builds its indexes of the fleet only if a permit may be due.
+    """
 
     def __init__(self, desired: DesiredPlacement, current: CurrentPlacement) -> None:
         self._desired = desired
@@ -42,7 +45,7 @@ class RestorePlanner:
     def find_permits(
         self, device: DeviceStatus, replicas: Collection[ReplicaPlace]
     ) -> Iterator[RestorePermit]:
-        """Yield the permits that belong into a device's assignment."""
+        """Yield the permits to restore or create volumes, for a device's assignment."""
         if device.schema < RESTORE_SCHEMA:
             return
         for place in replicas:
@@ -78,7 +81,10 @@ class RestorePlanner:
     def _leader_permits(
         self, device: DeviceStatus, place: ReplicaPlace, workload: Workload, names: Collection[str]
     ) -> Iterator[RestorePermit]:
-        """Yield a permit for one device of a site without a copy. The others copy its data."""
+        """Yield a restore permit for a ``leader`` workload, if this device is the one chosen.
+
+        One device is chosen at a site where none has a copy. The other devices then copy its data.
+        """
         site = [each for each in self._sites[device.site] if not each.is_revoked]
         slot = place.slot
         if any(_may_have_copy(each, slot, names) for each in site):
@@ -95,9 +101,10 @@ class RestorePlanner:
             yield RestorePermit(slot=slot, term=place.term, record=record)
 
     def _waiting_takeovers(self, device: DeviceStatus) -> Iterator[ReplicaPlace]:
-        """Yield takeovers during a restore, which the hub adopts only once the replica runs.
+        """Yield the replicas that a device has taken over but not started, as they await a restore.
 
-        The assigned device must have let go, or it could have finished its own restore unseen.
+        The hub adopts a takeover only once the replica runs. The assigned device must have given
+        the replica up, or it could have finished its own restore unseen.
         """
         current = self._current
         for claim in (each for each in device.replicas if each.deployment in self._with_backup):

@@ -192,7 +192,7 @@ def _sites(statuses: Mapping[NodeName, DeviceStatus]) -> dict[str, list[DeviceSt
 
 
 def _deployments_in_use(inputs: FailoverPlanInput) -> dict[str, Deployment]:
-    """Return the deployments with the services and calls of their unfinished rollouts."""
+    """Return the deployments, merged with the services and calls of revisions still in use."""
     targets = inputs.targets
     deployments = dict(targets.deployments)
     outgoing = (*targets.previous.values(), *targets.superseded.values())
@@ -284,7 +284,11 @@ def _unleased_groups(
 
 
 def _needs_record(inputs: FailoverPlanInput, place: ReplicaPlace, site: str) -> bool:
-    """Return whether a drain can move a replica only if the neighbours record its revision."""
+    """Return whether a failover plan must list a replica so that a drain can move it.
+
+    That holds for a replica that only a superseded revision has, because the neighbours must record
+    that revision.
+    """
     targets = inputs.targets
     if "@" in place.slot or (place.deployment, place.version) not in targets.superseded:
         return False
@@ -339,7 +343,7 @@ def _listed_members(members: list[DeviceStatus]) -> list[DeviceStatus]:
 
 
 def _is_droppable(movable: PlannedReplica) -> bool:
-    """Return False for a replica that gets no lease unless the plan lists it."""
+    """Return whether an oversized plan may omit a replica: not if it needs a lease."""
     return not movable.workload.needs_voters
 
 

@@ -67,9 +67,10 @@ def _at_reported_revision(place: ReplicaPlace, report: Report) -> ReplicaPlace:
 def _superseded_writer(
     slot: Slot, owners: ReplicaOwners, reports: Sequence[Report], targets: DeploymentsToSchedule
 ) -> int:
-    """Return the superseded revision at which a replica's owner has its replicated data, or 0.
+    """Return the superseded revision that a replica with replicated data still runs, or 0.
 
-    The rest of its group may never have got that revision, and theirs must not open the data.
+    The rest of its group may never have got that revision, and their revision must not open the
+    data.
     """
     own = (each for each in reports if slot in owners and each.node == owners[slot].node)
     for status in (each for report in own for each in report.replicas if each.slot == slot):
@@ -109,8 +110,9 @@ def reported_failovers(
 ) -> Iterator[ReplicaStatus]:
     """Yield the replicas in a device's status report that it has validly taken over.
 
-    A takeover is new if the replica's takeover counter (term) is higher than the hub's record. An
-    update that ends its failover counts only once one of the ``others`` reports it.
+    A takeover is new if the replica's takeover counter (term) is higher than the hub's record. If
+    an update turns the replica's failover off, the old setting applies until one of the ``others``
+    reports that update.
     """
     for replica in report.replicas:
         if "@" in replica.slot:  # it is tied to its device
@@ -136,9 +138,9 @@ def _is_updated(replica: ReplicaStatus, reports: Iterable[Report]) -> bool:
 
 
 def _is_settled(replica: ReplicaStatus) -> bool:
-    """Return whether a replica's ownership no longer depends on a lease, data or a neighbour.
+    """Return whether a device really owns a replica, and awaits no lease, data or neighbour.
 
-    One that waits only for a dependency counts, because it may need an update to start at all.
+    A replica that waits only for a dependency counts, because it may need an update to start.
     """
     holds = {each.code for each in replica.conditions if each.kind == conditions.HOLD}
     is_dependant = replica.state == "waiting" and holds == {"needs"}

@@ -137,7 +137,10 @@ class BatchValidator(Struct, frozen=True, kw_only=True):
 
 
 def _has_never_moved(ledger: Ledger, device: str, recent_sites: set[str]) -> bool:
-    """A name passes to another device, and so to another site, only with a replacement's token."""
+    """Return whether a device name has always belonged to the same site.
+
+    A name passes to another device, and so to another site, only with a replacement's join token.
+    """
     token = ledger.vouchers.get(ledger.members[device].member.voucher)
     return token is not None and not token.replaces and recent_sites == {token.site}
 

@@ -12,7 +12,7 @@ STATX = struct.Struct("=I76xqI164x")
 
 
 def read_creation_time(path: Path) -> float | None:
-    """Return None if the file is missing, or if its file system does not record the time."""
+    """Return a file's creation time; None if it is missing or the file system has no such time."""
     statx = getattr(ctypes.CDLL(None), "statx", None)
     buffer = ctypes.create_string_buffer(STATX.size)
     if statx is None or statx(AT_FDCWD, os.fsencode(path), 0, STATX_BTIME, buffer):

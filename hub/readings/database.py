@@ -128,7 +128,7 @@ class MetricsDatabase:
     def forget_points(
         self, ids: Collection[int], delete: Callable[[sqlite3.Connection, int], None]
     ) -> None:
-        """Call ``delete`` for each series, and then give it the newest point that it has left."""
+        """Delete points by calling ``delete`` for each series, then update its newest point."""
         with self.transaction() as connection:
             for number in ids:
                 delete(connection, number)
@@ -210,9 +210,10 @@ class MetricsDatabase:
 def _normalise_new_name(
     connection: sqlite3.Connection, series: Mapping[SeriesKey, StoredSeries], new: ReceivedPoints
 ) -> ReceivedPoints:
-    """Normalise a sensor's name, unless an earlier release has stored its series as it is.
+    """Normalise the sensor name of incoming points, unless a series has the raw name already.
 
-    A new name would split that history, also in Prometheus and Home Assistant.
+    An earlier release may have stored it. A new name would split that history, also in Prometheus
+    and Home Assistant.
     """
     if new.key in series or total_tables.has_counter(connection, new.key):
         return new
@@ -283,7 +284,7 @@ def _store_points(
 def _merge_point(
     connection: sqlite3.Connection, series: int, point: SeriesPoint, received: Crossings
 ) -> tuple[SeriesPoint, Crossings] | None:
-    """Add to a stored window; return the result, or None if it is unchanged."""
+    """Merge a point into the stored one for its time window; return None if nothing changed."""
     (stored,) = tables.read_points(connection, series, point.at, point.at + 1)
     before = tables.read_crossings(connection, series, point.at, point.at + 1).get(point.at, {})
     after = crossings.update(before, received)

@@ -148,9 +148,10 @@ class ExcursionReview(Struct, kw_only=True):
             self._record_resolution(connection, series, tracker)
 
     def _silent_until(self, series: StoredSeries, watch: SeriesWatch, owner: str) -> float:
-        """Return until when no reading has followed the newest, according to the replica's device.
+        """Return the time up to which a series is known to have had no newer reading.
 
-        That device may never return, so the wait for it ends when the value has become stale.
+        The replica's device confirms that with its uploads. It may never return, so the hub stops
+        waiting for it when the value has become stale.
         """
         upload = self.uploads.get(owner, DeviceUpload())
         former = self.uploads.get(series.node, DeviceUpload())
@@ -167,7 +168,7 @@ class ExcursionReview(Struct, kw_only=True):
     def _record_resolution(
         self, connection: Connection, series: StoredSeries, tracker: ExcursionTracker
     ) -> None:
-        """Once an alert has ended, let the next crossing have its own start and peak."""
+        """Record that an excursion's alert has resolved, so the next one starts afresh."""
         if not tracker.excursions or tracker.excursions[-1].ended_at <= tracker.resolved_at:
             return
         last = tracker.excursions[-1]

@@ -38,7 +38,7 @@ class DeviceUpload(Struct, frozen=True):
     send_every: int = 0
 
     def delivered_by(self, due_at: float, send_every: float, receiving_since: float) -> float:
-        """Return when a reading from before ``due_at`` should have reached the hub."""
+        """Return the time by which a reading taken before ``due_at`` should reach the hub."""
         if self.has_backlog:
             due_at = max(due_at, self.received_at + CATCH_UP_TIME)
         if self.received_at < receiving_since:
@@ -139,7 +139,7 @@ class SeriesWatch(Struct, omit_defaults=True):
     def advance(
         self, series: StoredSeries, until: float, limits: Mapping[str, LimitPeriods]
     ) -> None:
-        """Hold the last value, given that no other has followed before ``until``."""
+        """Extend a series' last value up to ``until``, as no newer reading arrived by then."""
         for name, tracker in self.trackers.items():
             if tracker.newest == series.newest:
                 if until > series.newest.at + series.newest.seconds:

@@ -129,9 +129,9 @@ class SeriesService:
     async def totals(
         self, series: int, per: Period, since: float, until: float, limit: int | None = None
     ) -> list[TotalRow]:
-        """Return a counter's hours or days that start in [since, until); raise `StoreError`.
+        """Return a counter's hourly or daily totals for [since, until); raise `StoreError`.
 
-        They end with the current one. If ``since`` is 0, they begin with the first reading.
+        They end with the current period. If ``since`` is 0, they begin with the first reading.
         """
         now = self._clock()
         end = math.ceil(min(until, now))
@@ -141,7 +141,7 @@ class SeriesService:
         return await self.run_in_database(read)
 
     async def expired_rows(self, view: FleetView, now: float) -> Sequence[SeriesRow]:
-        """Return the counters that `rows` lacks, because only their daily totals are left."""
+        """Return the counters whose points have expired, so that only daily totals are left."""
         expired = await self.run_in_database(total_tables.read_expired_series)
         return RowCache().rows(expired, view, now)
 

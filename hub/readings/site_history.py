@@ -18,7 +18,7 @@ WHOLE_HISTORY = 1
 def next_site_since(
     before: StoredSeries, after: StoredSeries, received: Sequence[ReceivedPoints], now: float
 ) -> int:
-    """Return `StoredSeries.site_since` for a series that has just stored these points."""
+    """Return the time from which a series' history belongs to its present site."""
     if _is_per_site(after):
         return 0
     since = before.site_since

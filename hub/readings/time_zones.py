@@ -20,7 +20,7 @@ def decode_zones(text: str) -> Mapping[str, str]:
 
 
 def set_zone(text: str, site: str, zone: str) -> str:
-    """Return the encoded zones after a change."""
+    """Return the encoded map of the sites' time zones, with one site's zone changed."""
     zones = {**decode_zones(text), site: zone}
     return msgspec.json.encode({k: v for k, v in zones.items() if v != DEFAULT_ZONE}).decode()
 
@@ -31,6 +31,6 @@ def is_usable(name: str) -> bool:
 
 
 def load_calendar(per: Period, name: str) -> Calendar:
-    """Fall back to UTC, under that name, if the zone is not installed on this hub."""
+    """Return the calendar of a time zone, or of UTC if the zone is not installed on this hub."""
     zone = load_zone(name)
     return Calendar(per, name, zone) if zone else load_calendar(per, DEFAULT_ZONE)

@@ -22,12 +22,12 @@ COUNTER_COST = 50
 
 
 def days_kept(retention: float) -> int:
-    """Return the age limit of a day's start. The oldest day begins before its points do."""
+    """Return for how many days daily totals are kept: one more than the retention covers."""
     return max(DAYS_KEPT, math.ceil(retention / DAY)) + 1
 
 
 class TotalsRollup:
-    """Runs on the database thread."""
+    """Reads and stores the hourly and daily totals of counters, on the database thread."""
 
     def __init__(self, get_zone: Callable[[str], str]) -> None:
         self._get_zone = get_zone
@@ -41,7 +41,7 @@ class TotalsRollup:
         span: tuple[int, int],
         limit: int | None,
     ) -> list[TotalRow]:
-        """See `totals.list_rows`. A series that is no counter has no totals."""
+        """Return a series' hourly or daily totals in ``span``; none if it is not a counter."""
         counter = total_tables.read_counter(connection, series)
         if counter is None:
             return []
@@ -52,14 +52,14 @@ class TotalsRollup:
         return list(islice(totals.list_rows(periods, calendar, since, until), limit))
 
     def list_due(self, connection: Connection, now: float) -> deque[Counter]:
-        """Return the counters whose days must be stored, the most outdated first."""
+        """Return the counters whose daily totals are due to be stored, most outdated first."""
         due_before = max(now - STORE_INTERVAL, tables.oldest_bucket_end(connection) or 0)
         counters = total_tables.read_counters(connection)
         due = (each for each in counters if self._valid_until(each) < due_before)
         return deque(sorted(due, key=self._valid_until))
 
     def store_next(self, connection: Connection, due: deque[Counter]) -> None:
-        """Store the days of the first few counters, and remove these from ``due``."""
+        """Store the daily totals of the first few counters, and remove those from ``due``."""
         cost = 0
         while due and cost < POINTS_PER_TRANSACTION:
             # It may have been forgotten since it was listed.
@@ -68,7 +68,7 @@ class TotalsRollup:
                 cost += COUNTER_COST + total_tables.store_days(connection, counter, calendar)
 
     def delete_range(self, connection: Connection, series: int, deleted: DeletedRange) -> None:
-        """Delete points of any series; see `total_tables.delete_range` for those of a counter."""
+        """Delete a series' points in a time range, and correct its totals if it is a counter."""
         counter = total_tables.read_counter(connection, series)
         if counter is None:
             tables.delete_range(connection, series, deleted.since, deleted.until)

@@ -85,7 +85,7 @@ _DayRow = tuple[int, int, int, str, float, int, int | None, float, float, int]
 
 
 class Counter(NamedTuple):
-    """How far the stored days of a counter are valid."""
+    """A counter series, and the time up to which its stored daily totals are valid."""
 
     id: int
     series: int
@@ -118,13 +118,13 @@ def has_counter(connection: Connection, key: SeriesKey) -> bool:
 
 
 def oldest_outdated_time(connection: Connection) -> int:
-    """Return the start of the oldest point that the stored days do not include yet."""
+    """Return the start of the oldest point that the stored daily totals do not include yet."""
     query = "SELECT coalesce(min(outdated_since), ?) FROM counters"
     return int(connection.execute(query, [COUNTER_MAX]).fetchone()[0])
 
 
 def read_expired_series(connection: Connection) -> dict[SeriesKey, StoredSeries]:
-    """Return the counters that have only days left."""
+    """Return the counters whose points have all expired, so that only daily totals are left."""
     query = """
     SELECT series, source, sensor, name, last_node, last_site, last_at FROM counters
     WHERE last_at IS NOT NULL
@@ -139,7 +139,7 @@ def read_expired_series(connection: Connection) -> dict[SeriesKey, StoredSeries]
 def read_days(
     connection: Connection, counter: Counter, calendar: Calendar, since: int
 ) -> Iterator[PeriodTotal]:
-    """Yield the days from ``since`` on, and maybe earlier ones. Outdated days are calculated."""
+    """Yield a counter's daily totals from ``since`` or earlier, recalculating outdated ones."""
     resumed = _find_resumable_day(connection, counter, counter.valid_until(calendar))
     query = "SELECT * FROM days WHERE counter = ? AND start >= ? AND start < ?"
     span = (counter.id, since - 2 * DAY, resumed.start if resumed else 0)
@@ -150,7 +150,7 @@ def read_days(
 def read_hours(
     connection: Connection, counter: Counter, calendar: Calendar, since: int
 ) -> Iterator[PeriodTotal]:
-    """Yield the hours from ``since`` on that still have their points, and maybe earlier ones."""
+    """Yield a counter's hourly totals from ``since`` or earlier, as far as its points remain."""
     day = _find_resumable_day(connection, counter, min(since, counter.valid_until(calendar)))
     level = day.checkpoint.reading if day and day.checkpoint else None
     if level and not counter.expired_until <= level.at <= max(since, counter.expired_until):
@@ -162,7 +162,7 @@ def read_hours(
 
 
 def store_days(connection: Connection, counter: Counter, calendar: Calendar) -> int:
-    """Replace a counter's outdated days; return how many points that has added up."""
+    """Recalculate and store a counter's outdated daily totals; return the points summed."""
     resumed = _find_resumable_day(connection, counter, counter.valid_until(calendar))
     start = resumed.start if resumed else -COUNTER_MAX
     days = list(_calculate_days(connection, counter, calendar, resumed))
@@ -176,10 +176,11 @@ def store_days(connection: Connection, counter: Counter, calendar: Calendar) -> 
 def delete_range(
     connection: Connection, counter: Counter, calendar: Calendar, deleted: DeletedRange
 ) -> None:
-    """Delete a counter's points in a range, and correct its days. These must be up to date.
+    """Delete a counter's points in a range, and correct its daily totals.
 
-    A day cannot be calculated again once its points have begun to expire, so it is deleted.
-    Raises `ConfigError` if the range covers only a part of such a day.
+    The totals must be up to date. A day cannot be calculated again once its points have begun to
+    expire, so its total is deleted. Raises `ConfigError` if the range covers only a part of such a
+    day.
     """
     since, until, _ = deleted
     tables.delete_range(connection, counter.series, since, until)
@@ -201,7 +202,7 @@ def delete_range(
 def _delete_whole_days(
     connection: Connection, counter: Counter, calendar: Calendar, deleted: DeletedRange, end: int
 ) -> None:
-    """Delete the days in a range that begin before ``end``."""
+    """Delete the daily totals in a range that begin before ``end``; reject a partial day."""
     statement = "DELETE FROM days WHERE counter = ? AND end > ? AND start < ? RETURNING start, end"
     values = (counter.id, deleted.since, min(deleted.until, end))
     for day in connection.execute(statement, values).fetchall():
@@ -220,7 +221,7 @@ def _replace_days(
 
 
 def delete_days(connection: Connection, before: int) -> None:
-    """Delete the days that start before a time, and the counters that then have nothing left."""
+    """Delete the daily totals that start before a time, and any counters left without data."""
     # Naming the counters makes this one seek for each, instead of a scan of all days.
     statement = "DELETE FROM days WHERE counter IN (SELECT id FROM counters) AND start < ?"
     connection.execute(statement, [before])
@@ -235,7 +236,10 @@ def delete_counters(connection: Connection, keys: Iterable[SeriesKey]) -> None:
 
 
 def _find_resumable_day(connection: Connection, counter: Counter, until: int) -> PeriodTotal | None:
-    """Like `_find_checkpoint`, but go back further if that reading may be part of a spike."""
+    """Return the stored day from whose checkpoint a counter's totals can be recalculated.
+
+    This is like `_find_checkpoint`, but goes back further if that reading may be part of a spike.
+    """
     day = _find_checkpoint(connection, counter, until)
     if day is None or day.checkpoint is None:
         return day
@@ -249,10 +253,11 @@ def _find_resumable_day(connection: Connection, counter: Counter, until: int) ->
 
 
 def _find_checkpoint(connection: Connection, counter: Counter, until: int) -> PeriodTotal | None:
-    """Return the day whose checkpoint precedes ``until``, or None to begin with the first point.
+    """Return the last stored day with a checkpoint before ``until``, to resume summing from.
 
-    If points after that checkpoint have expired, a later one must do. A late point before it is
-    then ignored, which loses nothing: the next reading of the counter includes its increase.
+    Return None to begin with the first point. If points after that checkpoint have expired, a later
+    checkpoint is used. A late point before it is then ignored, which loses nothing: the next
+    reading of the counter includes its increase.
     """
     days = "SELECT * FROM days WHERE counter = :id AND reading_at"
     queries = [f"{days} BETWEEN :expired AND :until ORDER BY start DESC LIMIT 1"]
@@ -290,7 +295,7 @@ def _find_increases(
 
 
 def _read_expired_value(connection: Connection, counter: Counter) -> float:
-    """Return the newest reading that only a checkpoint still has, or 0."""
+    """Return a counter's newest expired reading, which a checkpoint has kept, or 0."""
     query = """
     SELECT reading FROM days WHERE counter = ? AND reading_at <= ? ORDER BY start DESC LIMIT 1
     """
@@ -299,7 +304,7 @@ def _read_expired_value(connection: Connection, counter: Counter) -> float:
 
 
 def _read_points(connection: Connection, counter: Counter, since: int) -> Iterator[SeriesPoint]:
-    """Yield the points by their end. After a failover, windows of two lengths can overlap."""
+    """Yield a counter's points ordered by end time, as windows can overlap after a failover."""
     while True:
         points = tables.read_points(
             connection, counter.series, since, COUNTER_MAX, limit=POINTS_PER_QUERY

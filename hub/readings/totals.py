@@ -38,7 +38,7 @@ class Reading(NamedTuple):
 
 
 class Increase(NamedTuple):
-    """What a counter has counted from ``start`` until a reading."""
+    """The amount by which a counter has risen between ``start`` and a reading."""
 
     start: int
     reading: Reading
@@ -48,7 +48,7 @@ class Increase(NamedTuple):
 
 
 class DeletedRange(NamedTuple):
-    """A time in which an operator has deleted the readings."""
+    """A time range in which an operator has deleted a counter's readings."""
 
     since: int
     until: int
@@ -96,13 +96,13 @@ class Calendar(NamedTuple):
         return int(midnight.timestamp()), max(end, at + 1)
 
     def open_period(self, at: int) -> PeriodTotal:
-        """Return an empty total from a time on; it is an estimate if that is within a period."""
+        """Return an empty total from ``at`` to the end of its period; partial means estimated."""
         start, end = self.period_at(at)
         return PeriodTotal(at, end, self.name, is_estimated=at != start)
 
 
 class _PointQueue:
-    """Points in order, with a lookahead."""
+    """A queue of points in time order that can look ahead."""
 
     def __init__(self, points: Iterable[SeriesPoint]) -> None:
         self._unread = iter(points)
@@ -112,7 +112,10 @@ class _PointQueue:
         return self._ahead.popleft() if self._ahead else next(self._unread, None)
 
     def skip_spike(self, level: Reading, first: SeriesPoint) -> bool:
-        """If the counter stays near ``first`` and then returns to ``level``, skip to its return."""
+        """Skip a spike that begins with ``first``, and return whether there was one.
+
+        It is a spike if the counter stays near ``first`` and then returns to ``level``.
+        """
         tolerance = (first.last - level.value) * SPIKE_TOLERANCE
         seen = []
         while point := self.pop():
@@ -132,7 +135,7 @@ class _PointQueue:
 
 
 class _Level:
-    """A counter's last accepted reading, and the lower points that wait for what follows them."""
+    """A counter's last accepted reading, and later, lower points that may be a reset or noise."""
 
     def __init__(self, reading: Reading) -> None:
         self.reading = reading
@@ -145,7 +148,7 @@ class _Level:
         return (_to_reading(waiting[-1]) if waiting else self.reading).at
 
     def add(self, point: SeriesPoint) -> Iterator[Increase]:
-        """Yield the increases that a point decides."""
+        """Process the next point, and yield the increases that are now certain."""
         zeros = self._zeros
         fallen = self._fallen
         if point.last <= 0 < self.reading.value and (not zeros or point.last == zeros[0].last):
@@ -171,7 +174,7 @@ class _Level:
             self.reading = _to_reading(point)
 
     def finish(self) -> Iterator[Increase]:
-        """Estimate lasting zeros at the end as an idle counter after a reset."""
+        """Yield the last increases, treating a long run of final zeros as a counter reset."""
         if self._zeros and _has_lasted(self._zeros):
             for increase in self._accept_falls(self._fallen + self._zeros):
                 yield increase._replace(is_estimated=True)
@@ -183,12 +186,12 @@ class _Level:
 
 
 def find_increases(points: Iterable[SeriesPoint], start: Reading | None) -> Iterator[Increase]:
-    """Yield the increases after the reading ``start``; the points are ordered by their end.
+    """Yield a counter's increases after the reading ``start``, from points ordered by end time.
 
-    A fall waits for the following points. It is ignored if the counter returns to its level.
-    So is a spike, but that counts until the counter has returned.
-    Zeros may be the placeholders of a meter that is off, so they wait for the next other value.
-    A repeated negative value is treated like zeros.
+    A fall is judged by the following points, and ignored if the counter returns to its level. A
+    spike is ignored too, but counts until the counter has returned. Zeros may come from a meter
+    that is off, so they are judged by the next other value. A repeated negative value is treated
+    like zeros.
     """
     queue = _PointQueue(points)
     if start is None:
@@ -205,7 +208,7 @@ def find_increases(points: Iterable[SeriesPoint], start: Reading | None) -> Iter
 
 
 def _has_restarted(level: Reading, zeros: Sequence[SeriesPoint], point: SeriesPoint) -> bool:
-    """Return whether the first point after zeros shows that they were a reset."""
+    """Return whether the first point after a run of zeros shows that the counter was reset."""
     if _is_near(level.value, point.last):
         return False
     # The counter may have risen further in the window in which it fell.
@@ -254,9 +257,10 @@ def mark_deleted(
 def sum_periods(
     increases: Iterable[Increase], calendar: Calendar, resumed: PeriodTotal | None = None
 ) -> Iterator[PeriodTotal]:
-    """Yield consecutive totals. The first and last are estimates if readings cover only a part.
+    """Sum a counter's increases into consecutive hourly or daily totals, and yield them.
 
-    ``resumed`` is the total at its checkpoint, which the increases follow. It keeps its zone.
+    The first and last are estimates if the readings cover only a part of them. ``resumed`` is a
+    total at its checkpoint, to which the increases are added. It keeps its time zone.
     """
     total = resumed
     covered_until = resumed.checkpoint.reading.at if resumed and resumed.checkpoint else 0
@@ -282,9 +286,9 @@ def sum_periods(
 def list_rows(
     totals: Iterable[PeriodTotal], calendar: Calendar, since: int, until: int
 ) -> Iterator[TotalRow]:
-    """Yield the periods that start in [since, until), blank where there is no total.
+    """Yield a row for each hour or day that starts in [since, until), blank if it has no total.
 
-    If ``since`` is 0, they begin with the first total.
+    If ``since`` is 0, the rows begin with the first total.
     """
     listed_until = calendar.period_at(since - 1)[1] if since else None
     for total in totals:

@@ -73,7 +73,7 @@ async def _send_ports(writer: StateWriter, stdin: asyncio.StreamWriter) -> None:
 
 
 def record_active_ports(writer: StateWriter, active: frozenset[int]) -> None:
-    """Store the active ports and those lost in an upgrade, and emit an event for each change."""
+    """Store which relay ports are active or were lost in an upgrade; emit an event per change."""
     state = writer.state
     for text, parts in tunnel_state_events(state.ledger, state.active_relay_ports, active):
         writer.emit_event("path", parts["site"], text, **parts)

@@ -25,7 +25,10 @@ TOO_OLD = "too old sample"
 
 
 def post_points(settings: Settings, points: Sequence[QueuedPoint], now: float) -> Refusal | None:
-    """Return why the points were refused for good, if so; raise `EdgeError` to retry later."""
+    """Send points to the remote write receiver; return its permanent refusal, or None.
+
+    Raises `EdgeError` if the request should be retried later.
+    """
     receiver = _load_receiver(settings)
     parts, _ = receivers.split_url(receiver.url)
     request = WebhookRequest(

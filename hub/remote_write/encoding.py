@@ -70,7 +70,7 @@ def _encode_series(
 
 
 def _compress(fields: Sequence[bytes]) -> bytes:
-    """Join fields to a Snappy block, in which a repeated label or sample takes three bytes."""
+    """Compress Protobuf fields into a Snappy block; a repeated field takes three bytes."""
     block = bytearray(_varint(sum(map(len, fields))))
     seen_at: dict[bytes, int] = {}
     position = 0

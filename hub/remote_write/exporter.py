@@ -1,4 +1,4 @@
-"""Empties the outbox, late points last, and reports a failing receiver and dropped points."""
+"""Sends queued points by remote write, late ones last, and reports failures and dropped points."""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -98,7 +98,7 @@ class RemoteWriteExporter:
         return bool(points)
 
     async def _deliver(self, points: Points, *, is_late: bool) -> None:
-        """Send points and remove them from the outbox, saving the good ones of a refusal."""
+        """Send points and remove them from the outbox; if refused, retry the acceptable ones."""
         refusal = await self._post(points)
         now = self._writer.clock()
         if refusal is None:
@@ -119,7 +119,7 @@ class RemoteWriteExporter:
             await self._remove(points, refusal.summary, is_late=is_late)
 
     async def _deliver_backlog(self, points: Points, refusal: Refusal, *, is_late: bool) -> None:
-        """Search a refused backlog for good points only if its newest is one."""
+        """Retry a refused backlog in halves, or drop it all if its newest point is too late."""
         *older, newest = points
         second = await self._post([newest]) if older else refusal
         if second and second.cause in refusals.BACKLOG_CAUSES:

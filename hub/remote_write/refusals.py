@@ -32,7 +32,10 @@ class Refusal(NamedTuple):
 
 
 def split_request(points: Points, refusal: Refusal, refused: AbstractSet[int]) -> list[Points]:
-    """Return the requests to try instead, if any. ``refused`` has the series known to fail."""
+    """Split a refused request into smaller ones to retry; return none to give up.
+
+    ``refused`` has the series that are known to fail.
+    """
     if refusal.cause == "too-large":
         return _partition(points, lambda each: (each.at_ms, each.series), 2)
     series = {each.series for each in points}
@@ -44,7 +47,7 @@ def split_request(points: Points, refusal: Refusal, refused: AbstractSet[int]) -
 
 
 def is_backlog(points: Points, refusal: Refusal, now: float, *, is_late: bool) -> bool:
-    """Return whether the receiver needs a longer out-of-order window for these points."""
+    """Return whether points were refused as too old for the receiver's out-of-order window."""
     if refusal.cause not in BACKLOG_CAUSES:
         return False
     applies_to_all = refusal.cause == "too-old" or len({each.series for each in points}) == 1
@@ -66,7 +69,7 @@ def move_to_window_ends(points: Points, now: float) -> dict[QueuedPoint, QueuedP
 def _partition(
     points: Points, key: Callable[[QueuedPoint], tuple[int, ...]], count: int
 ) -> list[Points]:
-    """Return up to ``count`` groups in the order of their keys; none if all keys are equal."""
+    """Split points by ``key`` into up to ``count`` ordered groups; none if all keys are equal."""
     keys = sorted(set(map(key, points)))
     numbers = {each: index * count // len(keys) for index, each in enumerate(keys)}
     groups: list[list[QueuedPoint]] = [[] for _ in range(count)]

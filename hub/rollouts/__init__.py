@@ -10,7 +10,7 @@ a device, belong in `edge.rollout`. Start reading at `manager.advance_all_rollou
 - `unchanged`: which replicas the revision leaves as they are, or lack their hardware.
 - `state_machine`: the revision of each replica, and whether to pause or roll back.
 - `progress`: when the next wave starts, and when the progress deadline has passed.
-- `budget`: which replicas may be updated now, within the disruption budget.
+- `budget`: which replicas may be updated now, within the disruption limits.
 - `delays`: which replicas wait for their site's window, or for a busy application.
 - `lagging_sites`: how a site that has missed revisions catches up, and rolls back.
 - `failures`: whether a failure counts against the new revision.

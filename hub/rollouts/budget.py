@@ -1,4 +1,4 @@
-"""The disruption budget: which replicas of a rollout may be updated now.
+"""The disruption limits (budget): which replicas of a rollout may be updated now.
 
 - A replica that is being updated counts as unavailable until it passes its health checks. One that
   is rolling back counts until it is healthy. Any other unhealthy replica on an online device counts
@@ -57,7 +57,7 @@ class UpdateSelection(Struct, frozen=True, kw_only=True):
 
 
 class _BudgetUsage(Struct, frozen=True, kw_only=True):
-    """The replicas that currently count against a rollout's disruption budget."""
+    """The replicas that currently count against a rollout's disruption limits."""
 
     counted: Sequence[RolloutReplica]
     changing: Mapping[str, float]
@@ -75,7 +75,7 @@ def max_unavailable(rollout: Rollout, scope: RolloutScope) -> int:
 def select_replicas_to_update(
     inputs: RolloutInput, candidates: Sequence[RolloutReplica]
 ) -> UpdateSelection:
-    """Select the candidate replicas that the disruption budget allows to update now."""
+    """Select the candidate replicas that the disruption limits allow to update now."""
     scope = inputs.scope
     memory = inputs.memory
     is_over = memory.verdict == "done"
@@ -155,7 +155,7 @@ def _select_other_workloads(
     candidates: Iterable[RolloutReplica],
     stalled: Collection[str],
 ) -> frozenset[str]:
-    """Select replicas of other workloads, as if the ``stalled`` replicas used no budget."""
+    """Select replicas of other workloads to update, ignoring the ``stalled`` ones in the budget."""
     workloads = set(map(workload_of, stalled))
     others = (unit for unit in candidates if workload_of(unit.slot) not in workloads)
     counted = [unit for unit in usage.counted if unit.slot not in stalled]
@@ -165,7 +165,7 @@ def _select_other_workloads(
 def _safe_to_revert(
     scope: RolloutScope, candidates: Iterable[RolloutReplica]
 ) -> Iterable[RolloutReplica]:
-    """Filter out the candidates whose rollback could break a replica that still works.
+    """Return the candidates that can roll back without breaking a replica that still works.
 
     If a workload fails after its rollback, the dependencies of its working replicas stay on the new
     revision. With ``together``, only the groups that are already broken are rolled back.
@@ -214,7 +214,7 @@ def _counts_as_unavailable(
 def _select(
     inputs: RolloutInput, usage: _BudgetUsage, candidates: Iterable[RolloutReplica]
 ) -> frozenset[str]:
-    """Return the replicas that fit in the disruption budget, taking earlier waves first."""
+    """Return the replicas that fit within the disruption limits, taking earlier waves first."""
     scope = inputs.scope
     unavailable = {unit.slot for unit in usage.counted}
     outdated = {e.slot for e in scope.units if not (e.bad or scope.has_new_revision(e))}
@@ -259,7 +259,7 @@ def _update_groups(
 ) -> Iterator[list[RolloutReplica]]:
     """Yield the replicas in update order, grouping those that are updated together.
 
-    A group may exceed the disruption budget; it is then updated when no other replica is.
+    A group may exceed the disruption limits; it is then updated when no other replica is.
     """
     groups: dict[str, list[RolloutReplica]] = {}
     # Devices with new values go first, so that a change to one site does not wait for all the

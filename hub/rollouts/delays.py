@@ -1,8 +1,9 @@
-"""Finds the replicas whose update waits for their site's window, or for a busy application.
+"""Finds the replicas whose update waits for an update window, or for a busy application.
 
 The hub assigns a revision only in the window. A device checks the window again, asks its `busy`
 probes, and reports a hold if the update must wait. That replica keeps its assignment, so that it
-can go on without the hub. No waiting replica uses the disruption budget or the progress deadline.
+can go on without the hub. No waiting replica counts against the disruption limits or the progress
+deadline.
 """
 
 from collections.abc import Mapping
@@ -19,7 +20,7 @@ Delays = Mapping[str, Delay]
 
 
 class WindowTimes(Struct, kw_only=True):
-    """Calculates when replicas may update. Each site's window is evaluated once."""
+    """Calculates when replicas may update. Each site's update window is evaluated once."""
 
     rollout: Rollout
     now: float
@@ -39,7 +40,7 @@ class WindowTimes(Struct, kw_only=True):
         return max(self.now, opening + windows.own_delay(window, key))
 
     def _opening(self, window: Window) -> float | None:
-        """Return when a window opened, or else when it next opens."""
+        """Return when the update window opened if it is open now, or else when it next opens."""
         if windows.malformed(window):
             return None
         began_at = windows.began_at(window, self.now)
@@ -47,7 +48,7 @@ class WindowTimes(Struct, kw_only=True):
 
 
 def find_delays(inputs: RolloutInput) -> Delays:
-    """Return the online replicas that are due for a later revision, but must wait."""
+    """Return why each online replica that is due for an update must wait, by replica ID."""
     scope = inputs.scope
     times = WindowTimes(rollout=inputs.rollout, now=inputs.now)
     delays = {}
@@ -66,14 +67,17 @@ def find_delays(inputs: RolloutInput) -> Delays:
 
 
 def _is_delayed_by_device(inputs: RolloutInput, unit: RolloutReplica) -> bool:
-    """A wait for an earlier revision does not keep the hub from assigning the new one."""
+    """Return whether a replica's device is delaying the update that it was assigned.
+
+    A delayed update to an earlier revision does not count, so the hub still assigns the new one.
+    """
     scope = inputs.scope
     is_assigned = inputs.memory.is_rollback or scope.has_new_revision(unit)
     return is_assigned and unit.slot in scope.delayed_replica_ids
 
 
 def reported_delay(unit: RolloutReplica, times: WindowTimes) -> Delay:
-    """Return the wait of a replica whose device delays the update; a closed window comes first."""
+    """Return why a device delays a replica's update. A closed update window takes precedence."""
     opens_at = times.earliest_update_time(unit)
     if opens_at == times.now:
         return Delay(cause=unit.delay)
@@ -81,7 +85,7 @@ def reported_delay(unit: RolloutReplica, times: WindowTimes) -> Delay:
 
 
 def _is_due(inputs: RolloutInput, unit: RolloutReplica) -> bool:
-    """Return whether the hub would assign a replica a later revision, but for the window."""
+    """Return whether a replica is due for an update, if its update window is ignored."""
     if inputs.memory.is_rollback:
         return may_catch_up(inputs, unit)
     return is_next_to_update(inputs, unit) and not inputs.scope.is_emergency
@@ -94,7 +98,10 @@ def is_next_to_update(inputs: RolloutInput, unit: RolloutReplica) -> bool:
 
 
 def may_catch_up(inputs: RolloutInput, unit: RolloutReplica) -> bool:
-    """Return whether a replica is behind the rollback target, and may get nothing newer now."""
+    """Return whether a replica that has missed revisions may update to the rollback target.
+
+    It may while it cannot get the new revision: before its wave starts, or during a rollback.
+    """
     scope = inputs.scope
     if not (scope.lets_sites_wait and unit.is_behind(scope.fallback) and unit.can_roll_back):
         return False

@@ -2,7 +2,7 @@
 
 The operator signs the devices of each wave, so the hub cannot choose another canary. It does choose
 where replicas run, and the new revision is a signed cause for a replica to leave its device. The
-rollout makes the move like any update: in its wave, and within the disruption budget.
+rollout makes the move like any update: in its wave, and within the disruption limits.
 """
 
 from collections import Counter
@@ -95,7 +95,7 @@ def _movable(
             continue
         newest = spec[0]
         assigned = fleet.previous_places.get(slot, {}).values()
-        # A move in an offline bundle would ignore the maintenance window. And an offline device
+        # A move in an offline bundle would ignore the update window. And an offline device
         # that last reported one of the deployment's replicas may be dead.
         has_window = newest.rollout is not None and newest.rollout.window is not None
         if not device.is_working and (has_window or newest.name in map(deployment_of, reported)):

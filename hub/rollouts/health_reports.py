@@ -167,13 +167,16 @@ def _relevant_rollouts(
 
 
 def _rollbacks_with_data(sources: HealthReportSources, status: DeviceStatus) -> set[str]:
-    """Return the deployments whose failed revision may have written data that a device has."""
+    """Return the deployments that are rolling back and have replicated data on a device."""
     names = {deployment_of(each.slots[0]) for each in status.data or ()} & sources.rollouts.keys()
     return {name for name in names if sources.rollouts[name].is_rollback}
 
 
 def _standby_rollouts(sources: HealthReportSources, status: DeviceStatus) -> list[str]:
-    """Return the deployments whose new revision a device needs reports to take over."""
+    """Return the deployments in a rollout for which a device is a standby that needs reports.
+
+    Without health reports, the device could not take a replica over at the new revision.
+    """
     plan = sources.ledger.plans.get(status.site)
     if plan is None or not sources.rollouts:
         return []
@@ -300,7 +303,7 @@ def _is_wave_justified(
 
 
 def _split(reports: Iterable[SignedHealthReport]) -> tuple[list[str], dict[str, str]]:
-    """Return the devices whose reports are proofs, and the abstentions."""
+    """Return the devices that report a pass, and the code of each that has nothing to test."""
     reports = list(reports)
     passed = [each.node for each in reports if not each.abstention]
     abstaining = (each for each in reports if each.abstention not in {"", UNCHANGED_REPLICA})
@@ -364,7 +367,7 @@ def _with_rule_reports(
     selected: tuple[SignedHealthReport, ...],
     wave: int,
 ) -> tuple[SignedHealthReport, ...]:
-    """Add the reports in which the workloads in ``fail_on`` have passed."""
+    """Add to ``selected`` the reports which show that the workloads in ``fail_on`` are healthy."""
     needed = state.scope.rule_hosts.get(wave)
     if not needed:
         return selected
@@ -386,7 +389,7 @@ def _with_rule_reports(
 def _find_passes(
     sources: HealthReportSources, state: RolloutState, proofs: Iterable[SignedHealthReport]
 ) -> set[WorkloadPass]:
-    """Return the passes of workloads in ``fail_on`` that a device would find in these reports."""
+    """Return which ``fail_on`` workloads these reports show as having passed their checks."""
     passes: set[WorkloadPass] = set()
     for proof in proofs:
         report = codec.parse_unverified(proof.report.envelope)  # it was verified on arrival
@@ -402,7 +405,7 @@ def _with_abstentions(
     selected: tuple[SignedHealthReport, ...],
     wave: int,
 ) -> tuple[SignedHealthReport, ...]:
-    """Add the reports of the devices that have nothing to test, so that fewer proofs suffice."""
+    """Add the reports of devices with nothing to test, so that a wave needs fewer passes."""
     passed, known = _split(selected)
     codes = progress.abstentions_by_device(state.scope.units)
     if not state.has_enough_proof(wave, passed, codes):
@@ -418,7 +421,10 @@ def _with_moved_canary(
     selected: tuple[SignedHealthReport, ...],
     wave: int,
 ) -> tuple[SignedHealthReport, ...]:
-    """Add the report of a canary that has moved, or drop it if a device would not accept it."""
+    """Add to ``selected`` the health report of a canary that has moved to another device.
+
+    If an older device in the rollout would not accept such a report, remove it instead.
+    """
     if state.scope.has_older_devices:
         return tuple(e for e in selected if sources.ledger.names.get(e.node) == e.device)
     if _split(selected)[0]:
@@ -472,7 +478,7 @@ def _current_proofs(
 
 
 def _emergencies(ledger: Ledger, status: DeviceStatus) -> set[str]:
-    """Return a device's deployments that have an emergency, which needs no rollout."""
+    """Return a device's deployments with a signed ``--now`` order, even without a rollout."""
     return {name for name in {e.deployment for e in status.replicas} if _is_urgent(ledger, name)}
 
 

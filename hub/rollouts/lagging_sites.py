@@ -16,9 +16,10 @@ from hub.rollouts.models import RolloutInput, RolloutReplica, RolloutScope
 
 
 def select_replicas_to_catch_up(inputs: RolloutInput, *, is_updating: bool) -> UpdateSelection:
-    """Select the replicas that move to the rollback target now, as if that were rolling out.
+    """Select the replicas that have missed revisions and now update to the rollback target.
 
-    ``is_updating`` is whether the rollout itself uses a part of the disruption budget.
+    They are selected as if that revision were rolling out. ``is_updating`` is whether the rollout
+    itself has updates that count against the disruption limits.
     """
     scope = inputs.scope
     memory = inputs.memory
@@ -48,7 +49,7 @@ def select_replicas_to_catch_up(inputs: RolloutInput, *, is_updating: bool) -> U
 
 
 def record_previous_revisions(inputs: RolloutInput, versions: Mapping[str, int]) -> dict[str, int]:
-    """Return what each updated replica ran before, if that was older than the rollback target."""
+    """Return each updated replica's previous revision, if older than the rollback target."""
     scope = inputs.scope
     if not scope.lets_sites_wait:
         return {}
@@ -58,7 +59,11 @@ def record_previous_revisions(inputs: RolloutInput, versions: Mapping[str, int])
 
 
 def with_previous_revisions(inputs: RolloutInput) -> RolloutScope:
-    """Mark the replicas that a rollback leaves behind its target, so that each site stays whole."""
+    """Return the scope with the older revision to which each lagging replica rolls back.
+
+    A site that had not reached the rollback target returns to the revision that it ran, so that its
+    replicas stay on one revision.
+    """
     scope = inputs.scope
     previous = inputs.memory.previous
     if not previous:

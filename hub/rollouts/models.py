@@ -23,7 +23,7 @@ Phase = Literal[
 ]
 """The phase of a rollout.
 
-* ``waiting``: every pending update waits for a maintenance window or a busy application.
+* ``waiting``: every pending update waits for an update window or a busy application.
 * ``paused``: paused by the operator, or for lack of progress.
 * ``promotable``: the old and new replicas of a blue-green rollout both run, until the operator
   promotes or aborts it.
@@ -122,17 +122,20 @@ class RolloutReplica(Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def is_proof(self) -> bool:
-        """Return whether the replica has passed with settings that the new revision changes."""
+        """Return whether the replica passed its health checks, and the revision changes it."""
         return self.proved and not self.is_unchanged
 
     @property
     def needs_no_test(self) -> bool:
-        """Return whether the replica has passed, or is unchanged and only lacks its hardware."""
+        """Return whether the replica passed its checks, or is unchanged and lacks hardware."""
         return self.proved or (self.is_unchanged and self.lacks_hardware and bool(self.abstention))
 
     @property
     def is_untestable(self) -> bool:
-        """Return whether the replica is stopped, or has operating hours but no reliable clock."""
+        """Return whether the replica's health cannot be tested.
+
+        It is stopped, or it has operating hours and its device has no reliable clock.
+        """
         return self.unverified in {"clock", UNVERIFIED_STOPPED}
 
     @property
@@ -231,19 +234,19 @@ class RolloutScope(Struct, frozen=True, kw_only=True, dict=True):
 
     @property
     def has_canaries(self) -> bool:
-        """Return False if all replicas are held or stopped, so that none can test the revision."""
+        """Return whether any replica can test the revision; held or stopped ones cannot."""
         return not (self.units and all(unit.is_canary_exempt for unit in self.units))
 
     @property
     def blocked_replica_ids(self) -> frozenset[str]:
-        """Return the replicas that cannot start the new revision, for a dependency or hardware."""
+        """Return the replicas that a failed dependency or missing hardware keeps from updating."""
         bad = {unit.slot for unit in self.units if unit.bad}
         unplugged = frozenset(unit.slot for unit in self.units if unit.lacks_hardware)
         return (unplugged | self.with_dependants(bad)) - bad if bad else unplugged
 
     @property
     def broken_after_rollback(self) -> frozenset[str]:
-        """Return the replicas that are down on the old revision as they or a dependency fail."""
+        """Return the rolled-back replicas that are down because they or a dependency fail."""
         down = [unit for unit in self.units if unit.running == self.fallback and not unit.healthy]
         affected = self.with_dependants(unit.slot for unit in down if unit.is_broken)
         return affected.intersection(unit.slot for unit in down)
@@ -346,6 +349,6 @@ class RolloutStep(Struct, frozen=True, kw_only=True):
     """Replicas that are unavailable because of the rollout, as far as the hub knows."""
     allowed: int = 0
     deadline: float | None = None
-    """When the rollout will pause for lack of progress, or when its maintenance window opens."""
+    """When the rollout will pause for lack of progress, or when its update window opens."""
     wake_at: float | None = None
     """When to evaluate the rollout again, even if no device sends a status report."""

@@ -19,7 +19,7 @@ from hub.rollouts.models import RolloutReplica, RolloutScope
 def with_moved_canaries(
     scope: RolloutScope, newest: Deployment, statuses: Mapping[NodeName, DeviceStatus]
 ) -> RolloutScope:
-    """Return the scope with the moved replicas that test the revision for a lost canary."""
+    """Return the scope with each moved canary replica put back into its original wave."""
     units = scope.units
     lost = _waves_without_reporter(scope, newest)
     if not lost:
@@ -49,7 +49,7 @@ def with_moved_canaries(
 
 
 def _waves_without_reporter(scope: RolloutScope, newest: Deployment) -> set[int]:
-    """Return the waves that need the report of a moved replica.
+    """Return the waves that have lost their canaries, and so need a moved replica's report.
 
     A wave of sites includes their standbys, but only the devices that it names can report for it.
     """

@@ -1,4 +1,4 @@
-"""Remembers which revisions were rolled back, as the next deploy replaces a rollout's record."""
+"""Remembers which revisions were rolled back, since each deploy replaces the rollout's record."""
 
 from collections.abc import Collection
 

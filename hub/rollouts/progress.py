@@ -5,8 +5,8 @@ earlier waves, and there are enough signed health reports for the next wave's de
 (`edge.rollout`). An operator's promote starts it regardless. A blue-green rollout is done only when
 the operator promotes it.
 
-The progress deadline limits every wait, except those for offline devices, for the disruption budget
-that they use, for a maintenance window, for a busy application, for operating hours and for
+The progress deadline limits every wait, except those for offline devices, for the disruption limits
+that they exhaust, for an update window, for a busy application, for operating hours and for
 readings.
 """
 
@@ -51,10 +51,10 @@ def advance_waves(inputs: RolloutInput, *, is_halted: bool) -> RolloutProgress:
 
 
 def awaits_only_sites(inputs: RolloutInput, delays: Delays) -> bool:
-    """Return whether a rollout would be done, but for sites' own windows and busy applications.
+    """Return whether a rollout waits only for sites' update windows and busy applications.
 
-    A site that updates while its line is idle then waits for readings. That counts too, once the
-    workload has passed elsewhere.
+    A site that updates while its production line is idle then waits for sensor readings. That wait
+    counts too, once the workload has passed its health checks elsewhere.
     """
     memory = inputs.memory
     last = len(inputs.rollout.waves) - 1
@@ -103,7 +103,10 @@ def _is_tested(inputs: RolloutInput) -> bool:
 
 
 def _conclusive_units(inputs: RolloutInput) -> list[RolloutReplica]:
-    """Return the replicas that are not held or stopped, and whose site lacks no dependency."""
+    """Return the replicas whose health says something about the new revision.
+
+    Held and stopped replicas are left out, and so are those at a site that lacks a dependency.
+    """
     halted = {unit.site for unit in inputs.scope.units if unit.missing_need}
     return [e for e in inputs.scope.units if not (e.site in halted or e.is_canary_exempt)]
 
@@ -145,7 +148,7 @@ def _revoked_wave_devices(inputs: RolloutInput) -> list[str]:
 def _start_times(inputs: RolloutInput, active: Iterable[RolloutReplica]) -> Iterable[float]:
     """Return the times at which the replicas that are being updated started their update.
 
-    If offline replicas use up the disruption budget, the next update can only start when they time
+    If offline replicas exhaust the disruption limits, the next update can only start when they time
     out, so that time is returned for them.
     """
     scope = inputs.scope
@@ -203,7 +206,10 @@ def awaits_start(inputs: RolloutInput) -> bool:
 
 
 def _empty_wave_reason(inputs: RolloutInput) -> str:
-    """Return the reason for the pause. A hub that is downgraded to 0.3.0 recognises this text."""
+    """Return the message for a pause at a wave in which no device can test the revision.
+
+    A hub that is downgraded to 0.3.0 recognises this text.
+    """
     wave = inputs.memory.wave + 1
     version = inputs.scope.version
     advice = "deploy again to choose other devices, or promote to skip the wave"
@@ -336,7 +342,7 @@ def replicas_awaiting_hours(inputs: RolloutInput) -> list[RolloutReplica]:
 
 
 def _awaits_only_readings(inputs: RolloutInput, active: Iterable[RolloutReplica]) -> bool:
-    """Return whether an updated replica waits for readings, and no other is being tested."""
+    """Return whether the rollout's updated replicas wait only for readings for ``fail_on``."""
     scope = inputs.scope
     updated = [each for each in active if scope.has_new_revision(each)]
     if not any(each.awaited_rules for each in updated):
@@ -348,7 +354,7 @@ def _awaits_only_readings(inputs: RolloutInput, active: Iterable[RolloutReplica]
 
 
 def _workload_passes(units: Collection[RolloutReplica]) -> list[WorkloadPass]:
-    """Return which workloads have passed on which devices, as their reports would show."""
+    """Return which workloads have passed their health checks on which devices."""
     failed = {each.node for each in units if each.bad}
     passed = (each for each in units if each.needs_no_test and each.node not in failed)
     return [WorkloadPass(workload_of(e.slot), e.node, e.wave, e.is_unchanged) for e in passed]

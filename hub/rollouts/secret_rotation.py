@@ -104,7 +104,7 @@ class _Device(Struct, frozen=True, kw_only=True):
 
     @property
     def is_delayed(self) -> bool:
-        """Return whether a ``busy`` probe delays the device's turn, with no replica under test."""
+        """Return whether a ``busy`` probe keeps the device from applying the new secrets."""
         is_busy = any(map(rules.is_delayed_by_busy, self.reported.values()))
         return is_busy and self.states == {"waiting"}
 
@@ -217,7 +217,7 @@ def _outdated_secrets(
 def _online_devices(inputs: RotationInput) -> frozenset[str]:
     """Return the names of the online devices.
 
-    A device that its neighbours report as dead is left out, because they notice a failure long
+    A device is left out if its neighbours report it as dead, because they notice a failure long
     before the broker does.
     """
     links = neighbours.connectivity_by_device(inputs.statuses, {}, inputs.now)
@@ -279,7 +279,7 @@ class _Step:
         self.down_since = {key: self.before.down_since.get(key, went_down) for key in down}
         self.turns: dict[str, Turn] = {}
         self.stopped: set[str] = set()
-        """The devices that a failure blocks; they use none of the disruption budget."""
+        """The devices that a failure blocks; they do not count against the disruption limits."""
         self.is_by_site = rules.is_by_site(deployment)
         outdated = (e for e in self.devices.values() if e.is_online and self._outdated_users(e))
         self.unfinished_sites = {each.status.site for each in outdated if self.is_by_site}
@@ -369,7 +369,10 @@ class _Step:
         return None if health.has_passed(rules.bake_time(self.deployment), self.now) else turn
 
     def _counted_turns(self) -> list[_Device]:
-        """Return the devices in their turn, except those that are busy or do not respond."""
+        """Return the devices that are rotating secrets now and count against the limit.
+
+        A busy device does not count, nor does one that has not responded by the deadline.
+        """
         return [
             device
             for name, turn in self.turns.items()

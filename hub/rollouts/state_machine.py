@@ -6,7 +6,7 @@ Rules (docs/adr/0011-rollouts.md):
   many replicas change at once, and `hub.rollouts.failures` decides which failures count.
 - Offline devices block nothing; they get the new revision when they are back.
 - No update starts until the hub knows which devices are online, because an offline one would use up
-  the disruption budget.
+  the disruption limits.
 - A failure causes a rollback or a pause, as the manifest says. An abort causes a rollback. Once a
   rollback has begun, no replica gets the new revision any more.
 - A blue-green rollout whose new replicas are healthy waits for the operator's promote.
@@ -148,7 +148,7 @@ def _step_rollback(inputs: RolloutInput) -> RolloutStep:
 def _rollback_revision(scope: RolloutScope, unit: RolloutReplica, budget: UpdateSelection) -> int:
     """Return the revision that a replica should run during a rollback.
 
-    A replica on the new revision keeps it until the disruption budget allows the rollback. That
+    A replica on the new revision keeps it until the disruption limits allow the rollback. That
     includes offline replicas, so that a site does not roll back all at once when it reconnects. All
     other replicas get the old revision.
     """
@@ -163,13 +163,13 @@ def _rollback_revision(scope: RolloutScope, unit: RolloutReplica, budget: Update
 
 
 def _must_catch_up(scope: RolloutScope, unit: RolloutReplica) -> bool:
-    """Return whether the rollback target is an update for a replica, which has its own turn."""
+    """Return whether a replica is older than the rollback target, and updates to it separately."""
     is_behind = unit.is_behind(scope.fallback) and unit.assigned < scope.fallback
     return scope.lets_sites_wait and is_behind
 
 
 def _with_catch_up(result: RolloutStep, inputs: RolloutInput) -> RolloutStep:
-    """Add the replicas that move forward to the rollback target to a rollout step's result."""
+    """Extend a rollout step with the lagging replicas that now update to the rollback target."""
     is_updating = bool(result.memory.changing)
     selection = lagging_sites.select_replicas_to_catch_up(inputs, is_updating=is_updating)
     result = replace(
@@ -322,7 +322,10 @@ def _describe_local_failures(scope: RolloutScope) -> str:
 
 
 def _new_slots(inputs: RolloutInput, versions: Mapping[str, int]) -> tuple[str, ...]:
-    """Return the replicas that were never up, including those that start on the old revision."""
+    """Return the IDs of the replicas that start for the first time during this rollout.
+
+    That includes those that start on the old revision.
+    """
     assigned = (unit for unit in inputs.scope.units if versions[unit.slot])
     new = (unit.slot for unit in assigned if unit.is_first_start_on_device)
     return tuple(dict.fromkeys((*inputs.memory.new, *new)))

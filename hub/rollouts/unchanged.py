@@ -23,7 +23,7 @@ from hub.rollouts.models import RolloutReplica
 def with_unchanged(
     spec: RolloutSpec, snapshot: FleetSnapshot, units: Sequence[RolloutReplica]
 ) -> tuple[RolloutReplica, ...]:
-    """Return the replicas with what the revision leaves unchanged, and what hardware blocks."""
+    """Return the replicas, each marked if the revision leaves it unchanged or it lacks hardware."""
     local: dict[str, set[str]] = defaultdict(set)
     for unit in units:
         local[unit.node].add(workload_of(unit.slot))
@@ -42,7 +42,10 @@ def with_unchanged(
 
 
 def _mark_updated(spec: RolloutSpec, unit: RolloutReplica, status: ReplicaStatus) -> RolloutReplica:
-    """Take the device's own comparison, because that is what the devices of later waves see."""
+    """Mark an updated replica as unchanged or lacking hardware, as its device reports it.
+
+    The device's own comparison is used, because that is what the devices of later waves see.
+    """
     code = conditions.unchanged_code(status)
     if not (code or status.conditions):
         return unit
@@ -90,7 +93,7 @@ def _awaits_readings(status: ReplicaStatus) -> bool:
 
 
 def _has_waited_for_hardware(spec: RolloutSpec, status: ReplicaStatus) -> bool:
-    """Return whether a replica waits for hardware, and not because the new revision added that."""
+    """Return whether a replica waits for hardware that its previous revision needed too."""
     path = conditions.find_value(status, conditions.HARDWARE, "path")
     if not path:
         return False

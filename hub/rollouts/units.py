@@ -133,7 +133,7 @@ def collect_rollout_replicas(
 def _lacking_port(
     spec: RolloutSpec, snapshot: FleetSnapshot, places: Mapping[Slot, NodeName]
 ) -> Iterator[Slot]:
-    """Yield the unschedulable replicas whose new host port goes to a sibling on their device."""
+    """Yield the unschedulable replicas whose host port goes to another replica of the workload."""
     unplaced = {each.slot for each in snapshot.unplaced if each.slot in places}
     if not unplaced:
         return
@@ -244,7 +244,10 @@ def _has_failed(revision: Deployment, reported: ReportedReplicas) -> bool:
 
 
 def _with_canary_exemption(spec: RolloutSpec, unit: RolloutReplica) -> RolloutReplica:
-    """Put a held or stopped replica into the last wave. A pass from before a stop still counts."""
+    """Move a held or stopped replica to the last wave, so that it is never a canary.
+
+    A replica that passed its health checks before it was stopped keeps its wave.
+    """
     workload = spec.newest.workloads_by_name[workload_of(unit.slot)]
     stop = spec.stops.get(unit.site)
     is_stopped = stop is not None and stop.stops(unit.slot) and not unit.proved
@@ -364,7 +367,7 @@ def _can_roll_back(spec: RolloutSpec, slot: Slot, status: DeviceStatus, *, is_ne
     """Return whether the previous revision has this replica and may run on the device.
 
     If the hub has lost that revision, the answer is yes, because devices keep it on disk. A missing
-    value rules out only a new replica, because the others may have to stay.
+    placeholder value rules out only a new replica, because an existing one may have to stay.
     """
     before = spec.previous
     if before is None:

@@ -12,7 +12,7 @@ from hub.rollouts.models import RolloutInput, RolloutReplica
 
 
 class WorkloadCanaries:
-    """Tracks, during one decision, which device tests each workload that has not passed yet."""
+    """Tracks which device is the canary of each workload that is not yet proven healthy."""
 
     def __init__(self, inputs: RolloutInput) -> None:
         scope = inputs.scope
@@ -32,7 +32,7 @@ class WorkloadCanaries:
         self.add(filter(scope.has_new_revision, scope.units))
 
     def add(self, updated: Iterable[RolloutReplica]) -> None:
-        """Record that these replicas have or get the new revision."""
+        """Record that these replicas get the new revision, which may make them canaries."""
         for unit in updated:
             is_excused = unit.bad or unit.is_untestable or unit.slot in self._ignored
             is_excused |= unit.is_canary_exempt or unit.is_unaffected

@@ -76,7 +76,7 @@ def read_files_from_backup(source: Path) -> dict[str, bytes]:
 
 
 def list_unfiltered_links(source: Path) -> list[str]:
-    """Return the names of a backup's dashboard links that release 0.4.0 or earlier stored."""
+    """Return the names of a backup's dashboard links without a series filter (0.4.0 or older)."""
     with _translate_errors("read", source), closing(_open_read_only(source)) as backup:
         meta = dict(backup.execute("SELECT key, value FROM meta"))
     stored = links.decode_share_links(meta.get(links.SHARE_LINKS_DB_KEY, ""))

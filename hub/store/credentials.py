@@ -1,6 +1,6 @@
 """Revokes all read-only credentials in a database that is restored from a backup, or rekeyed.
 
-These are dashboard share links, metrics tokens and read-only MQTT certificates. A restored hub
+These are dashboard links, metrics tokens and read-only MQTT certificates. A restored hub
 recovers lost signed documents from the devices, but devices do not store these credentials. The hub
 cannot learn which were revoked after the backup, so it revokes all of them. They are identified by
 digest or key and not by date, so a wrong clock cannot leave one valid.

@@ -248,7 +248,7 @@ class Database:
         return tuple(sorted(matches, key=lambda event: event.id))
 
     def meta(self) -> dict[str, str]:
-        """Return the entries of the hub's key-value metadata table, except those of reports."""
+        """Return the hub's key-value metadata, without the backup records that devices reported."""
         is_backup = METADATA_TABLE.c.key.startswith(BACKUPS_META_PREFIX)
         rows = self._read(sa.select(METADATA_TABLE).where(~is_backup))
         return {row["key"]: row["value"] for row in rows}

@@ -88,7 +88,7 @@ class HubDbSession:
 
 
 def keep_pinned_revisions(batch: WriteBatch, history: RevisionHistory) -> WriteBatch:
-    """Return a batch whose new revisions do not prune those that the history keeps."""
+    """Return a database write batch, changed so that it prunes no revision that is still needed."""
     rows = []
     for row in batch.documents:
         pinned = history.pinned_revisions(row.stream.removeprefix("deployment/"))

@@ -294,7 +294,7 @@ class HubState(Struct, kw_only=True):
         return losses
 
     def missing_volumes(self, node: str) -> tuple[LostVolume, ...]:
-        """Return a device's losses, and the volumes for which it awaits a backup."""
+        """Return a device's lost volumes, and those that it is waiting to restore from a backup."""
         ledger = self.ledger
         device = ledger.names.get(node, "")
         awaited = lost_volumes.losses_by_device(self.losses.unrestored, ledger, self._last_node)
@@ -347,7 +347,7 @@ class HubState(Struct, kw_only=True):
             yield from record.memory.previous.values()
 
     def accept_countersignature(self, known: Known, now: float | None) -> Accepted | Known:
-        """Treat a known document as new if its signatures replace those of a lapsed operator."""
+        """Accept a known document again if new signatures replace those of a former operator."""
         stored = self.cache.get(known.document.stream)
         if stored is None:
             return known
@@ -515,7 +515,7 @@ def _replay(state: HubState, stored: DocumentRow, versions: Collection[int]) -> 
 
 
 def _replay_report(state: HubState, row: DeviceReportRow) -> None:
-    """Load a revoked device's last report too: it records which data the device had."""
+    """Load a device's stored last report, even if it is revoked: that shows which data it had."""
     ledger = state.ledger
     if ledger.is_revoked(row.device):
         ledger = dataclasses.replace(ledger, gone=frozenset(), closed=frozenset())
@@ -535,7 +535,7 @@ def _replay_report(state: HubState, row: DeviceReportRow) -> None:
 
 
 class _StoredFacts(model.Facts, frozen=True):
-    """What is stored beside a device's last report, which may have omitted it.
+    """A device's hardware and system details, stored separately as a report may omit them.
 
     Release 0.5.0 cannot decode `system`, and then takes the hardware details from the report.
     """

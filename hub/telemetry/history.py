@@ -119,7 +119,7 @@ class MetricsHistory:
         return device.latest.current() if device else {}
 
     def latest_value(self, node: str, key: str, default: float) -> float:
-        """Return one value of `latest`, without collecting the others."""
+        """Return the current value of one of a device's metrics, or ``default``."""
         device = self._devices.get(node)
         if device is None or not device.latest.is_current(key):
             return default

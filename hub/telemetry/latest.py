@@ -135,7 +135,7 @@ class LatestValues(Struct):
             del self.series[key]
 
     def _custom_expiry(self, key: str) -> WorkloadExpiry | None:
-        """Return None for a built-in metric, and for a workload that has left the device."""
+        """Return a custom metric's expiry rules; None if built-in or its workload is gone."""
         if not _is_custom(key):
             return None
         if self.workloads is None:
@@ -151,7 +151,7 @@ class LatestValues(Struct):
         return max(LIFETIME_MIN, learnt)
 
     def _is_retained(self, key: str) -> bool:
-        """Return whether silence means that a value is unchanged, as for a counter or a state."""
+        """Return whether a metric stays valid without updates, as a counter or a state does."""
         expiry = self._custom_expiry(key)
         if expiry is None:
             return False
@@ -163,7 +163,7 @@ class LatestValues(Struct):
 def workload_expiries(
     replicas: Iterable[ReplicaStatus], deployments: Mapping[str, Deployment]
 ) -> dict[str, WorkloadExpiry]:
-    """Return an entry for each workload in a device's report."""
+    """Return the expiry rules of the custom metrics of each workload in a device's report."""
     expiries = {}
     for replica in sorted(replicas, key=lambda each: each.state in RUNNING_STATES):
         deployment = deployments.get(replica.deployment)
@@ -180,7 +180,11 @@ def _is_custom(key: str) -> bool:
 
 
 def _next_regularity(before: Series, summary: SeriesSummary, gap: float, window: float) -> int:
-    """Score a gap. An outage makes two gaps unequal, so an equal one counts twice."""
+    """Return a series' regularity score, updated with the latest gap between its values.
+
+    A gap equal to the previous one adds 2, and another subtracts 1, because one outage makes two
+    gaps unequal.
+    """
     if not before.gap:
         return 0
     if {before.value, summary.low, summary.last, summary.high} == {0, 1}:

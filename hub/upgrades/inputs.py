@@ -81,7 +81,10 @@ def take_snapshot(
 def with_lost_tunnels(
     fleet: UpgradeFleet, ledger: Ledger, active: frozenset[int], lost: Mapping[int, int]
 ) -> UpgradeFleet:
-    """Add `UpgradeFleet.lost_tunnels`, given the relay's ports as `HubState` has them."""
+    """Return the planner's input with the gateways that lost their tunnels in this upgrade.
+
+    ``active`` and ``lost`` are the relay's ports, as in `HubState`.
+    """
     if not (lost and fleet.upgrade):
         return fleet
     links = [link for plan in ledger.plans.values() for link in plan.doors]

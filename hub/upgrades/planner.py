@@ -158,7 +158,7 @@ class _Planner:
         return ""
 
     def _apply_site_rules(self) -> None:
-        """Hold back the voters that the majority needs, and the devices that go last."""
+        """Delay the upgrade of voters that a quorum needs, and of devices that must go last."""
         stuck = {each.device.name for each in self.entries if each.is_stuck}
         queues: dict[str, list[_Entry]] = defaultdict(list)
         for entry in self.unfinished:
@@ -186,9 +186,10 @@ class _Planner:
                     entry.hold = "it runs a leader, so it goes last"
 
     def _block_unextended_restarts(self) -> None:
-        """Hold back a restart for which a lease cannot be extended, since that needs every voter.
+        """Block a device's upgrade if its restart could outlast a lease that cannot be extended.
 
-        An operator accepts the risk by skipping the device. A rollback does not wait.
+        An extension needs every voter of the site online. An operator accepts the risk by skipping
+        the device. A rollback does not wait.
         """
         expected = self.fleet.online.union(e.device.name for e in self.entries if _is_down(e))
         for entry in self.unfinished:

@@ -100,11 +100,11 @@ class AlertNotifier(Struct, kw_only=True):
 
     @property
     def limited_sites(self) -> set[str]:
-        """Return the sites to which a receiver is limited."""
+        """Return the sites that appear in any receiver's ``sites`` filter."""
         return {site for each in self.site_queues.values() for site in each.sites}
 
     def receiver_problems(self) -> dict[str, str]:
-        """Return why each receiver that misses notifications does so."""
+        """Return the error of each alert receiver that is missing notifications, by its name."""
         problems = dict(self.queue.errors)
         known = readers.known_sites(self.writer.state.ledger) if self.site_queues else set()
         for name, each in self.site_queues.items():

@@ -73,7 +73,7 @@ class SiteOutbox(msgspec.Struct, frozen=True):
 
 
 def limit_to_sites(old: SiteOutbox | None, receiver: str, sites: tuple[str, ...]) -> SiteOutbox:
-    """Return a limited receiver's queue, without the notifications of sites that it has lost."""
+    """Return the queue of a receiver that is limited to ``sites``, without other sites' alerts."""
     outbox = set_receivers(old.outbox if old else Outbox(), [receiver])
     notices = tuple(each for each in outbox.notices if set(each.row.sites) <= set(sites))
     return SiteOutbox(sites, structs.replace(outbox, notices=notices))

@@ -56,7 +56,7 @@ class ServerError(Unreachable):
 
 
 class WebhookResponse(NamedTuple):
-    """A receiver's answer."""
+    """The HTTP response of a webhook receiver."""
 
     host: str
     status: int
@@ -85,7 +85,7 @@ def post_webhook(webhook: Webhook, request: WebhookRequest, timeout: float = SEN
 def send_request(
     webhook: Webhook, request: WebhookRequest, timeout: float = SEND_TIMEOUT
 ) -> WebhookResponse:
-    """Return the answer to a POST, whatever its status; raise `Unreachable` if there is none."""
+    """POST to a webhook and return any HTTP response; raise `Unreachable` if there is none."""
     parts, port = receivers.split_url(webhook.url)
     host = parts.hostname or ""
     proxy = _choose_proxy(webhook)

@@ -52,8 +52,8 @@ class TlsListener:
     ) -> None:
         """Accept connections until cancelled, then stop listening.
 
-        ``routed`` is the listener for the router of the shared port, if there is one.
-        Open connections stay open: the server closes them after responding.
+        ``routed`` is the socket to which HAProxy forwards the shared port, if there is one. Open
+        connections stay open: the server closes them after responding.
         """
         # Every connection allocates this buffer at once. asyncio's 256 KiB would take a
         # gigabyte for 4,000 idle connections, and there is no other way to set it.
@@ -121,7 +121,7 @@ async def accept(
 async def accept_routed(
     server: socket.socket | None, tasks: asyncio.TaskGroup, handle: ConnectionHandler
 ) -> None:
-    """Like `accept`, for the router's connections, which must begin with a PROXY header.
+    """Accept the connections that HAProxy forwards, which must begin with a PROXY header.
 
     Only the first header counts. One that the client sends follows it, and fails as invalid TLS.
     """

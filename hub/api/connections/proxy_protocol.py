@@ -1,4 +1,4 @@
-"""PROXY protocol version 1: a follower hub or the router passes on a client's address.
+"""PROXY protocol version 1, by which a follower hub or HAProxy passes on a client's address.
 
 Without it, all their clients would share one rate limit. The leader acknowledges a
 follower's header with one byte, which is not part of the standard. No client data is sent

@@ -1,4 +1,4 @@
 """The parts of API responses that appear only after a layout edit (`edge.placement.layout_edits`).
 
-- `exclusivity` decides whether a replica that became ``strict`` may still have an unleased copy.
+- `exclusivity` decides whether a replica that became ``strict`` may still run without a lease.
 """

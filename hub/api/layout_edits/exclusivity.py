@@ -39,7 +39,7 @@ def with_exclusivity(rows: Iterable[ReplicaRow], view: FleetView) -> Iterator[Re
 
     @cache
     def unleased_copies(site: str) -> Mapping[tuple[str, str], list[tuple[str, str]]]:
-        """Return each workload's replica IDs and their devices; "" stands for all sites."""
+        """Return, by workload, a site's replicas that may lack a lease; "" is all sites."""
         copies: dict[tuple[str, str], list[tuple[str, str]]] = {}
         devices = devices_by_site()[site] if site else view.statuses.values()
         for device in (each for each in devices if not each.is_revoked):

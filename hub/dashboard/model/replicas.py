@@ -55,7 +55,7 @@ class ReplicaSummary(Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def role(self) -> str:
-        """Return the replica's part in a leader election, with the current copies, or ""."""
+        """Return the replica's leader election role and its copies in sync, as text, or ""."""
         return leadership.describe_role(self.row)
 
     @property

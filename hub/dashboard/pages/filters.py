@@ -96,7 +96,7 @@ class PageFilters(Struct, frozen=True, kw_only=True):
         return replace(self, page=1, chart_page=1, chart="", series_page=1)
 
     def without(self, field: str) -> Self:
-        """Return the filters without one of `exact`."""
+        """Return the filters without the exact-match filter on ``field``."""
         exact = tuple(each for each in self.exact if each[0] != field)
         return replace(self.on_first_page(), exact=exact)
 

@@ -77,7 +77,7 @@ class MetricsSelection(Struct, frozen=True, kw_only=True):
     node: str
     """The device whose own metrics are shown too."""
     site: str
-    """Set for a site's share link, which sees only the points that were recorded there."""
+    """Set for a site's dashboard link, which sees only the points that were recorded there."""
     shows_notes: bool = False
     """Whether the viewer is an operator, who may see the notes of revisions."""
 
@@ -87,7 +87,7 @@ class MetricsSelection(Struct, frozen=True, kw_only=True):
 
     @property
     def bar_times(self) -> TimeAxis:
-        """Return the period of the counters' charts: at least a day, as an hour has one bar."""
+        """Return the time axis of the counters' bar charts, which spans at least a day."""
         if self.per == "hour":
             return TimeAxis(replace(RANGES[DEFAULT_RANGE], step=int(HOUR)), self.times.until)
         return TimeAxis(replace(self.times.range, step=int(DAY)), self.times.until)
@@ -170,7 +170,7 @@ def select_metrics(
 
 
 def in_zone(clock: TimeFormatter, zone: str) -> TimeFormatter:
-    """Return a clock for a site's time zone. A site without one keeps the hub's."""
+    """Return a time formatter for a site's time zone, or for the hub's if the site has none."""
     loaded = load_zone(zone) if zone not in {"", DEFAULT_ZONE} else None
     return replace(clock, zone=loaded or clock.zone)
 

@@ -91,7 +91,7 @@ def _deployment(request: PageRequest, name: str) -> RenderedPage:
 
 
 def _metrics(request: PageRequest, _name: str) -> RenderedPage:
-    """Render only the frame. The table and the charts depend on what the viewer may see."""
+    """Render the Metrics page without its table and charts, which depend on the viewer."""
     kinds = filters.SERIES_STATE_LABELS
     title = f"Metrics · {request.snapshot.fleet}"
     return _in_layout(request, "metrics_page.html", "Metrics", title=title, kinds=kinds)

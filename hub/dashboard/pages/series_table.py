@@ -48,7 +48,7 @@ class TableColumn(Struct, frozen=True, kw_only=True):
 
 
 class SeriesCounts(Struct, frozen=True, kw_only=True):
-    """The size of a set of series."""
+    """The numbers of series, their sites, and the alerting and stale series in a selection."""
 
     series: int
     sites: int
@@ -81,7 +81,7 @@ def build_table(
     clock: TimeFormatter,
     newest_value: Callable[[SeriesRow], float | None],
 ) -> SeriesTable:
-    """Select a page of the series that a viewer may see. ``newest_value`` knows stale values."""
+    """Build one page of the table of series. ``newest_value`` also returns stale values."""
     matches = series.sort_by_column(filters.select_series(rows), filters.sort)
     filters = replace(filters, page=max(1, min(filters.page, math.ceil(len(matches) / PAGE_SIZE))))
     shown = filters.page_slice(matches)

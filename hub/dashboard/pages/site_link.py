@@ -1,4 +1,4 @@
-"""The only page that a site's share link opens.
+"""The only page that a site's dashboard link opens.
 
 The other pages are rendered from the whole fleet. This template gets nothing but `SiteLinkPage`,
 which holds names and states from one site, and no text that a device has reported.
@@ -56,7 +56,7 @@ class SiteLinkPage(Struct, frozen=True, kw_only=True):
 def build_page(
     snapshot: DashboardSnapshot, site: str, alerts: Alerts | None, now: float
 ) -> SiteLinkPage:
-    """Select a site's rows. ``alerts`` are its own, or None before their first evaluation."""
+    """Build a site's share page. ``alerts`` are the site's, or None before the first check."""
     here = (each for each in snapshot.devices.values() if each.site == site)
     devices = [_device_row(each) for each in here if each.state != "revoked"]
     ledger = snapshot.rollouts.fleet.ledger

@@ -274,10 +274,11 @@ def _awaiting_approval(devices: Sequence[DeviceSummary]) -> Iterator[AttentionIt
 def site_notices(
     snapshot: DashboardSnapshot, site: str, devices: Collection[str], *, is_site_page: bool = False
 ) -> Sequence[AttentionItem]:
-    """Return a site's maintenance and address notices, and these devices' faults and alerts.
+    """Return the "Needs attention" items for a site's page or a device's page.
 
-    A site's page also gets the other problems of that site. Both pages show the states of devices
-    and replicas elsewhere.
+    They are the site's maintenance and address notices, and the faults and alerts of ``devices``. A
+    site's page also gets the site's other problems. The states of devices and replicas are left
+    out, because both pages show them elsewhere.
     """
     shown_elsewhere = STATE_KINDS | SYMPTOM_KINDS
     own = []
@@ -298,13 +299,13 @@ def site_notices(
 
 
 def _device_of(subject: Subject, snapshot: DashboardSnapshot) -> str:
-    """Return the device that a problem is on, also for a replica's data and ``shop/data@n2``."""
+    """Return the device that a problem is on, even if its subject is a replica or a volume."""
     replica = snapshot.replicas.get(subject.name)
     return subject.node or (replica.row.node if replica else subject.name.partition("@")[2])
 
 
 def qualify_headline(title: str, items: Iterable[AttentionItem]) -> str:
-    """Add to a headline such as "lab is up." that a problem is listed below it."""
+    """Append "but needs attention" to a headline such as "lab is up." if problems are listed."""
     if any(each.badge in {"down", "warning"} for each in items):
         return f"{title.removesuffix('.')}, but needs attention."
     return title

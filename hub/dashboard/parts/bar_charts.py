@@ -48,7 +48,7 @@ class BarPlot(Struct, frozen=True, kw_only=True):
 def draw_bars(
     series: ChartSeries, totals: Sequence[TotalRow], calendar: Calendar, times: TimeAxis, now: float
 ) -> BarPlot:
-    """Draw the periods that start within ``times``. One without a total stays blank."""
+    """Draw a bar for each hour or day that starts within ``times`` and has a total."""
     clock = TimeFormatter(now=now, zone=calendar.zone)
     since = calendar.period_at(times.since - 1)[1]
     until = calendar.period_at(times.until - 1)[1]

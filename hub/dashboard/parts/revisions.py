@@ -1,4 +1,4 @@
-"""The revisions that really run: for one site, and counted by site for the fleet."""
+"""Summarises which revisions are running: at one site, and by number of sites in the fleet."""
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
@@ -54,7 +54,7 @@ def count_fleet_revisions(snapshot: DashboardSnapshot) -> dict[str, list[FleetRe
 
 
 def _group_alike_sites(snapshot: DashboardSnapshot) -> Iterable[list[list[ReplicaRow]]]:
-    """Group each site's replicas of a deployment with equal ones, to describe them only once."""
+    """Group the sites that run the same revisions of a deployment, to describe each group once."""
     history = snapshot.rollouts.fleet.cache.history
     kept = (e for name in history.by_deployment for e in history.deployments(name).values())
     held = {site for each in kept for site in each.held_sites}
@@ -71,7 +71,7 @@ def _group_alike_sites(snapshot: DashboardSnapshot) -> Iterable[list[list[Replic
 def _group_by_revision(
     snapshot: DashboardSnapshot, rows: Iterable[ReplicaRow]
 ) -> Iterator[SiteRevision]:
-    """``rows`` belong to one site."""
+    """Yield each revision that one site's replicas run, with its workloads, tags and note."""
     history = snapshot.rollouts.fleet.cache.history
     distinct = {(row.deployment, row.workload, row.running_revision): row for row in rows}
     groups = defaultdict[tuple[str, int], dict[str, RunningRevision]](dict)

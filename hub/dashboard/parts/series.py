@@ -26,7 +26,7 @@ def is_alerting(row: SeriesRow) -> bool:
 
 
 def current_value(row: SeriesRow) -> float | None:
-    """Return None for a stale value. A rule may miss a sensor before its value is stale."""
+    """Return a series' value, or None if it is stale or an alert rule counts it as missing."""
     return None if row.state == "missing" else row.value
 
 
@@ -69,9 +69,10 @@ def sort_by_column(rows: Iterable[SeriesRow], order: str) -> list[SeriesRow]:
 
 
 def source_labels(rows: Sequence[SeriesRow], peers: Iterable[SeriesRow]) -> dict[int, str]:
-    """Return by series ID what a label needs besides site, sensor and metric, or "".
+    """Return, by series ID, the source to add to its label to make that unique, or "".
 
-    That is the source, if it is one device's, or if one of the ``peers`` has the same three names.
+    The source is added for a per-device series, and if one of the ``peers`` has the same site,
+    sensor and metric.
     """
     sources: dict[tuple[str, str, str], set[str]] = {_names(each): set() for each in rows}
     for peer in peers:

@@ -16,7 +16,7 @@ DESCRIBED_UPDATES_MAX = 8
 
 
 class UpdateMark(Struct, frozen=True, kw_only=True):
-    """The updates within a short part of a chart's period."""
+    """One mark on a chart, for the deployment updates that happened close together."""
 
     positions: Sequence[float]
     label: str

@@ -11,7 +11,7 @@ from hub.dashboard.model.snapshot import DashboardSnapshot
 
 
 class SiteValue(Struct, frozen=True, kw_only=True):
-    """One text of one key."""
+    """One value that a ``@{key}`` placeholder has at a site."""
 
     deployment: str
     key: str
@@ -23,7 +23,7 @@ class SiteValue(Struct, frozen=True, kw_only=True):
 def list_site_values(
     snapshot: DashboardSnapshot, devices: Sequence[DeviceSummary]
 ) -> list[SiteValue]:
-    """Return the values in each deployment's target revision, as its devices resolve them."""
+    """Return the placeholder values of each deployment's target revision on these devices."""
     targets = snapshot.rollouts.fleet.targets.deployments
     users: dict[tuple[str, str], dict[str, set[str]]] = {}
     for device in devices:
@@ -43,7 +43,11 @@ def list_site_values(
 
 
 def _values_on_device(workload: Workload, device: DeviceSummary) -> list[tuple[str, str]]:
-    """At a held site, a key can have an old text in the program and a new one in a limit."""
+    """Return the placeholder keys and values that a workload gets on a device.
+
+    At a held site, a key can appear twice: with an old value in the program, and a new one in a
+    limit.
+    """
     built_in = {substitution.SITE_LABEL, substitution.NODE_LABEL}
     program = substitution.device_values(workload, device)
     settings = substitution.setting_values(workload, device.site)

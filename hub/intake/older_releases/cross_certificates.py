@@ -7,9 +7,10 @@ from hub.store.state import HubState
 
 
 def needed_cross_certificates(hub_keys: HubIdentity, state: HubState) -> bytes:
-    """Return the cross-certificates while a 0.1.0 device has not reported the last rekey.
+    """Return the cross-certificates from the old CA, while a 0.1.0 device still needs them.
 
-    They are not sent for longer, because an older edgectl notices new keys by a failed handshake.
+    It needs them until it reports the key list of the last rekey. They are not sent for longer,
+    because an older edgectl notices new keys by a failed handshake.
     """
     if not (hub_keys.cross_certificates and state.is_trusted_by_fleet):
         return b""

@@ -18,7 +18,10 @@ def device_of_old_group(
     slot: Slot,
     places: Mapping[Slot, NodeName],
 ) -> NodeName | None:
-    """Return where a leaving member without data must run; None if any device will do."""
+    """Return the device with the volumes of a ``together`` group that is being dissolved.
+
+    A member without volumes must run there until it is updated. Return None if any device will do.
+    """
     spec = target_spec(desired, slot)
     if spec is None or not spec[0].together or desired.deployments[spec[0].name].together:
         return None

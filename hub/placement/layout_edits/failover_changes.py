@@ -1,4 +1,4 @@
-"""Orders a change of ``failover`` to or from ``strict``, while only one side needs a lease."""
+"""Prevents two copies of a replica while its ``failover`` changes to or from ``strict``."""
 
 from collections.abc import Mapping
 
@@ -26,7 +26,11 @@ def waits_to_leave_strict(
     previous: PreviousPlacements,
     places: Mapping[Slot, NodeName],
 ) -> dict[Slot, tuple[NodeName, str]]:
-    """Return the waits of replicas that stop being ``strict`` while only a lease orders a move."""
+    """Return the moved replicas that must wait because they are leaving ``strict`` mode.
+
+    Each comes with its new device and the reason. The new revision needs no lease, so it must not
+    start until the previous device has stopped its copy.
+    """
     waiting = {}
     for name, replica in fencing.former_owners(fencing_input(current), places):
         slot = Slot(replica.slot)
@@ -46,7 +50,7 @@ def unleased_group(
     holder: DeviceStatus,
     place: ReplicaPlace,
 ) -> str:
-    """Return the group of a ``strict`` replica that last ran without failover, or else "".
+    """Return the group key of a replica that is changing from no failover to ``strict``, or "".
 
     ``last`` is the last failover plan of the site of ``holder``.
     """

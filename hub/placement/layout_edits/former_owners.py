@@ -26,7 +26,11 @@ def update_former_owners(
     owners: ReplicaOwners,
     predecessors: Mapping[Slot, Slot],
 ) -> dict[Slot, FormerOwner]:
-    """Return the next `CurrentPlacement.former_owners`, given the replicas' next ``owners``."""
+    """Return which offline device each replica awaits a report from before creating volumes.
+
+    The result is the next `CurrentPlacement.former_owners`. ``owners`` are the replicas' next
+    owners.
+    """
     index = NewVolumes(desired, current)
 
     def entry(slot: Slot, node: NodeName, old: Slot) -> FormerOwner:
@@ -50,7 +54,7 @@ def update_former_owners(
 
 
 def is_report_due(current: CurrentPlacement, owners: ReplicaOwners) -> bool:
-    """Return whether a former owner is back online, but has yet to send the deciding report."""
+    """Return whether a replica's former device is back, but has yet to report its volumes."""
     for slot, former in current.former_owners.items():
         status = current.statuses[former.node]
         may_run = unreported_predecessors.may_still_run(status, former.slot, current.last)
@@ -68,7 +72,10 @@ def _volumes(desired: DesiredPlacement, slot: Slot) -> frozenset[str]:
 def _is_valid(
     current: CurrentPlacement, owners: ReplicaOwners, slot: Slot, former: FormerOwner
 ) -> bool:
-    """Return False once the device is revoked, or another one may have created the volumes."""
+    """Return whether a replica should keep waiting for its former device's report.
+
+    Return False once that device is revoked, or another device may have created the volumes.
+    """
     status = current.statuses.get(former.node)
     if status is None or status.is_revoked or status.device != former.device:
         return False
@@ -84,7 +91,10 @@ def _is_valid(
 def _changed_while_offline(
     desired: DesiredPlacement, current: CurrentPlacement, owners: ReplicaOwners
 ) -> Iterator[Slot]:
-    """Yield the replicas that need a permit, and that now leave or change on an offline device."""
+    """Yield the replicas that are now being moved off, or updated on, an offline device.
+
+    Only those count that need the hub's permit to create their replicated volumes.
+    """
     for device in (each for each in current.statuses.values() if not each.is_reporting):
         for place in device.assigned_replicas(current.last):
             slot = Slot(place.slot)

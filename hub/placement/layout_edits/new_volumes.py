@@ -20,14 +20,17 @@ from hub.placement.layout_edits.unreported_predecessors import may_still_run
 
 
 class NewVolumes:
-    """Finds new volumes in one scheduling decision. It indexes the fleet only when it must."""
+    """Finds the replicated volumes that no device has yet, during one scheduling decision.
+
+    It builds its indexes of the fleet only when they are needed.
+    """
 
     def __init__(self, desired: DesiredPlacement, current: CurrentPlacement) -> None:
         self._desired = desired
         self._current = current
 
     def may_create(self, device: DeviceStatus, place: ReplicaPlace) -> bool:
-        """Return whether a replica in a later term has replicated volumes that exist nowhere."""
+        """Return whether a device may create a replica's volumes, as no device has them yet."""
         slot = Slot(place.slot)
         if slot in self._current.former_owners:
             return self.is_confirmed_absent(slot, device)
@@ -54,7 +57,10 @@ class NewVolumes:
         return any(backup_records.volume_key(slot, name) in self._reported for name in names)
 
     def is_confirmed_absent(self, slot: Slot, device: DeviceStatus) -> bool:
-        """Return whether a replica's former owner and its whole site are back, without volumes."""
+        """Return whether a replica's former device has reported that it lacks the volumes.
+
+        Every other device of its site must have a current report too.
+        """
         former = self._current.former_owners[slot]
         status = self._current.statuses[former.node]
         if status.site in self._silent_sites or self._desired.places.get(slot) != device.name:
@@ -65,7 +71,7 @@ class NewVolumes:
         return former.volumes.isdisjoint(stored)
 
     def _is_returning(self, place: ReplicaPlace) -> bool:
-        """Return whether the preceding revision lacked a replica that is only now assigned."""
+        """Return whether a replica is being added: it is new in this revision, and unassigned."""
         history = self._desired.history
         preceding = place.version - 1
         if history.revision(place.deployment, preceding) is None:
@@ -106,19 +112,21 @@ class NewVolumes:
         return any(matches_site(e.sites, site) for site in self._silent_sites for e in users)
 
     def _is_used_otherwise(self, slot: Slot, names: Collection[str]) -> bool:
-        """Return whether a device has volumes with these names that `_reported` would not match.
+        """Return whether volumes with these names exist that `_reported` would not find.
 
-        Their last replica is unknown, or has another kind of ID, such as ``db.1`` for ``db~SITE``.
+        The last replica that used them is unknown, or has another kind of ID, such as ``db.1``
+        instead of ``db~SITE``.
         """
         separator = parts_of(slot)[1]
         keys = ((deployment_of(slot), name) for name in names)
         return any(self._separators.get(key, set()) - {separator} for key in keys)
 
     def lacked_volumes(self, owner: ReplicaOwner, slot: Slot, names: Collection[str]) -> bool:
-        """Return whether a replica's last device never had or awaited the volumes, by its report.
+        """Return whether a replica's last device reports that the volumes never existed.
 
         A device that was waiting for its data lacks the volumes too, but they existed elsewhere.
-        If it waits for other volumes, a rollback would use the permit to create those.
+        Return False also if it waits for other volumes, because a rollback would use the permit to
+        create those.
         """
         former = self._current.statuses.get(owner.node)
         if former is None or former.volumes is None:

@@ -25,7 +25,7 @@ def drop_predecessors(
     previous: PreviousPlacements,
     places: dict[Slot, NodeName],
 ) -> dict[Slot, NodeName]:
-    """Remove the ``strict`` replicas that a rollout would keep beside their successors."""
+    """Return ``places`` without the old ``strict`` replicas that renamed ones now replace."""
     if not desired.previous:
         return places
     replaced = successors.replaced_replicas(
@@ -53,7 +53,7 @@ def predecessor_leases(
     slot: Slot,
     node: NodeName,
 ) -> dict[Slot, float]:
-    """Return the lease lengths of a replica's predecessors that other sites may still run."""
+    """Return the lease lengths of a renamed replica's old copies that other sites may run."""
     leases: dict[Slot, float] = {}
     spec = target_spec(desired, slot)
     if spec is None or spec[1].failover != "strict" or parts_of(slot)[1] != ".":
@@ -76,8 +76,9 @@ def restored_copy_reason(
     before: NodeName,
     after: NodeName,
 ) -> str:
-    """Return why a replica must wait for a site that has rolled a rename back by itself, or "".
+    """Return why a moving replica must wait for its old site to stop a copy of it, or "".
 
+    The site may have rolled a rename back by itself, and so run the replica under its old name.
     `fencing.fencing_wait_reason` covers the devices that lack the site's newest plan.
     """
     holder = current.statuses.get(before)
@@ -104,7 +105,10 @@ def ended_predecessors(
     owners: ReplicaOwners,
     arrived: Mapping[Slot, NodeName],
 ) -> Iterator[Slot]:
-    """Yield the predecessors at other sites that the newly assigned replicas have outlasted."""
+    """Yield the old names of newly assigned replicas, if they cannot run any more.
+
+    Only the old replicas (predecessors) at other sites are checked.
+    """
     fences = fencing_input(current)
     for slot, node in arrived.items():
         for former in predecessor_leases(desired, current, owners, slot, node):
@@ -123,7 +127,11 @@ def still_fenced_terms(
     owners: ReplicaOwners,
     places: Mapping[Slot, NodeName],
 ) -> dict[Slot, int]:
-    """Forget the end of each predecessor that returns, or has returned under an older hub."""
+    """Return the terms of the renamed replicas' predecessors that are still known to be stopped.
+
+    An entry is dropped if its replica is assigned or running again, or has a new term because it
+    returned under an older hub.
+    """
     if not current.fenced_terms:
         return {}
     devices = (each for each in current.statuses.values() if not each.is_revoked)

@@ -19,7 +19,10 @@ from hub.placement.moves import DeploymentsToSchedule, WorkloadSpec
 def mounts_other_volumes(
     old: WorkloadSpec | None, new: WorkloadSpec | None, place: ReplicaPlace
 ) -> bool:
-    """Return whether an update has only new, unreplicated volumes, which may exist elsewhere."""
+    """Return whether an update replaces all of a replica's named volumes with unreplicated ones.
+
+    Those may already exist on another device.
+    """
     if old is None or new is None or new[0].version <= place.version:
         return False
     before = volumes.all_named_volumes(colocation.colocated_workloads(*old))
@@ -30,7 +33,10 @@ def mounts_other_volumes(
 def awaiting_volumes(
     targets: DeploymentsToSchedule, last: Iterable[Assignment], current: Mapping[Slot, Held]
 ) -> dict[Slot, Held]:
-    """Return the replicas that await such an update, with the mounts that they still have."""
+    """Return the current placement of the replicas whose pending update mounts other volumes.
+
+    Each entry has the mounts of the revision that the replica still runs.
+    """
     gaining = {
         old.name
         for old in (*targets.previous.values(), *targets.superseded.values())

@@ -34,7 +34,7 @@ class PlacedReplica(Struct, frozen=True, kw_only=True):
 
 
 def replaced_replicas(replicas: Iterable[PlacedReplica]) -> set[Slot]:
-    """Return the replicas that must not be assigned, because they would block another's lease."""
+    """Return the ``strict`` replicas to leave unassigned, as they block a renamed one's lease."""
     groups: dict[tuple[str, str], list[PlacedReplica]] = {}
     for replica in sorted(replicas, key=lambda each: (each.priority, each.slot)):
         name = deployment_of(replica.slot)
@@ -54,7 +54,10 @@ def replaced_replicas(replicas: Iterable[PlacedReplica]) -> set[Slot]:
 def stored_predecessors(
     slot: Slot, spec: WorkloadSpec, history: RevisionHistory
 ) -> dict[Slot, float]:
-    """Return the replicas that a numbered one excludes at every site, with their lease lengths."""
+    """Return the replicas of stored revisions that may be this one under another name.
+
+    Each comes with its lease length. A numbered replica must not run beside them at any site.
+    """
     replica = (slot, outline_revision(*spec))
     return {
         other: other_spec[1].lease
@@ -66,7 +69,10 @@ def stored_predecessors(
 def pruned_predecessors(
     slot: Slot, spec: WorkloadSpec, history: RevisionHistory, devices: Iterable[DeviceStatus]
 ) -> dict[Slot, float]:
-    """Return the removed replicas that may be predecessors, because their revision is unknown."""
+    """Return the reported replicas that may be this one under an old name, with a lease length.
+
+    Their workload is gone, and the hub has pruned their revision, so it cannot rule out a rename.
+    """
     revision, workload = spec
     return {
         Slot(status.slot): workload.lease

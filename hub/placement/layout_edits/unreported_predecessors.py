@@ -23,7 +23,7 @@ def find_unconfirmed(
     assignments: Mapping[str, Assignment],
     owners: ReplicaOwners,
 ) -> dict[Slot, Held]:
-    """Return the renamed replicas that may still run, and whose successor was never assigned."""
+    """Return the replicas that may still run under an old name, while the new one is unassigned."""
     removed = dict(_removed_workloads(deployments, history))
     if not removed:
         return {}
@@ -51,7 +51,7 @@ def may_still_run(device: DeviceStatus, slot: Slot, assignments: Mapping[str, As
 def find_waiting_successors(
     desired: DesiredPlacement, current: CurrentPlacement, owners: ReplicaOwners
 ) -> dict[Slot, Slot]:
-    """Return the new replicas that must not create their volumes, each with its predecessor."""
+    """Return the renamed replicas that must wait for their data, each with its old ID."""
     waiting = {}
     for old, held in desired.unreported.items():
         site = current.statuses[held.node].site
@@ -66,7 +66,7 @@ def find_waiting_successors(
 
 
 def may_await_data(desired: DesiredPlacement, current: CurrentPlacement, old: Slot) -> bool:
-    """Return whether a predecessor was not allowed to create its volumes either."""
+    """Return whether a renamed replica may have been waiting for data under its old ID too."""
     owner = current.slot_owners[old]
     last = current.last[current.statuses[owner.node].device]
     had_permit = any(each.slot == old for each in last.restores)
@@ -89,7 +89,7 @@ def _removed_workloads(
 
 
 def _successors(target: Deployment, slot: Slot, old: Workload, site: str) -> Iterator[Slot]:
-    """Yield the replicas that mount the volumes of a removed replica, which ran at ``site``."""
+    """Yield the replicas of ``target`` that mount the volumes of a removed replica at ``site``."""
     _, separator, suffix = parts_of(slot)
     suffixes = {".": "1", "~": site, separator: suffix}
     for new in target.workloads:

@@ -25,10 +25,10 @@ def withheld_replicas(
     units: Collection[RolloutReplica],
     leaving: LeavingReplicas,
 ) -> Iterator[str]:
-    """Yield the unassigned replicas that a superseded revision has removed from their site.
+    """Yield the replicas that must stay unassigned, as an unfinished rollout removed them.
 
-    If they started at the rollback target, they would run beside their successors or split their
-    co-location group.
+    A superseded revision has removed them from their site. If they started at the rollback target,
+    they would run beside their successors or split their co-location group.
     """
     superseded = {each.version for each in spec.superseded.values()}
     by_site: dict[str, set[int]] = {}
