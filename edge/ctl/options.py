@@ -215,7 +215,7 @@ yes_option = click.option("--yes", is_flag=True, help="Skip confirmation.")
 
 
 def _shorten_note(_context: Context, _option: Parameter, note: str) -> str:
-    """Make one line of a note, which is often a whole commit message."""
+    """Shorten a revision's note, which is often a whole commit message, to one line."""
     text = text_utils.replace_unprintable(" ".join(note.split()))
     return text_utils.truncate(text, NOTE_MAX_CHARACTERS)
 

@@ -1,4 +1,4 @@
-"""Folds the problems that one device causes into a single one, for the text of `doctor`."""
+"""Merges the problems that one device causes into a single one, for `edgectl doctor`."""
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
@@ -40,7 +40,7 @@ def fold_symptoms(rows: FleetRows, problems: Sequence[Problem]) -> list[Problem]
 
 
 def _fold_lost_devices(problems: Sequence[Problem]) -> Iterator[Problem]:
-    """The problem of a lost device already names its replicas."""
+    """Yield the problems without the replica errors that a lost device's problem already names."""
     devices = (each for each in problems if each.kind in LOST_DEVICE_KINDS)
     lost = {(row.node, row.slot) for each in devices for row in each.replicas}
 

@@ -29,7 +29,7 @@ def find_devices(fleet: Fleet, names: tuple[str, ...]) -> tuple[EnrolledDevice, 
 
 
 def await_reconnects(fleet: Fleet, names: Collection[str]) -> None:
-    """Wait briefly while devices at the sites of these may only seem offline to a restarted hub."""
+    """Wait briefly for the devices at these devices' sites to reconnect to a restarted hub."""
     sites = {row.site for row in fleet.snapshot.nodes() if row.name in names}
 
     def are_known(rows: tuple[NodeRow, ...]) -> bool:

@@ -29,7 +29,7 @@ from edge.util.text_utils import join_truncated
 def prepare_hold(fleet: Fleet, name: str, site: str, to: int | None) -> PreparedDeploy | None:
     """Prepare the revision that holds a site on revision ``to``, or on the one that it runs.
 
-    Returns None if the site is held there already.
+    Returns None if the site is already held on that revision.
     """
     problem = f"cannot hold {name} at site {site}"
     current = _fetch_current(fleet, name, problem)
@@ -63,9 +63,10 @@ def prepare_hold(fleet: Fleet, name: str, site: str, to: int | None) -> Prepared
 def submit_hold(
     fleet: Fleet, draft: PreparedDeploy, site: str, to: int | None, timeout: float | None
 ) -> None:
-    """Sign a hold or its end, and wait until it is in effect at the site; raise if it is not.
+    """Sign the revision that begins or ends a site's hold, and wait until it is in effect.
 
-    A rollout may take weeks, so it is not awaited if the site already runs the held programs.
+    Raises if it does not take effect. A rollout may take weeks, so it is not awaited if the site
+    already runs the held images and settings.
     """
     signed = draft.deployment
     before = sites.replicas_at(fleet.snapshot.replicas(signed.name), site)
@@ -118,7 +119,7 @@ def _is_settled(current: CurrentRevision) -> bool:
 
 
 def _require_unreached(current: CurrentRevision, site: str, problem: str) -> None:
-    """Raise if an unfinished rollout has begun to update a site, which has no single revision."""
+    """Raise if an unfinished rollout has begun to update a site, so it runs mixed revisions."""
     newest = current.newest
     if wave_resolution.awaits_promotion(newest, None):  # a third revision would replace one side
         raise _rolling_out_error(current, problem, "is still rolling out")
@@ -138,7 +139,7 @@ def _rolling_out_error(current: CurrentRevision, problem: str, state: str) -> Co
 def _require_no_failures_elsewhere(
     fleet: Fleet, current: CurrentRevision, site: str, problem: str
 ) -> None:
-    """Raise if another site has rolled the revision back by itself, as it would try it again."""
+    """Raise if the revision failed at another site, which a new revision would make retry it."""
     if current.rollout is None or current.is_rolled_back:
         return
     name = current.newest.name
@@ -169,7 +170,7 @@ def _running_revision(fleet: Fleet, current: CurrentRevision, site: str) -> int:
 def _runs_oldest_programs(
     fleet: Fleet, current: CurrentRevision, running: Collection[tuple[int, str]], site: str
 ) -> bool:
-    """Return whether only unchanged workloads have left the oldest revision that a site runs.
+    """Return whether all of a site's replicas run what its oldest running revision specifies.
 
     ``running`` has each replica's revision and workload.
     """
@@ -181,7 +182,7 @@ def _runs_oldest_programs(
 
 
 def _fetch_source(fleet: Fleet, current: CurrentRevision, number: int, site: str) -> Deployment:
-    """Return a verified revision or, once that is pruned, one that holds the site on it."""
+    """Return revision ``number``, verified; if it was pruned, a later one with the site's hold."""
     newest = current.newest
     if number == newest.version:
         return newest
@@ -208,7 +209,7 @@ def _prepare(
     is_staged: bool,
     fallback: int = 0,
 ) -> PreparedDeploy:
-    """Plan the revision. One that changes no program needs no waves and no rollback target."""
+    """Plan the revision with the changed hold. Unless ``is_staged``, it has no rollback target."""
     newest = current.newest
     base = current.effective
 

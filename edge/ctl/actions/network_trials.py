@@ -23,7 +23,7 @@ RETURN_TIMEOUT = 300.0
 
 
 def change_network(fleet: Fleet, name: str, request: NetworkRequest, *, has_secret: bool) -> None:
-    """Try the settings on a device; raise unless it keeps them."""
+    """Apply network settings on a device as a trial; raise if the device reverts them."""
     if len(msgspec.json.encode(request)) > COMMAND_BODY_MAX:
         raise ConfigError("cannot send the settings: they are too long; remove some comments")
     (device,) = devices.find_devices(fleet, (name,))

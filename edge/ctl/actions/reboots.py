@@ -25,7 +25,7 @@ def prepare_reboots(fleet: Fleet, names: tuple[str, ...]) -> list[str]:
 
 
 def choose_next(fleet: Fleet, names: Sequence[str]) -> str:
-    """Return the device to reboot next: the first that has no leader, so that one moves once."""
+    """Return the device to reboot next. Leaders go last, so that leadership moves only once."""
     if len(names) == 1:
         return names[0]
     leading = {row.node for row in fleet.hub.replicas() if conditions.is_leader(row)}

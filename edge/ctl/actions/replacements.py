@@ -56,7 +56,7 @@ def unused_tokens(fleet: Fleet, name: str) -> list[Voucher]:
 
 
 def revoke_unused_tokens(fleet: Fleet, name: str) -> None:
-    """Revoke spare tokens, which would work again when the name's new device is revoked."""
+    """Revoke a name's unused replacement tokens, which would work again after a revocation."""
     if tokens := tuple(each.id for each in unused_tokens(fleet, name)):
         fleet.submit(build_next_revocation_list(fleet, vouchers=tokens))
 
@@ -139,7 +139,10 @@ def _wait_for_step(
 
 
 def _confirm_off(fleet: Fleet, device: EnrolledDevice, transfer: VoteTransfer) -> None:
-    """Ask even with ``--yes``: only somebody at the site can know the answer."""
+    """Ask whether the old voter is switched off for good, and raise if it is not.
+
+    It asks even with ``--yes``, because only somebody at the site can know the answer.
+    """
     ids = sorted(transfer.old.intersection(fleet.ledger.voters[device.site].voters))
     old = f"the old {device.name} ({', '.join(ids)})"
     fleet.ui.print_message(
@@ -163,7 +166,10 @@ def _change_label(fleet: Fleet, device: EnrolledDevice, change: str) -> None:
 
 
 def _longest_lease(fleet: Fleet, site: str) -> float:
-    """Return how long a new voter abstains. An unscheduled replica may come to any site."""
+    """Return the longest lease at a site, which a new voter must wait out before it votes.
+
+    Unscheduled replicas count too, because they may come to any site.
+    """
     placed = {row.deployment for row in fleet.snapshot.replicas() if row.site in {site, ""}}
     deployments = (each for each in fleet.snapshot.deployments().values() if each.name in placed)
     workloads = (workload for each in deployments for workload in each.workloads)

@@ -57,7 +57,10 @@ def prepare_restart(
 def _without_jobs(
     fleet: Fleet, rows: Sequence[ReplicaRow], *, keep_daemons: bool
 ) -> tuple[ReplicaRow, ...]:
-    """Leave out jobs. A daemon with Compose's `restart: on-failure` is a job that can restart."""
+    """Return the replicas without jobs, and print which jobs were skipped.
+
+    ``keep_daemons`` keeps the jobs that are really daemons with Compose's `restart: on-failure`.
+    """
     kept = []
     jobs = set()
     for row in rows:
@@ -77,7 +80,7 @@ def _workloads(fleet: Fleet, row: ReplicaRow) -> Mapping[str, Workload]:
 
 
 def _is_job(fleet: Fleet, row: ReplicaRow) -> bool:
-    """A row has no ``job`` until its device has reported on it."""
+    """Return whether a replica is a job, even before its device has reported on it."""
     if row.job or row.state == "running":
         return row.job is not None
     workload = _workloads(fleet, row).get(row.workload)

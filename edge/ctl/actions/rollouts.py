@@ -120,7 +120,10 @@ def _with_emergency_plan(draft: PreparedDeploy) -> PreparedDeploy:
 
 
 def _find_forced_updates(fleet: Fleet, draft: PreparedDeploy) -> list[str]:
-    """Return the replicas that an undo moves forward, if it takes nothing back anywhere."""
+    """Return the lagging replicas that an undo would update instead of rolling back.
+
+    Return none if the undo does roll back a replica anywhere.
+    """
     undone = draft.before
     if undone is None or not undone.lets_sites_wait:
         return []
@@ -147,9 +150,10 @@ def _refuse_forced_updates(fleet: Fleet, draft: PreparedDeploy, number: int) -> 
 
 
 def find_unfinished_undo(fleet: Fleet, name: str, to: int | None) -> Deployment | None:
-    """Return the newest revision if it is an undo that `undo --now` should finish, not take back.
+    """Return the newest revision if it is an unfinished undo, which `undo --now` should finish.
 
-    Raises if that is unclear. A wrong guess would bring the bad revision to every site at once.
+    Raises if that is unclear. Undoing an undo by mistake would bring the bad revision to every site
+    at once.
     """
     newest = fleet.snapshot.require_deployment(name)
     view = fetch_rollout(fleet, name)
@@ -172,7 +176,7 @@ def find_unfinished_undo(fleet: Fleet, name: str, to: int | None) -> Deployment 
 
 
 def finish_undo(fleet: Fleet, revision: Deployment, timeout: float | None) -> None:
-    """Free a signed undo from its waits, and wait for its rollout; raise unless that succeeds."""
+    """Sign ``--now`` for an unfinished undo, and wait for its rollout; raise if that fails."""
     emergencies.free_revision(fleet, revision, is_undo=True)
     watch.wait_for_revision(fleet, deploy_steps(revision), timeout)
 

@@ -73,7 +73,7 @@ def submit_secrets(fleet: Fleet, result: SecretChanges) -> int:
 
 
 def _never_set(fleet: Fleet, missing: list[str]) -> list[str]:
-    """Leave out the values that only need a countersignature, which have their own warning."""
+    """Return the missing secrets that were never set, not those whose signer has lapsed."""
     if not missing:
         return []
     lapsed = (each.document for each in fleet.snapshot.rejected.values() if each.is_lapsed)
@@ -82,7 +82,7 @@ def _never_set(fleet: Fleet, missing: list[str]) -> list[str]:
 
 
 def require_readable(fleet: Fleet, values: Iterable[StoredValue]) -> None:
-    """Raise if a deployment uses a value of which this machine accepts no operator's copy."""
+    """Raise if a deployment uses a secret whose newest value this machine cannot verify."""
     verified = fleet.ledger.secrets
     lost = [e for e in values if sealed.newest_secret_version(verified.get(e.name, {})) < e.version]
     if not lost:

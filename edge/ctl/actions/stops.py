@@ -28,7 +28,7 @@ from edge.util.text_utils import join_truncated
 
 
 class PreparedStop(Struct, frozen=True, kw_only=True):
-    """An unsigned stop or start of one site."""
+    """A request to stop or start a deployment at one site, prepared but not yet signed."""
 
     deployment: Deployment
     document: SiteStop
@@ -148,7 +148,7 @@ def submit(
 def _wait_for_site(
     fleet: Fleet, prepared: PreparedStop, step: SiteStopped | SiteStarted, timeout: float | None
 ) -> Status:
-    """Wait for a step, and follow the later stops and starts of its site meanwhile."""
+    """Wait until a site has stopped or started, noticing any later order for that site."""
 
     def fetch(etag: str, wait: float) -> tuple[DeploymentRows | None, str]:
         status, etag = fleet.hub.status(prepared.deployment.name, etag, wait)

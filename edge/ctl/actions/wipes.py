@@ -41,7 +41,7 @@ def check_can_wipe(fleet: Fleet, names: Collection[str]) -> None:
 
 
 def wipe_devices(fleet: Fleet, names: Collection[str]) -> None:
-    """Raise unless every device confirms that its data is gone."""
+    """Wipe the devices; raise unless every one confirms that its data is gone."""
     request = WipeRequest(id=os.urandom(8).hex())
     for name in names:  # all at once, or replicas would fail over from one to the next
         _call(fleet, name, request)

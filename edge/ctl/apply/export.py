@@ -76,7 +76,7 @@ def export_manifest(deployment: Deployment) -> ExportedManifest:
 
 
 def _values(workloads: Iterable[Workload], rollout: Rollout | None) -> dict[str, Any]:
-    """Return the ``[values]`` table from which the workloads and the window got their entries."""
+    """Rebuild the manifest's ``[values]`` table from the workloads and the update window."""
     used = (each.value_tables | each.site_values for each in workloads)
     tables = {key: table for each in used for key, table in each.items()}
     if rollout and rollout.window:
@@ -157,7 +157,7 @@ def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
 
 
 def _with_templates(table: dict[str, Any]) -> dict[str, Any]:
-    """Return a table with its placeholders in the place of the defaults that were filled in."""
+    """Return a settings table with its original placeholders instead of their default values."""
     return {k: v for k, v in (table | table.get("templates", {})).items() if k != "templates"}
 
 

@@ -42,7 +42,7 @@ def known_network(fleet: Fleet, site: str) -> SiteNetwork:
 
 
 def shorter_leases(fleet: Fleet, network: SiteNetwork) -> Iterator[str]:
-    """Yield the site's workloads whose lease can expire in a tolerated stall."""
+    """Yield a site's workloads whose lease is too short for the site's failure timeout."""
     replicas = (each for each in fleet.snapshot.replicas() if each.site == network.site)
     placed = {(each.deployment, each.workload) for each in replicas}
     for name, deployment in sorted(fleet.snapshot.deployments().items()):

@@ -56,7 +56,10 @@ class ManifestFolder(Struct, frozen=True, kw_only=True):
 
 
 def _environment_warning(parsed: Manifest) -> str:
-    """Name every variable that a file takes from the pipeline, because it may be a credential."""
+    """Return a warning that names the environment variables that a file reads, or "".
+
+    In a pipeline, any of them may be a credential.
+    """
     secrets = (each for build in inputs.unpinned_builds(parsed).values() for each in build.secrets)
     used = parsed.used_variables.union(each.env for each in secrets)
     names = ", ".join(sorted(used.intersection(os.environ) - HARMLESS_VARIABLES))

@@ -24,7 +24,7 @@ def repository_root(folder: Path) -> Path:
 
 
 class Confinement:
-    """Checks the builds of one folder of manifests."""
+    """Checks that a folder's builds read only files in that folder or tracked by Git."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = inputs.real_path(folder)
@@ -92,6 +92,6 @@ class Confinement:
 
 
 def _possible_targets(*paths: Path) -> Iterator[Path]:
-    """A builder may remove ``..`` from a path before or after it follows symbolic links."""
+    """Yield each path's real target, resolving ``..`` both before and after symbolic links."""
     normalised = (Path(os.path.normpath(each)) for each in paths)
     yield from dict.fromkeys(map(inputs.real_path, (*paths, *normalised)))

@@ -118,7 +118,7 @@ def with_via_hub(workload: Workload) -> Workload:
 
 
 def with_backup_via_hub(workload: Workload) -> Workload:
-    """Return a workload whose restic image is copied to the hub."""
+    """Return a workload whose backup (restic) image is served by the hub."""
     helper = workload.backup_helper
     if not (workload.backup and helper):
         return workload

@@ -13,7 +13,7 @@ from edge.util.text_utils import join_truncated
 
 
 def manifest_origins(parsed: Manifest, workloads: Iterable[Workload]) -> dict[str, ImageOrigin]:
-    """Return the images that a manifest gives its workloads and mounts with deploy keys."""
+    """Return the manifest's image for each workload and mount that has deploy keys."""
     written = {each.name: each.image for each in parsed.workloads}
     for draft in parsed.workloads:
         written |= {grants.mount_target(draft.name, e.target): e.image for e in draft.image_mounts}

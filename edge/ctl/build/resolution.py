@@ -112,7 +112,7 @@ class ImageBuilder(LocalImages):
         return image
 
     def _revisions(self, image_name: str) -> Iterator[Deployment]:
-        """Yield all newest revisions, then the kept ones of the deployments that used an image."""
+        """Yield each deployment's newest revision, then older ones that may use an image."""
         hub = self._fleet.hub
         yield from self._fleet.ledger.deployments.values()
         rows = (each for each in hub.get_image_store().images if each.image == image_name)

@@ -60,7 +60,7 @@ def alerts(opts: GlobalOptions, site: str, *, is_all: bool, is_watched: bool) ->
 
 
 def _may_concern(alert: AlertRow, site: str) -> bool:
-    """Return whether an alert names a site, or has more sites than it can name."""
+    """Return whether an alert may concern a site: it names it, or its site list is truncated."""
     return site in alert.sites or len(alert.sites) >= ALERT_SUBJECTS_MAX
 
 

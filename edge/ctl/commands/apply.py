@@ -44,7 +44,7 @@ from edge.util.text_utils import join_truncated, pluralise
 
 
 def _check_folder(_ctx: click.Context, _param: click.Parameter, path: Path) -> Path:
-    """Reject a file, and name `edgectl import` if it is one for `kubectl apply`."""
+    """Check that the argument is a folder; for a Kubernetes file, suggest `edgectl import`."""
     if not path.is_file():
         return path
     try:

@@ -1,4 +1,4 @@
-"""`edgectl dashboard`: opens the web dashboard, and manages its share links."""
+"""`edgectl dashboard`: opens the web dashboard, and manages its dashboard links."""
 
 import os
 import re
@@ -25,7 +25,7 @@ from edge.util.units import DAY
 DESKTOP_ENV_VARS = ("DISPLAY", "WAYLAND_DISPLAY", "BROWSER")
 """On Linux, a browser is opened only if one of these is set, or a text browser might start."""
 PAGES_BY_LINK_KIND: dict[str, LinkScope] = {"wall": "wall", "phone": "all"}
-"""Maps the kind of a dashboard share link to the pages that the link may show."""
+"""Maps the kind of a dashboard link to the pages that the link may show."""
 DEFAULT_LINK_LIFETIMES = {"wall": 365 * DAY, "phone": 30 * DAY}
 
 
@@ -184,7 +184,7 @@ def _parse_series(patterns: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def _new_link(opts: GlobalOptions, fleet: Fleet, request: LinkWish, site: str) -> None:
-    """Create a dashboard share link on the hub and print it."""
+    """Create a dashboard link on the hub and print it."""
     name = request.name
     try:
         link = fleet.hub.create_dashboard_link(request, site)

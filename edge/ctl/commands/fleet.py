@@ -116,7 +116,7 @@ def _connect_hub(context: str, hub: str, fingerprint: str, site: str | None, use
 
 
 def _offer_recovery_file(context: str) -> bool:
-    """Return whether the user has created one. The fleet is usable even if that fails."""
+    """Offer to create a recovery file; return whether one was created. A failure only warns."""
     if not (terminal.is_interactive() and sys.stdout.isatty() and sys.stderr.isatty()):
         return False
     terminal.print_message("A recovery file regains the fleet if this machine is lost.")

@@ -197,9 +197,9 @@ def _next_key_list(
 ) -> Trust:
     """Return the next list of trusted keys, with the hub first and an entry for each spare URL.
 
-    The last entry is for the shared ``port``, unless that is 0.
-    Each entry needs a key of its own, which devices trust as a hub's. Its private half is
-    discarded. No such key is carried over, because a root key's thief may have listed it.
+    The last entry is for the shared ``port``, unless that is 0. Each entry needs a key of its own,
+    which devices trust as a hub's, so its private half is discarded. No such key is carried over,
+    because someone who stole a root key may have listed it.
     """
     version = fleet.store.next_document_version("trust")
     trust = msgspec.structs.replace(fleet.trusted_keys, hubs=fleet.trusted_keys.hubs[:1])

@@ -1,4 +1,4 @@
-"""`edgectl image`: builds and configures bootable device images.
+"""`edgectl image`: builds and configures firmware images.
 
 Here ``-o`` names the output file; only `image list` has machine-readable output.
 """
@@ -215,7 +215,7 @@ def find_upgrade_floor(join: JoinFile) -> int:
 
 
 def _has_had_root(context: str, fingerprint: str) -> bool:
-    """Return whether a context's fleet has had these root keys, which it may not have seen yet."""
+    """Return whether a fingerprint is of a current or former root key of a context's fleet."""
     with open_fleet(context) as fleet:
         if not fleet.ledger.has_had_root(fingerprint):
             with suppress(EdgeError):

@@ -1,4 +1,4 @@
-"""`edgectl image flash`: writes a device image to an SD card or disk, after confirmation."""
+"""`edgectl image flash`: writes a firmware image to an SD card or disk, after confirmation."""
 
 from pathlib import Path
 

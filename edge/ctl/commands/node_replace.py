@@ -1,4 +1,4 @@
-"""`edgectl node replace`: revokes a device, and gives new hardware its place.
+"""`edgectl node replace`: revokes a device, and enrols new hardware under its name.
 
 The command stores no progress. It continues from the fleet's signed documents.
 """
@@ -160,9 +160,9 @@ def _is_running(fleet: Fleet, device: EnrolledDevice) -> bool:
 
 
 def _is_outgoing(fleet: Fleet, request: ReplaceRequest, device: EnrolledDevice) -> bool:
-    """Return whether the name's current device is the one to revoke, and not its replacement.
+    """Return whether the device that has the name now is the one to revoke, not its replacement.
 
-    Being offline does not settle that: it may be a power cut, or a lie of the hub.
+    Being offline does not settle that: it may be a power cut, or the hub may be lying.
     """
     is_replacement = bool(fleet.ledger.vouchers[device.enrolled.member.voucher].replaces)
     if request.old_id == device.id or not is_replacement:
@@ -184,9 +184,10 @@ def _is_outgoing(fleet: Fleet, request: ReplaceRequest, device: EnrolledDevice) 
 
 
 def _revoke_and_invite(fleet: Fleet, request: ReplaceRequest, old: EnrolledDevice) -> str:
-    """Revoke the old device if necessary; return the ID of a token whose key this machine has.
+    """Revoke the old device if necessary, issue a join token for the new one, and return its ID.
 
-    Earlier tokens stay valid, because a device may be on its way to the site with one.
+    A token that an earlier run wrote to ``--file`` is reused. Earlier tokens stay valid, because a
+    device may be on its way to the site with one.
     """
     if request.new_id:  # a device that has an ID has a token too
         return ""
@@ -313,7 +314,7 @@ def _approve(
 
 
 def _restore_cordon(fleet: Fleet, device: EnrolledDevice) -> None:
-    """Cordon a device that another command approved, unless it may have been uncordoned since."""
+    """Cordon a replacement like its predecessor, unless its settings changed since approval."""
     if device.node is None or device.node.scheduling != "active":
         return
     if device.node.version > 1:
@@ -328,7 +329,11 @@ def _restore_cordon(fleet: Fleet, device: EnrolledDevice) -> None:
 def _is_identity_confirmed(
     fleet: Fleet, request: ReplaceRequest, device: EnrolledDevice, own_token: str
 ) -> bool:
-    """``--yes`` covers only ``own_token``: a hub could admit a thief with a used or expired one."""
+    """Show the new device's ID, and return whether the user approves it.
+
+    ``--yes`` approves only a device that joined with ``own_token``. A hub could admit an attacker's
+    device with a used or expired token.
+    """
     joined_at = next((row.joined_at for row in fleet.snapshot.nodes() if row.id == device.id), 0.0)
     terminal.print_message(f"new device {approval_prompt.describe_device(device, joined_at)}")
     if why := fleet.bulk_approval_blocker(device):

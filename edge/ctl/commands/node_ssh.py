@@ -63,7 +63,10 @@ def ssh(
 
 
 def _device_name(host: str, fleet: str) -> str:
-    """Return the device of NAME or NAME.FLEET. The fleet keeps namesakes' host keys apart."""
+    """Return the device name in the SSH host name ``NAME`` or ``NAME.FLEET``.
+
+    The fleet suffix keeps apart the host keys of devices with the same name.
+    """
     node, has_suffix, suffix = host.partition(".")
     if has_suffix and suffix != fleet:
         problem = f"cannot find a device {host!r}: the current fleet is {fleet}"

@@ -173,7 +173,10 @@ def _local_key(fleet: Fleet) -> str:
 
 
 def _share_secrets(fleet: Fleet, operators: Sequence[Operator]) -> None:
-    """Encrypt the secrets for operators, or warn: changing operators needs only the root key."""
+    """Encrypt the secrets for these operators; only warn if this machine cannot.
+
+    Changing operators needs only the root key, so the command must not fail.
+    """
     if not fleet.trusted_keys.hubs:
         return
     try:
@@ -357,7 +360,7 @@ def _remove_key(
 
 
 def _warn_of_share_links(fleet: Fleet, leaving: Operator, *, is_yes: bool) -> None:
-    """Name the links that the removal revokes. The hub no longer lists them afterwards."""
+    """Warn of the dashboard links that removing an operator revokes, while they are listed."""
     if leaving.scope.name or not fleet.trusted_keys.hubs:
         return
     warning = f"warning: the share links that {leaving.name} created stop working"
@@ -376,7 +379,10 @@ def _warn_of_share_links(fleet: Fleet, leaving: Operator, *, is_yes: bool) -> No
 
 
 def _warn_of_sole_copies(fleet: Fleet, leaving: Operator, *, is_yes: bool) -> None:
-    """Name the secrets that no other operator can decrypt. A thief must not block the removal."""
+    """Warn of the secrets that only the operator who is being removed can decrypt.
+
+    The removal can go ahead anyway, so that a stolen key cannot block it.
+    """
     try:
         values = sharing.fetch_values(fleet) if _local_key(fleet) else []
     except EdgeError:  # `_find_leftovers` reports it
@@ -391,7 +397,7 @@ def _warn_of_sole_copies(fleet: Fleet, leaving: Operator, *, is_yes: bool) -> No
 
 
 def _offer_takeover(fleet: Fleet, name: str, *, is_yes: bool, close_tokens: bool) -> bool:
-    """List what a removed operator signed; return whether it was confirmed and signed again."""
+    """Offer to countersign what a removed operator signed; return whether that was done."""
     try:
         operator_removal.require_permission(fleet)
         listed = operator_removal.prepare(

@@ -124,7 +124,7 @@ def _select_workloads(
 ) -> list[Workload]:
     """Return the workloads of ``target``, or their mounts at a path, that the key may release.
 
-    The key None stands for an operator.
+    ``key`` is None for an operator.
     """
     named = owners = targets.matching_workloads(newest, target)
     paths = join_truncated(sorted({path for each in owners for path in each.image_mounts}))

@@ -246,7 +246,7 @@ def _warn_of_missing_data(draft: PreparedDeploy, status: Status) -> None:
 def _revision_to_change(
     fleet: Fleet, newest: Deployment, request: ScaleRequest
 ) -> tuple[Deployment, bool]:
-    """Return the revision to sign again, and whether the new one must take over its rollout.
+    """Return the revision to sign again, and whether the new one must continue its rollout.
 
     That is the newest revision, or its rollback target if its rollout has not succeeded. Signing an
     unfinished revision without a rollout would skip its remaining waves and its promotion.
@@ -277,9 +277,10 @@ def _revision_to_change(
 
 
 def _with_tested_settings(newest: Deployment, target: Deployment, names: set[str]) -> Deployment:
-    """Return these workloads to the rollback target, because no wave can test a stopped one.
+    """Return the revision with the workloads ``names`` reset to the rollback target's settings.
 
-    Otherwise `edgectl start` would later bring an untested program to all sites at once.
+    No wave can test a stopped workload. Without the reset, `edgectl start` would later bring an
+    untested program to all sites at once.
     """
     tested = {each.name: each for each in target.workloads if each.name in names}
     workloads = (replace(tested.get(each.name, each), held=each.held) for each in newest.workloads)

@@ -207,7 +207,10 @@ def export_secret(
 
 
 def _select_stored(fleet: Fleet, selector: ValueSelector) -> list[str]:
-    """Return the selected values, or else all. A site counts even if it has no device left."""
+    """Return the names of the secret's stored values that a selector picks; by default all.
+
+    A site's value is included even if the site has no device left.
+    """
     name = selector.secret
     kinds = [selector.per] if selector.per else [_current_per(fleet, name), "site", "node", ""]
     groups = (sealed.stored_values(fleet.ledger, name, per) for per in kinds)
@@ -359,10 +362,10 @@ def _device_sites(fleet: Fleet) -> dict[str, str]:
 def _check_older_users(
     fleet: Fleet, newest: Deployment, result: SecretChanges, *, is_waiting: bool
 ) -> None:
-    """Report replicas that use a secret on their device only in an older revision.
+    """Report the replicas that a secret rotation misses, because they run an older revision.
 
-    Rotations leave them out: the hub could claim that any device still runs that revision, so it
-    decides on no recipients.
+    Only that revision uses the secret on their device. The hub could claim that any device still
+    runs it, so its word must not add recipients.
     """
     names = set(result.sealed)
     recipients = {node for each in result.sealed.values() for node in each}
@@ -415,7 +418,10 @@ def _wait_for_rotation(
 def _warn_about_offline_recipients(
     fleet: Fleet, values: Iterable[PlainSecret], result: SecretChanges
 ) -> None:
-    """A rotation does not wait for standbys, which can take over with the value that they have."""
+    """Warn of the offline devices that have not confirmed a secret's new value.
+
+    A rotation does not wait for standbys, which can take over with the value that they have.
+    """
     offline = {row.name: row for row in fleet.snapshot.nodes() if not row.is_online}
     unconfirmed = set()
     for value in (each for each in values if each.version > 1):

@@ -1,4 +1,4 @@
-"""`edgectl upgrade`: upgrades edge-node and system images, and controls their rollout."""
+"""`edgectl upgrade`: upgrades edge-node and firmware images, and controls their rollout."""
 
 import tempfile
 from collections.abc import Sequence

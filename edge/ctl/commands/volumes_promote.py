@@ -134,7 +134,7 @@ def prepare_promotion(fleet: Fleet, request: PromoteVolumeRequest, node: str) ->
 def _prepare_leader(
     request: PromoteVolumeRequest, node: str, owner: Workload, status: FleetStatus
 ) -> PreparedPromotion:
-    """Check that a copy which is not on the voters' list may become the leader."""
+    """Prepare to promote a ``leader`` workload's copy that the voters do not list as in sync."""
     device = next(row for row in status.nodes if row.name == node)
     key = (request.deployment, owner.name, device.site)
     replicas = [e for e in status.replicas if (e.deployment, e.workload, e.site) == key]
@@ -162,7 +162,7 @@ def refuse_sick_device(nodes: Iterable[NodeRow], node: str, problem: str) -> Non
 
 
 def refuse_kept_replicas(nodes: Iterable[NodeRow], slots: Sequence[str], problem: str) -> None:
-    """Refuse to change the data of replicas that still work on a device whose Podman has failed."""
+    """Raise if a replica still runs on a device whose Podman has failed and cannot stop it."""
     for row in nodes:
         if row.sickness and any(slot in row.kept_slots for slot in slots):
             why = f"the workload still runs on {row.name}, whose Podman cannot stop it"

@@ -237,7 +237,7 @@ def _describe_change(
 
 
 def _describe_exclusions(row: VersionRow, unit: _Unit, members: Collection[str]) -> Iterator[str]:
-    """Yield what happens to the data that ``backup.exclude`` keeps out of a version."""
+    """Describe what a restore does to the data that ``backup.exclude`` left out."""
     if isinstance(row, VolumeRow):
         return
     excluded = [entry for each in unit.workloads for entry in each.excluded_from_backup]

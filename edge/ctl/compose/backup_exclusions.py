@@ -11,7 +11,10 @@ from edge.ctl.compose.models import ManifestField, Translation, VolumeMapping
 def with_volume_names(
     outcomes: Mapping[str, Sequence[Translation]],
 ) -> dict[str, list[Translation]]:
-    """Return the settings of each workload. An entry may name a volume of another service."""
+    """Return each workload's settings, with the sources in ``backup.exclude`` as volume names.
+
+    An entry may name a volume of another service.
+    """
     mappings = (e for own in outcomes.values() for e in own if isinstance(e, VolumeMapping))
     names = {each.source: each.name for each in mappings}
     return {workload: [*_translate(own, names)] for workload, own in outcomes.items()}
@@ -28,7 +31,7 @@ def _translate(own: Sequence[Translation], names: Mapping[str, str]) -> Iterator
 
 
 def _rename(entry: object, folder: str, names: Mapping[str, str]) -> object:
-    """Replace the longest source that an entry begins with; leave other entries to the parser."""
+    """Return a ``backup.exclude`` entry with its Compose source replaced by the volume's name."""
     if not isinstance(entry, str):
         return entry
     path = posixpath.normpath(posixpath.join(folder, entry)) if entry.startswith(".") else entry

@@ -204,7 +204,7 @@ def contains_credential(text: str, paths: Iterable[str] = ()) -> bool:
 
 
 def find_script_keys(text: str, paths: Iterable[str]) -> list[Setting]:
-    """Return the literals that may be credentials, in a web script that is not secret.
+    """Return the string literals in an unencrypted web script that may be credentials.
 
     Nothing shows whether ``STORAGE_KEY = "basket"`` opens a storage account or names a map's entry.
     """
@@ -229,7 +229,7 @@ def _is_possible_key(name: str, value: str) -> bool:
 
 
 def select_plain_words(keys: Iterable[Setting], text: str) -> frozenset[Setting]:
-    """Return those of a script's possible keys for which it is worth encrypting, if it can be."""
+    """Return the possible credentials in a script that are likely enough to encrypt it for."""
     if len(text.encode()) > FILE_MAX:
         return frozenset()
     return frozenset(

@@ -79,7 +79,7 @@ def _load_with_fallback(
 def _load_project(
     text: str, file: str, files: ProjectFiles, options: ComposeOptions
 ) -> tuple[ConversionResult, Manifest]:
-    """Load a project, and load it again if some scripts with a plain word are to be encrypted."""
+    """Convert and load a Compose project, a second time if scripts turn out to need encryption."""
 
     def load_encrypting(sources: Iterable[str]) -> tuple[ConversionResult, Manifest]:
         chosen = msgspec.structs.replace(options, encrypted_scripts=frozenset(sources))

@@ -1,4 +1,4 @@
-"""Decides which web scripts to encrypt only because they set a key to a plain word.
+"""Decides whether to encrypt web scripts whose only possible credential is an ordinary word.
 
 ``weatherKey = "swordfish"`` may be a credential, but ``sensorKey = "temperature"`` looks the same.
 Such a guess must not change a running deployment, fail a deploy or approve a device.
@@ -18,9 +18,9 @@ from edge.model.folders import Folder
 def choose_new_secrets(
     scripts: Sequence[PlainWordScript], parsed: Manifest, state: DeployedState
 ) -> frozenset[str]:
-    """Return the sources of the scripts to encrypt for the first time.
+    """Return the sources of the web scripts that are to be encrypted for the first time.
 
-    ``parsed`` has all of them in plain text.
+    ``parsed`` is the manifest with all of them in plain text.
     """
     workloads = [each.template for each in parsed.workloads]
     blocked = state.blocked - _needing_approved_devices(parsed)
@@ -56,7 +56,7 @@ def _has_file(workload: Workload, target: str) -> bool:
 
 
 def adds_problems(plain: Manifest, sealed: Manifest) -> bool:
-    """Return whether encryption has turned a mount into a volume, or has dropped a seed."""
+    """Return whether encrypting files has made a mounted local folder new or unusable."""
     before = plain.local_folders
     after = sealed.local_folders.items()
     return any(name not in before or (e.problem and not before[name].problem) for name, e in after)
@@ -78,7 +78,7 @@ def signed_files(workloads: Sequence[Workload]) -> Iterator[tuple[str, str]]:
 
 
 def find_words(wanted: Collection[Setting], files: Iterable[tuple[str, str]]) -> set[Setting]:
-    """Return those of the wanted words that the files contain."""
+    """Return the ``wanted`` name and value pairs that occur as possible keys in the files."""
     likely = ((path, text) for path, text in files if any(value in text for _, value in wanted))
     settings = (e for path, text in likely for e in credentials.find_script_keys(text, [path]))
     return set(wanted).intersection(settings)

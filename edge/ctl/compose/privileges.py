@@ -28,7 +28,7 @@ def has_imported_defaults(workload: Workload) -> bool:
 
 
 def is_from_compose(workload: Workload) -> bool:
-    """Return whether a deployed workload has defaults that are signed for a Compose service."""
+    """Return whether a deployed workload's default settings show that it came from Compose."""
     return has_imported_defaults(workload) or workload.sysctls.get(PING_SYSCTL) == PING_GROUPS
 
 

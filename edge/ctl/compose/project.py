@@ -365,9 +365,10 @@ def _translate_extension(service: ComposeService) -> Iterator[Translation]:
 
 
 def _extension_fields(path: KeyPath, at: YamlCursor) -> Iterator[ManifestField]:
-    """Yield a setting. A backup's variables and files are separate, so that each can be sealed.
+    """Yield the manifest fields for one ``x-edge`` setting.
 
-    So are the keys of a mounted image, which add to its entry under ``volumes``.
+    A backup's variables and files become separate fields, so that each can be encrypted. So do the
+    keys of a mounted image, which add to its entry under ``volumes``.
     """
     is_image_mount = path[0] == "mounts" and at.is_map and bool(at.mapping_entries())
     if path not in BACKUP_TABLES and not is_image_mount:

@@ -4,7 +4,7 @@ from msgspec import Struct
 
 
 class PlainWordScript(Struct, frozen=True, kw_only=True):
-    """An unencrypted web script that sets a key to a plain word."""
+    """An unencrypted web script with a possible credential whose value is an ordinary word."""
 
     source: str
     """The local file, or the name of an inline config."""
@@ -15,7 +15,7 @@ class PlainWordScript(Struct, frozen=True, kw_only=True):
 
 
 class DeployedState(Struct, frozen=True, kw_only=True):
-    """What the fleet adds to the decision. The defaults are for a command without a fleet."""
+    """The fleet's state that decides which scripts to encrypt; the defaults mean no fleet."""
 
     encrypted: frozenset[str] = frozenset()
     """The targets of the running revision's secrets."""

@@ -70,7 +70,7 @@ class PlaintextEntry(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_for_backup(self) -> bool:
-        """Return whether restic's container gets this entry, and not the service's."""
+        """Return whether this variable or file belongs to the backup container."""
         return self.field.path[0] == "backup"
 
     @property
@@ -131,7 +131,7 @@ def move_credentials_to_secrets(
 
 
 def _possible_keys(files: Sequence[PlaintextEntry]) -> Iterator[Translation]:
-    """Yield one warning for the scripts that may have a key, and each that is worth encrypting."""
+    """Yield the scripts worth encrypting, and one warning for all that may contain a key."""
     doubtful = []
     for entry in files:
         keys = credentials.find_script_keys(entry.text, (entry.target, entry.file))

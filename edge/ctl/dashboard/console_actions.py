@@ -51,7 +51,7 @@ class Output(Protocol):
         """Return whether the operator has left the page."""
 
     def is_expired(self) -> bool:
-        """Return whether a login proxy must check the user again."""
+        """Return whether the user's login is so old that the login proxy must check it again."""
 
 
 class Proposal(Struct, frozen=True, kw_only=True):

@@ -35,7 +35,7 @@ def serve(fleet: Fleet, dashboard: ProxiedAddress, console: ProxiedAddress) -> N
 
 
 def _open_fleet(fleet: Fleet, page: UserInterface) -> Fleet:
-    """Check the key for each action, because it may have become a full operator's since."""
+    """Open the fleet for one console action; raise unless its key is still a support key."""
     opened = fleet.reopen(page)
     try:
         _require_support_key(opened)

@@ -136,7 +136,10 @@ def _mounts_other_volumes(draft: PreparedDeploy) -> bool:
 
 
 def _leader_edit_problem(fleet: Fleet, draft: PreparedDeploy) -> str:
-    """Compare with all revisions in use, because an offline device skips the ones in between."""
+    """Return why a change to a ``leader`` workload is refused, or "".
+
+    It is compared with all revisions in use, because an offline device skips the ones in between.
+    """
     after = draft.deployment
     rows = [row for row in fleet.snapshot.replicas() if row.deployment == after.name]
     known = [each for each in (draft.before, draft.running) if each]

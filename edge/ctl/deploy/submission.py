@@ -85,9 +85,10 @@ def upload_images(fleet: Fleet, draft: PreparedDeploy) -> None:
 
 
 def as_continuation(fleet: Fleet, draft: PreparedDeploy, newest: Deployment) -> PreparedDeploy:
-    """Return a revision that takes over an unfinished rollout, with its pause and its promotions.
+    """Return a prepared revision that continues an unfinished rollout where that stands.
 
-    It must have the same rollback target, so that the sites that have passed vouch for the change.
+    It inherits the pause and the promotions. It must have the same rollback target, so that the
+    sites that have passed their health checks count for it too.
     """
     control = fleet.snapshot.documents(f"control/{newest.name}").controls.get(newest.name)
     inherited = control if control and control.target == newest.version else None
@@ -103,9 +104,11 @@ def revision_documents(fleet: Fleet, draft: PreparedDeploy) -> list[Document]:
 
 
 def _with_skipped_waves(fleet: Fleet, draft: PreparedDeploy) -> list[Document]:
-    """Return the new revision, and the command that it inherits or that skips unchanged waves.
+    """Return the new revision, with a rollout command if it must not start at the first wave.
 
-    The hub stops at the first refusal, so the command cannot apply to a rival's revision.
+    The command skips unchanged waves, or is inherited from an unfinished rollout. The hub stops at
+    the first refused document, so the command cannot apply to another operator's concurrent
+    revision.
     """
     new = draft.deployment
     count = _count_skipped_waves(fleet, draft)

@@ -190,7 +190,7 @@ def _describe_workload(
 def _describe_election(
     site: SiteSnapshot, workload: Workload, settings: Leader, replicas: int
 ) -> Prediction:
-    """Describe the failover of a workload with ``leader``, and the risk of a single copy."""
+    """Describe the failover of a ``leader`` workload, and warn if writes have only one copy."""
     if replicas < leaders.MIN_DEVICES:
         return Prediction(f"{NO_FAILOVER_MESSAGE}: it has no standby", risk=NO_FAILOVER_MESSAGE)
     moves = f"one of {replicas} replicas leads, and a standby takes over if its device goes down"

@@ -24,7 +24,7 @@ SWAP_VERSIONS = 2
 
 
 class VoteTransfer(Struct, frozen=True, kw_only=True):
-    """A vote that moves from the former devices of a name to the current one, by device ID."""
+    """The transfer of a site's quorum vote from replaced devices to their replacement."""
 
     old: frozenset[str]
     new: str
@@ -43,7 +43,7 @@ NextStep = VoterStep | Literal["wait", "confirm-off", "done"]
 
 
 def held_versions(current: Voters, rows: Iterable[NodeRow]) -> dict[str, int]:
-    """Return the ID of each online device → its version of a site's list of voters."""
+    """Return the version of a site's voter list that each online device has, by device ID."""
     online = (row for row in rows if row.is_online and row.can_store_documents)
     return {row.id: row.held.get(current.stream, 0) for row in online}
 
@@ -53,7 +53,10 @@ def is_majority(current: Voters, devices: Collection[str]) -> bool:
 
 
 def next_step(current: Voters, transfer: VoteTransfer, held: Mapping[str, int]) -> NextStep:
-    """Return what continues a transfer, given the `held_versions` of the current list."""
+    """Return the next step of a vote transfer: a new voter list, a wait, a question or "done".
+
+    ``held`` is the result of `held_versions` for the current list.
+    """
     online = held.keys() - transfer.old
     confirmed = {each for each in online if held[each] >= current.version}
     old = min(transfer.old.intersection(current.voters), default=None)

@@ -34,7 +34,7 @@ def fetch_trusted_keys(store: TrustStore, url: str, at_least: int = 0, pin: str 
 
 
 def fetch_pinned_keys(folder: Path, fleet: str, url: str, pin: str) -> TrustStore:
-    """Like `fetch_trusted_keys`, for a machine that knows only one of the fleet's fingerprints."""
+    """Download the fleet's trusted keys, verify them by a fingerprint, and return a new store."""
     envelopes = _download_chain(url)
     first = codec.parse_unverified(envelopes[0])
     anchor = root_fingerprint(first.root) if isinstance(first, Trust) else pin

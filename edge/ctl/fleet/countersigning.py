@@ -224,7 +224,7 @@ def sign_again(
 
 def _sign_tokens(fleet: Fleet, review: Review, tokens: Sequence[Voucher]) -> bool:
     def submit(chosen: list[Voucher], sign: Callable[[bytes, Signer], bytes]) -> list[Voucher]:
-        """Return the tokens that the hub did not store."""
+        """Sign and submit join tokens; return those that the hub did not accept."""
         signer = fleet.operator_key.signer
         signed = [sign(review.verdicts[each.stream].envelope, signer) for each in chosen]
         results = fleet.hub.submit_signed_documents(signed)

@@ -41,7 +41,7 @@ def describe_data_loss(
 def _describe_leader_copies(
     deployment: Deployment | None, volume: VolumeStatus, others: Sequence[NodeRow]
 ) -> str:
-    """Return which other devices have a volume of a workload with ``leader``, or "" if none."""
+    """Describe which other devices have a copy of a ``leader`` workload's volume, or ""."""
     owners = workloads_owning_volume(deployment.workloads, volume.volume) if deployment else ()
     if not any(each.leader for each in owners):
         return ""
@@ -62,7 +62,7 @@ def _describe_leader_copies(
 
 
 def _describe_backup(deployment: Deployment | None, volume: VolumeStatus) -> str:
-    """Return what the backups have of a volume that has no copy; "" without ``backup``."""
+    """Describe what a backup can restore of a lost volume; "" if it has no ``backup``."""
     if data_moves.is_excluded_from_backup(deployment, volume.volume):
         return "LOST, `backup.exclude` leaves it out of the backups"
     if not (deployment and data_moves.backup_names(deployment, volume)):

@@ -1,4 +1,4 @@
-"""The revoked devices that once had a name, and the settings that their replacement inherits.
+"""Finds the revoked devices that once had a name, and the settings that a replacement inherits.
 
 Their enrolments are refused, but the hub keeps them. They are verified here in a separate ledger
 without revocations, so that any machine can continue a replacement without trusting the hub.
@@ -51,7 +51,7 @@ def was_unschedulable(former: Sequence[EnrolledDevice]) -> bool:
 def _verify_device(
     fleet: Fleet, device: str, *, needs_settings: bool
 ) -> tuple[EnrolledDevice, ...]:
-    """Return the device, or nothing if it is unverifiable or the hub lacks needed settings."""
+    """Fetch and verify a revoked device; return () if that fails or its settings are missing."""
     ledger = _without_devices(fleet.ledger)
     for stream in (f"member/{device}", f"node/{device}"):
         for data in fleet.hub.list_signed_documents(stream):
@@ -68,7 +68,7 @@ def _verify_device(
 
 
 def _without_devices(ledger: Ledger) -> Ledger:
-    """Return a ledger in which an enrolment and its settings can be recorded without effect."""
+    """Return a scratch copy of a ledger without devices, to verify a revoked enrolment in."""
     revocation = ledger.revocation
     return dataclasses.replace(
         ledger,

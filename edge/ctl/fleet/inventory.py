@@ -20,7 +20,7 @@ SHORT_DIGEST_LENGTH = len("sha256:") + 12
 
 
 def select_image(rows: Iterable[InventoryRow], text: str) -> Iterator[InventoryRow]:
-    """Yield the devices with only the images whose full name contains a text.
+    """Yield the inventory rows that have an image whose name contains ``text``, minus other images.
 
     Unknown images stay, because they may be the one that is looked for.
     """

@@ -79,7 +79,10 @@ def _archive(join: str, proxy: ProxySetting) -> bytes:
 
 
 def _unpack_steps(proxy: ProxySetting) -> tuple[str, ...]:
-    """Return the steps that unpack `_archive`. The machine's own apt settings override ours."""
+    """Return the shell commands that unpack the join file and the proxy settings.
+
+    The machine's own apt settings override the unpacked ones.
+    """
     exceptions = shlex.quote(",".join(proxy.no_proxy))
     return (
         "base64 -d | tar -xzm",

@@ -33,7 +33,7 @@ class RemovedOperatorResources(msgspec.Struct, frozen=True, kw_only=True):
     deployments: tuple[str, ...]
 
     def lines(self) -> tuple[str, ...]:
-        """Describe the resources, without a ready command that would take devices down."""
+        """Describe what the removed operator signed, without commands that would stop devices."""
         tokens = (f"{k} ({join_truncated(v) or 'no devices'})" for k, v in self.tokens.items())
         lines = []
         if names := join_truncated(self.deployments):
@@ -83,7 +83,7 @@ def mqtt_certificates_to_revoke(rows: Iterable[CertificateRow], operator: str) -
 
 
 def share_link_command(link: LinkRow) -> str:
-    """Return the command that creates a share link with the same name, access and lifetime."""
+    """Return the command that creates a dashboard link with the same name, access and lifetime."""
     is_phone = bool(link.site) or link.shows == "all"
     words = ["edgectl", "dashboard", "--phone" if is_phone else "--wall", "--name", link.name]
     if link.site:

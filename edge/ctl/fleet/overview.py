@@ -56,12 +56,12 @@ class Item(Struct, frozen=True, kw_only=True):
 
     @property
     def displayed_state(self) -> str:
-        """Return the state for people. Scripts have always got ``down`` in both cases."""
+        """Return the state to display; ``unknown`` for a ``down`` that may still be serving."""
         return "unknown" if self.may_serve else self.state
 
 
 class HeldSite(Struct, frozen=True, kw_only=True):
-    """A site of `edgectl rollout hold`."""
+    """A site that `edgectl rollout hold` keeps on a revision."""
 
     deployment: str
     site: str
@@ -70,7 +70,7 @@ class HeldSite(Struct, frozen=True, kw_only=True):
 
 
 class StoppedSite(Struct, frozen=True, kw_only=True):
-    """A site of `edgectl stop --site`; the workload ``*`` stands for all."""
+    """A site that `edgectl stop --site` has stopped; the workload ``*`` stands for all."""
 
     deployment: str
     site: str
@@ -227,7 +227,7 @@ def _headline(overview: Overview) -> str:
 
 
 def _alerts_as_cause(overview: Overview) -> str:
-    """Explain a failed status whose other sections show nothing wrong; otherwise return ""."""
+    """Return the headline's explanation if alerts are all that is wrong, or else ""."""
     items = (*overview.problems, *overview.devices, *overview.deployments, *overview.rollouts)
     alerts = [each for each in overview.alerts if not (each.ok or each.duplicate_of)]
     if not (alerts and all(each.ok for each in items)):
@@ -326,7 +326,7 @@ def _deployment(
 
 
 def _describe_cause(rows: FleetRows, problems: Sequence[Problem]) -> str:
-    """Describe a deployment's first problem. Those of offline sites come last, and only briefly."""
+    """Describe a deployment's first problem, preferring one at a site that is reachable."""
     offline = {each.subject.site for each in check_reachability(rows)}
     problem = next((each for each in problems if not each.sites <= offline), None)
     if problem is None:

@@ -40,7 +40,7 @@ def with_key(keys: Iterable[RestrictedKey], entry: RestrictedKey) -> tuple[Restr
 
 
 def effective_keys(ledger: Ledger) -> tuple[RestrictedKey, ...]:
-    """Return all entries, marked as removed if only a former root key signed them."""
+    """Return the deploy and read-only keys, marked removed if a former root key signed them."""
     keys = tuple(ledger.restricted_keys.values())
     if authority.are_restricted_keys_authorised(ledger):
         return keys

@@ -128,7 +128,7 @@ def read(path: Path, kind: KeyKind = "operator") -> KeyFile:
 
 
 def read_as_utf8(path: Path) -> bytes | None:
-    """Return a key file's content without the encoding and padding that an editor gave it."""
+    """Return a key file's content as UTF-8 without padding, however an editor saved it."""
     content = files.read(path, at_most=MAX_KEY_FILE_BYTES)
     if content is None:
         return None
@@ -239,7 +239,10 @@ def encrypt(plain: KeyFile, body: bytes, passphrase: str, memory: int = KDF_MEMO
 
 
 def _decrypt(key: KeyFile, box: bytes, passphrase: str) -> bytes:
-    """Up to release 0.5.0, the byte order mark of a file became part of a new passphrase."""
+    """Decrypt a key with a passphrase, trying it without a byte order mark first.
+
+    Up to release 0.5.0, the byte order mark of a passphrase file became part of the passphrase.
+    """
     if passphrase.startswith(BYTE_ORDER_MARK):
         with suppress(CryptoError):
             return _decrypt(key, box, passphrase.removeprefix(BYTE_ORDER_MARK))

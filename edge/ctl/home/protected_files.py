@@ -14,7 +14,7 @@ _GIT_CONFIG = re.compile(r"/\.git/((modules|worktrees)/.+/)?config(\.worktree)?$
 
 
 def is_git_config(path: Path) -> bool:
-    """Return whether a file has a repository's settings, where CI services store their token."""
+    """Return whether a path is a Git config file, where CI services store their token."""
     return _GIT_CONFIG.search(str(path)) is not None
 
 

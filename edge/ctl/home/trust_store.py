@@ -82,15 +82,16 @@ class TrustStore(Struct, kw_only=True):
 
     @property
     def key_lists(self) -> list[Trust]:
-        """Return the content of `chain`."""
+        """Return the fleet's lists of trusted keys, parsed from the signed `chain`."""
         return [each for each in map(codec.parse_unverified, self.chain) if isinstance(each, Trust)]
 
     def verify(
         self, data: bytes, ledger: Ledger, now: float | None, *, is_held: bool = False
     ) -> Accepted | Known | Refused:
-        """Like `edge.trust.judge`, but an operator's copy of a secret may be encrypted again.
+        """Verify a document like `edge.trust.judge`, but let an operator's secret be re-encrypted.
 
-        No device returns such a copy to a restored hub, and a new version would restart containers.
+        Such a copy may have new content under the same version. No device returns it to a restored
+        hub, and a new version would restart containers.
         """
         verdict = self.signatures.verify(data, ledger, now, is_held=is_held)
         if isinstance(verdict, Refused) and verdict.reason == "conflict":

@@ -399,7 +399,7 @@ class HubClient:
     def read_total_pages(
         self, series: int, per: str, since: int, until: int
     ) -> Iterator[Iterable[TotalRow]]:
-        """Yield the hours or days of a counter, oldest first, a page at a time."""
+        """Yield a counter's hourly or daily totals, oldest first, a page at a time."""
         for _ in range(PAGES_MAX):
             reply = self._get(f"/v1/series/{series}/totals?per={per}&since={since}&until={until}")
             page = _decode(reply, TotalsPage)
@@ -510,17 +510,17 @@ class HubClient:
         return _decode(self._send("POST", path, msgspec.json.encode(request)), LinkMade)
 
     def list_dashboard_links(self) -> tuple[LinkRow, ...]:
-        """Return the dashboard share links that are still valid."""
+        """Return the dashboard links that are still valid."""
         return _decode(self._get("/v1/links"), Links).links
 
     def set_dashboard_link_series(self, name: str, series: tuple[str, ...]) -> None:
-        """Change the application metrics that a dashboard share link shows."""
+        """Change the application metrics that a dashboard link shows."""
         body = msgspec.json.encode(LinkSeries(series=series))
         with _explain_missing_route("the link's filter"):
             self._send("PUT", f"/v1/links/{quote(name, safe='')}/series", body)
 
     def revoke_dashboard_link(self, name: str) -> None:
-        """Revoke a dashboard share link."""
+        """Revoke a dashboard link."""
         self._send("DELETE", f"/v1/links/{quote(name, safe='')}", None)
 
     def list_mqtt_certificates(self) -> tuple[CertificateRow, ...]:

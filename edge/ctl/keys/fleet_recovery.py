@@ -1,4 +1,4 @@
-"""Regains a fleet with its recovery file: a context, new keys, and the secrets.
+"""Regains control of a fleet with its recovery file: a context, new keys, and the secrets.
 
 The hub's lists of trusted keys must continue those in the file. A hub can still withhold the newest
 ones, or forge some with a root key that was stolen later. So the user confirms the trusted keys
@@ -53,7 +53,7 @@ class RecoveryOptions(Struct, frozen=True, kw_only=True):
 
 
 class _UnknownHubError(TrustError):
-    """The fleet does not trust the hub's keys. The remedies need the context, so it is kept."""
+    """The fleet does not trust the hub's keys. The new context is kept, as the fix needs it."""
 
 
 def default_context(file: RecoveryFile) -> str:
@@ -91,7 +91,7 @@ def recover(file: RecoveryFile, options: RecoveryOptions) -> None:
 
 
 def _find_hub(file: RecoveryFile, given: str | None, known: str) -> tuple[str, tuple[bytes, ...]]:
-    """Return the first URL that answers, and its unverified lists that are newer than the file."""
+    """Return the first hub URL that answers, and its unverified key lists newer than the file's."""
     trust = file.record.trusted_keys
     urls = (given,) if given else (known, file.record.context.hub, *(e.url for e in trust.hubs))
     problems = []
@@ -107,7 +107,7 @@ def _find_hub(file: RecoveryFile, given: str | None, known: str) -> tuple[str, t
 
 
 def _connect(fleet: Fleet, file: RecoveryFile, url: str, key_lists: Iterable[bytes]) -> None:
-    """Verify the lists of the file and the hub, and check that the hub is the fleet's."""
+    """Verify the key lists of the recovery file and the hub, and that the hub is trusted."""
     _store_newer_lists(fleet, (each.encode() for each in file.record.key_lists), str(file.path))
     _store_newer_lists(fleet, key_lists, url)
     _require_trusted_file(fleet, file)
@@ -125,7 +125,7 @@ def _connect(fleet: Fleet, file: RecoveryFile, url: str, key_lists: Iterable[byt
 
 
 def _fetch_newest_keys(fleet: Fleet, file: RecoveryFile, *, is_forced: bool) -> None:
-    """Raise if the devices may have key changes that a restored hub lacks."""
+    """Fetch the newest key lists; raise if a restored hub may still lack some of them."""
     info = fleet.snapshot.hub_info()
     root_keys.sync_key_lists(fleet)
     _require_trusted_file(fleet, file)
@@ -142,10 +142,10 @@ def _fetch_newest_keys(fleet: Fleet, file: RecoveryFile, *, is_forced: bool) -> 
 
 
 def _version_gap(trust: Trust, now: float) -> int:
-    """Return by how much to raise the version, to supersede lists that only some devices have.
+    """Return by how much to raise the key list's version, to pass any that the hub has lost.
 
-    Such a device would otherwise reject the new root key, and everything that it signs. The gap
-    grows with time, because the lost lists may be those of an earlier recovery.
+    A device that has such a lost list would otherwise reject the new root key, and everything that
+    it signs. The gap grows with time, because the lost lists may be those of an earlier recovery.
     """
     hours = max(0, int((now - trust.issued_at) / HOUR))
     return min(MIN_VERSION_GAP + hours, MAX_VERSION_GAP)
@@ -218,7 +218,10 @@ def _read_local_keys(fleet: Fleet) -> dict[KeyKind, KeyFile]:
 
 
 def _without_keys(fleet: Fleet, unwanted: tuple[str, ...]) -> Trust:
-    """Former keys may be named too, so that the same command can be repeated."""
+    """Return the trusted keys without the operators and root keys named by ``--without``.
+
+    Former keys may be named too, so that the same command can be repeated.
+    """
     known = {each.name for each in fleet.ledger.operators.values()}
     known.update(key for each in fleet.ledger.roots for key in each.keys)
     if unknown := sorted(set(unwanted) - known):
@@ -230,7 +233,7 @@ def _without_keys(fleet: Fleet, unwanted: tuple[str, ...]) -> Trust:
 
 
 def _choose_name(trust: Trust, key: KeyFile | None, wanted: str | None) -> str:
-    """Return a name for this machine's operator that replaces no other operator."""
+    """Return a name for this machine's operator key that no other operator has."""
     names = {each.key: each.name for each in trust.operators}
     if key and key.public in names:
         return names[key.public]
@@ -298,7 +301,7 @@ def _removal_commands(trust: Trust, own: set[str]) -> Iterator[str]:
 
 
 def _regain_secrets(fleet: Fleet, file: RecoveryFile, *, is_yes: bool) -> str:
-    """Encrypt the secrets for this machine; name those that it still lacks."""
+    """Encrypt the secrets for this machine's key; return the names of those it still lacks."""
     key = sharing.DecryptionKey(public=file.entry.key, opener=file.opener)
     listed = {each.key for each in fleet.trusted_keys.operators}
     removed = {each.name for each in fleet.ledger.operators.values() if each.key not in listed}

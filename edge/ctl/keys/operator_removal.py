@@ -1,6 +1,7 @@
-"""Lists the devices, join tokens and secrets of a lapsed operator, and signs them on confirmation.
+"""Lists what a removed or expired operator signed, and countersigns it after confirmation.
 
-The hub is asked once. Only the documents of that answer are signed, so it cannot add any later.
+That is their devices, join tokens and secrets. The hub is asked once. Only the documents of that
+answer are signed, so it cannot add any later.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -40,7 +41,7 @@ class Takeover(Struct, frozen=True, kw_only=True):
         return len(self.documents) + len(self.values)
 
     def lines(self) -> Iterator[str]:
-        """Yield the list that the user confirms."""
+        """Yield the lines that list the documents to countersign, for the user to confirm."""
         yield f"new devices and operators reject what {self.operator} signed:"
         for document in self.documents:
             yield f"  {self.review.describe(document)}"
@@ -56,7 +57,7 @@ class Takeover(Struct, frozen=True, kw_only=True):
 
 
 def prepare(fleet: Fleet, operator: str, *, is_yes: bool, keep_tokens: bool | None) -> Takeover:
-    """Fetch what an operator's lapsed keys signed.
+    """Fetch the documents that an operator's removed or expired keys signed.
 
     ``keep_tokens`` decides whether their join tokens admit devices again. None reopens only those
     that no earlier countersignature has closed.
@@ -95,7 +96,10 @@ def _removal_times(fleet: Fleet) -> dict[str, float]:
 
 
 def _is_late(copy: SecretCopy, removals: Mapping[str, float]) -> bool:
-    """Return whether a copy is dated after its signer's removal, as a restored hub allows."""
+    """Return whether a secret's copy was signed after its signer was removed from the fleet.
+
+    A hub that was restored from a backup accepts such copies.
+    """
     return any(copy.document.issued_at > removals[key] for key in copy.signers & removals.keys())
 
 
@@ -126,7 +130,7 @@ def _fetch(fleet: Fleet) -> tuple[Review, list[StoredValue]]:
 
 
 def _is_rewrapped(fleet: Fleet, value: StoredValue) -> bool:
-    """Return whether the signer passed off another secret's or scope's ciphertext as this value."""
+    """Return whether a stored secret is really another secret's or another scope's ciphertext."""
     try:
         if own := value.copy_for(fleet.operator_public_key):
             trust.open_secret(own.document, fleet.operator_key.opener, fleet.ledger, own.authors)
@@ -137,7 +141,7 @@ def _is_rewrapped(fleet: Fleet, value: StoredValue) -> bool:
 
 
 def lapsed_operators(fleet: Fleet) -> list[str]:
-    """Return the names of the operators who have left something to take over."""
+    """Return the removed or expired operators whose documents still need a countersignature."""
     return _lapsed_operators(*_fetch(fleet), fleet.now())
 
 
@@ -154,7 +158,7 @@ def require_permission(fleet: Fleet) -> None:
 
 
 def take_over(fleet: Fleet, operator: str, *, is_yes: bool, keep_tokens: bool | None) -> None:
-    """List what an operator's lapsed keys signed, and `complete` it; raise unless confirmed."""
+    """List what a former operator signed and countersign it; raise unless the user confirms."""
     takeover = prepare(fleet, operator, is_yes=is_yes, keep_tokens=keep_tokens)
     if not takeover.count:
         fleet.ui.print_message(f"nothing of {operator} needs a countersignature")
@@ -167,16 +171,16 @@ def take_over(fleet: Fleet, operator: str, *, is_yes: bool, keep_tokens: bool | 
 
 
 def confirm(fleet: Fleet, takeover: Takeover, *, is_yes: bool) -> bool:
-    """Print the list, and return whether the user accepts it."""
+    """Print the documents to countersign, and return whether the user accepts them."""
     for line in takeover.lines():
         fleet.ui.print_message(line)
     return is_yes or (fleet.ui.is_interactive() and fleet.ui.confirm(QUESTION))
 
 
 def complete(fleet: Fleet, takeover: Takeover, key: DecryptionKey | None = None) -> bool:
-    """Sign a confirmed list, share the secrets, and report what is left. It is safe to repeat.
+    """Countersign the confirmed documents, share the secrets, and report what is left to do.
 
-    Returns whether the hub has stored all signatures.
+    Returns whether the hub has stored all signatures. It is safe to repeat.
     """
     name = takeover.operator
     is_stored = _sign(fleet, takeover) if takeover.count else True

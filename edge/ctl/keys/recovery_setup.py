@@ -85,7 +85,10 @@ def _revoke_other_files(fleet: Fleet, file: RecoveryFile, *signers: SigningKey) 
 
 
 def with_entry(trust: Trust, file: RecoveryFile) -> Trust:
-    """Return the list with the file's entry, which an older edgectl may have changed or removed."""
+    """Return the trusted keys with the recovery file's operator entry added or repaired.
+
+    An older edgectl may have changed or removed that entry.
+    """
     entry = file.entry
     if entry in trust.operators:
         return trust
@@ -96,7 +99,7 @@ def with_entry(trust: Trust, file: RecoveryFile) -> Trust:
 def publish_changes(
     fleet: Fleet, draft: Trust, roots: tuple[str, ...], *signers: SigningKey, gap: int = 1
 ) -> None:
-    """Submit a list with the draft's operators and these root keys, unless nothing would change."""
+    """Submit a new list of trusted keys with these operators and root keys, if they differ."""
     current = fleet.trusted_keys
     version = max(fleet.store.next_document_version("trust"), current.version + gap)
     document = trust_chain.with_root_keys(draft, roots, version, fleet.now())

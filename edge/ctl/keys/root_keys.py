@@ -29,7 +29,7 @@ THEFT_ADVICE = (
 
 
 def sync_key_lists(fleet: Fleet) -> Trust:
-    """Return the newest list of trusted keys, once both this machine and the hub have it."""
+    """Exchange the lists of trusted keys with the hub, and return the newest."""
     if fleet.trusted_keys.hubs:
         fleet.snapshot.refresh()
         fleet.snapshot.trusted_keys()
@@ -77,7 +77,7 @@ def _explain_failure(error: EdgeError, *, is_overtaken: bool) -> CommandExit:
 
 
 def _resubmit_restricted_keys(fleet: Fleet) -> None:
-    """Submit the saved list of restricted keys, if it is still valid and the hub's is older."""
+    """Resend the saved list of deploy and read-only keys, if the hub has lost that version."""
     data = files.read(fleet.folder / RESTRICTED_KEYS_FILE, at_most=envelope.ENVELOPE_MAX)
     if data is None:
         return
@@ -90,9 +90,10 @@ def _resubmit_restricted_keys(fleet: Fleet) -> None:
 
 
 def _with_new_backup(fleet: Fleet, document: Trust, signer: SigningKey) -> Trust:
-    """Encrypt the backup of the hub's keys to the new root keys.
+    """Return the key list with the backup of the hub's keys encrypted for the new root keys.
 
-    A thief could have damaged the backup, so that must not prevent a rotation.
+    An attacker could have damaged the backup, so a failure to decrypt it must not prevent a
+    rotation.
     """
     try:
         backup = hubkeys.decrypt_hub_key_backup(document.ca, signer)
@@ -131,7 +132,7 @@ def describe_location(fleet: Fleet, key: str) -> str:
 
 
 def report_removal(fleet: Fleet) -> None:
-    """List everything that stays trusted, because the former key may have added any of it."""
+    """After a root key's removal, print all keys still trusted: it may have added any of them."""
     trust = fleet.trusted_keys
     if trust.hubs:
         fleet.ui.print_message("next: `edgectl doctor` names the devices that have not seen this")

@@ -15,7 +15,7 @@ MAX_NAMES_IN_BRIEF = 20
 
 
 def diagnose(fleet: Fleet, nodes: Iterable[NodeRow], *, is_brief: bool) -> tuple[Finding, ...]:
-    """Return the findings; there are none in a fleet whose root keys have never changed."""
+    """Return `doctor`'s findings about root key rotations; none if there never was one."""
     if len(fleet.ledger.roots) > 1 and fleet.has_hub_lost_key_lists():
         text = "the hub has lost the newest list of trusted keys, and may trust a former root key"
         return (findings.problem_finding(CHECK, text, "edgectl root list sends it again"),)
@@ -25,9 +25,10 @@ def diagnose(fleet: Fleet, nodes: Iterable[NodeRow], *, is_brief: bool) -> tuple
 def check_devices(
     key_lists: Sequence[Trust], nodes: Iterable[NodeRow], *, is_brief: bool
 ) -> tuple[Finding, ...]:
-    """Name the devices that have not reported the last rotation, or a key list that follows it.
+    """Return a finding on whether all devices have received the last root key rotation.
 
-    A higher version that the fleet does not have may be a fork by the former key.
+    A device with a higher version that the fleet does not have counts as behind, because the former
+    key may have signed that list.
     """
     rotation = root_history.last_rotation(key_lists)
     if rotation is None:

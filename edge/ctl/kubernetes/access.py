@@ -32,7 +32,7 @@ def check_access(deployment: DeploymentDraft) -> None:
 
 
 def _check_network_policies(deployment: DeploymentDraft) -> None:
-    """Report all policies as one item, because they add up to one set of rules."""
+    """Report all restrictive NetworkPolicies as one item, as they add up to one rule set."""
     policies = deployment.of_kind("NetworkPolicy")
     restrictive = [each for each in policies if not _allows_all_peers(each)]
     if len(restrictive) < len(policies):

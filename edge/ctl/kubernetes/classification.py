@@ -1,7 +1,7 @@
 """Classifies the objects and fields that the translation did not use.
 
-A field is a default, the cluster's bookkeeping, named as ignored, or else unresolved. The tables
-name a field by the end of its path, without list indexes.
+An unused field is either a default value, the cluster's bookkeeping, listed as ignored, or reported
+as unresolved. The tables name a field by the end of its path, without list indexes.
 """
 
 from collections.abc import Iterator

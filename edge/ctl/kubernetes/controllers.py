@@ -137,7 +137,7 @@ def _check_later_init_jobs(
 
 
 def choose_update_order(deployment: DeploymentDraft, pod: PodDraft) -> None:
-    """Keep a Deployment's updates free of downtime, although its Service became a host port."""
+    """Choose ``start-first`` for a Deployment whose Service became a host port, if possible."""
     table = pod.main.table
     if pod.owner.kind != "Deployment" or "publish" not in table or "order" in table:
         return

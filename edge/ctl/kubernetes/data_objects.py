@@ -23,7 +23,7 @@ _TOKEN = re.compile(r"[A-Za-z0-9+=_]{12,}")
 
 
 class DataEntry(Struct, frozen=True):
-    """One key's value, or None if the input has only the key."""
+    """The value of one key of a ConfigMap or Secret; None if the input has only the key."""
 
     value: bytes | None
     at: ObjectField
@@ -137,7 +137,7 @@ def _decode_base64(at: ObjectField) -> bytes | None:
 
 
 def _read_secret_template(item: KubernetesObject) -> tuple[str, DataObject]:
-    """Return the name and the keys of the Secret that an operator would create."""
+    """Return the name and keys of the Secret that a Kubernetes operator creates from an object."""
     spec = item.spec
     has_all_keys = True
     if item.kind == "Certificate":

@@ -22,7 +22,7 @@ _UNSUBSTITUTED = re.compile(r"\$\{[A-Z][A-Z0-9_]*(?::?=[^{}]*)?\}")
 
 
 class _Variable(Struct, frozen=True):
-    """A variable's text, or the secret that holds it."""
+    """An environment variable's text, or the secret that holds it."""
 
     at: ObjectField
     text: str = ""
@@ -56,7 +56,7 @@ def translate_environment(
 def expand_arguments(
     deployment: DeploymentDraft, workload: WorkloadDraft, at: ObjectField
 ) -> list[str]:
-    """Return a command line, without any password of a Secret."""
+    """Return a container's arguments, with ``$(NAME)`` expanded and Secret values redacted."""
     arguments = []
     advice = 'run the command with "sh", "-c", and write "$NAME" for a variable'
     for item in at.items():
@@ -75,7 +75,7 @@ def expand_arguments(
 
 
 def expand_sub_path(deployment: DeploymentDraft, workload: WorkloadDraft, at: ObjectField) -> str:
-    """Return a ``subPathExpr``, which must be the same on all devices."""
+    """Expand a ``subPathExpr``; report it and return "" if it has no fixed value."""
     advice = "write the path in `volumes` or `mounts`"
     text = _expand(deployment, workload, at, advice)
     if NODE_NAME in text or "$(" in text or ".." in text or deployment.data.has_password(text):

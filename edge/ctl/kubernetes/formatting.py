@@ -42,7 +42,7 @@ def format_manifest(
 
 
 def _workload_lines(workload: WorkloadDraft, shown: set[str]) -> Iterator[str]:
-    """Yield the settings. Each comment appears only once in the file."""
+    """Yield the TOML lines of a workload's settings. Each comment appears once in the file."""
     for key in sorted(workload.table, key=KEY_ORDER.index):
         for text in workload.comments.get(key, ()):
             if text not in shown:

@@ -143,7 +143,7 @@ def choose_namespace(objects: Sequence[KubernetesObject], requested: str) -> str
 def select_namespace(
     objects: Iterable[KubernetesObject], namespace: str, report: ImportReport
 ) -> list[KubernetesObject]:
-    """Return the objects that concern a namespace; of two with one name, the last."""
+    """Return the objects that belong to a namespace; of two with the same name, the last."""
     selected: dict[tuple[str, str, str], KubernetesObject] = {}
     for item in objects:
         own = item.namespace or namespace

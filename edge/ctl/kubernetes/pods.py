@@ -126,7 +126,7 @@ def _other_service_names(deployment: DeploymentDraft, labels: Mapping[str, str])
 
 
 def _main_container(template: ObjectField, containers: list[ObjectField]) -> ObjectField:
-    """Return the container that should own the network, because only it can have network probes."""
+    """Return a pod's main container, which owns the network and so can have network probes."""
     default = template["metadata"]["annotations"][DEFAULT_CONTAINER_ANNOTATION].text()
     named = [each for each in containers if default and each["name"].text() == default]
     listening = [e for e in containers if e["ports"].has_content and not _is_exporter(e)]

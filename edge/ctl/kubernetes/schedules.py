@@ -22,7 +22,7 @@ _ZONE_PREFIX = re.compile(r"(?:CRON_)?TZ=(\S+)\s+")
 def translate_schedule(
     deployment: DeploymentDraft, pod: PodDraft, first: WorkloadDraft
 ) -> dict[str, object]:
-    """Return a CronJob's ``at``, ``zone`` and ``late``; ``first`` is the job that gets them."""
+    """Return the ``at``, ``zone`` and ``late`` settings for a CronJob's first job, ``first``."""
     spec = pod.owner.spec
     expression, zone = _read_schedule(pod)
     zone = spec["timeZone"].text(zone)

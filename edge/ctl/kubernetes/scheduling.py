@@ -85,7 +85,7 @@ def _require(deployment: DeploymentDraft, pod: PodDraft, key: str, at: ObjectFie
 
 
 def finish_placement(deployment: DeploymentDraft) -> None:
-    """Report what `together` cannot combine, and give co-located workloads one failover mode."""
+    """Adapt the workloads to `together`, if they must share a device, and report conflicts."""
     if not deployment.together_reasons:
         return
     reason = deployment.together_reasons[0]

@@ -11,7 +11,7 @@ from edge.secrets.secret_files import WORLD_READABLE_PREFIX
 
 
 def _stem(key: SecretKey) -> str:
-    """Return the text that names a secret. If it is too long, the object's name is shortened."""
+    """Return the base name for the secret made from a key, shortening the object's name to fit."""
     owner = without_content_hash(key.owner).removesuffix("-secrets").removesuffix("-secret")
     prefix = WORLD_READABLE_PREFIX if key.is_readable else ""
     if f"{key.owner}-".startswith(WORLD_READABLE_PREFIX) and not key.is_readable:

@@ -125,7 +125,7 @@ def _translate_service(
 def _serve(
     deployment: DeploymentDraft, pod: PodDraft, port: ObjectField, outer: int, target: int
 ) -> int:
-    """Add a port to `serves` and return it, or 0. All names of a workload share its ports."""
+    """Add a Service port to a workload's `serves`; return the port used, or 0 on a conflict."""
     protocol = port["protocol"]
     for number in (outer, target):
         if pod.served_ports.setdefault((number, protocol.text("TCP")), target) == target:
@@ -140,7 +140,7 @@ def _serve(
 def _serve_declared_ports(
     deployment: DeploymentDraft, service: KubernetesObject, pod: PodDraft
 ) -> None:
-    """Serve the containers' other ports too, because a headless Service gives the pod's address."""
+    """Add all of a pod's ports to `serves`, as a headless Service exposes the pod's address."""
     for port in pod.declared_ports:
         number = port["containerPort"].integer()
         _serve(deployment, pod, port, number, number)

@@ -21,7 +21,7 @@ DEPENDENT_KEYS = {
 
 
 def report_manifest_errors(deployment: DeploymentDraft, head: dict[str, object]) -> None:
-    """Report the parser's errors. It stops at the first, so that setting is removed for a retry."""
+    """Parse the draft as a manifest and report each error, dropping the bad setting to go on."""
     _check_size(deployment)
     tables = {each.name: copy.deepcopy(each.table) for each in deployment.workloads}
     for _ in range(MAX_ERRORS):

@@ -232,7 +232,7 @@ class LabFleet:
             self.set_proxy_fault(None)
 
     def set_proxy_fault(self, fault: ProxyFault | None) -> None:
-        """Replace the proxy's fault. A running Squid restarts, which closes its tunnels."""
+        """Set or clear the lab proxy's fault. Squid restarts, which closes its tunnels."""
         if self.lab.proxied_site is None:
             advice = "create one with `edgectl lab up --proxy SITE`"
             raise LabError(f"cannot break the proxy: lab {self.lab.name} has none; {advice}")
@@ -462,7 +462,7 @@ class LabFleet:
             files.write(_join_file(machine), token.read_bytes())
 
     def _write_proxy_file(self, machine: LabMachine) -> None:
-        """Give a new device behind the proxy its setting. An enrolled device keeps its own."""
+        """Write the proxy setting of a device behind the lab's proxy, unless it is enrolled."""
         is_new = not (machine.state / CERTIFICATE_FILE).exists()
         if is_new and machine.site == self.lab.proxied_site:
             proxy_store.save(_proxy_file(machine), squid.device_setting(self.lab))

@@ -237,7 +237,10 @@ def _column(title: str, *texts: str) -> list[str]:
 
 
 def _replica_note(row: ReplicaRow, *, is_brief: bool) -> str:
-    """``is_brief`` is for a site that is offline, which rarely needs its backup restored."""
+    """Return the note for a replica's row in a table.
+
+    ``is_brief`` omits the advice on restoring a backup, which a site that is offline rarely needs.
+    """
     if is_brief and conditions.find(row, conditions.RECOVERY, "restore"):
         return f"{without_advice(row.reason)}; `edgectl ps -o wide` shows how to recover its data"
     note = units.format_reason_with_restarts(row.reason, row.restarts)

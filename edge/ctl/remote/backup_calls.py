@@ -58,7 +58,10 @@ def find_replicas(
 
 
 def _one_for_each_site(rows: Iterable[ReplicaRow]) -> list[ReplicaRow]:
-    """Return each site's leader, or else a standby, whose device then gives the reason."""
+    """Return one replica for each site to back up: the leader, or else a standby.
+
+    The standby's device then reports why no backup is possible.
+    """
 
     def rank(row: ReplicaRow) -> tuple[bool, bool]:
         return row.state != "unknown", conditions.find(row, conditions.BACKUP) is not None

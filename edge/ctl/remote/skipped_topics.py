@@ -1,4 +1,4 @@
-"""Asks devices which MQTT topics have given ``collect`` no reading."""
+"""Asks devices which MQTT topics matched a ``collect`` rule but gave no reading."""
 
 import msgspec
 from msgspec import Struct
@@ -22,7 +22,7 @@ class _Response(Struct):
 def fetch_skipped_topics(
     fleet: Fleet, target: str, site: str = ""
 ) -> tuple[list[SkippedTopic], dict[str, str]]:
-    """Return the topics of a deployment, workload or source, and the errors by device."""
+    """Return the MQTT topics that gave ``target`` no reading, and the errors by device."""
     nodes = _find_sources(fleet, target, site)
     if not nodes:
         raise not_found(f"no scheduled replica of {target} has `collect`; see `edgectl ps`")
@@ -41,7 +41,7 @@ def fetch_skipped_topics(
 
 
 def _find_sources(fleet: Fleet, target: str, site: str) -> dict[str, str]:
-    """Return the device of each selected source."""
+    """Return the device of each metric source with ``collect`` that ``target`` selects."""
     deployment = fleet.snapshot.require_deployment(target.partition("/")[0])
     nodes: dict[str, str] = {}
     for row in fleet.snapshot.replicas(deployment.name):

@@ -75,7 +75,7 @@ class DeviceStream:
     """The two-way byte stream of a remote call (exec, logs…); usable as a context manager."""
 
     def __init__(self, sealed: RemoteCallChannel, transport: HubFrameTransport) -> None:
-        """Start the threads."""
+        """Start the threads that receive frames from the hub and post frames to it."""
         self._channel = sealed
         self._transport = transport
         self._chunks: deque[bytes] = deque()
@@ -175,7 +175,7 @@ class DeviceStream:
         return self.has_ended or (self._window.has_room and self._channel.can_send(chunk))
 
     def _enqueue(self, encode: Callable[[], bytes]) -> None:
-        """Queue a record, if ``encode`` makes one. The lock keeps the records' numbers in order."""
+        """Queue the record that ``encode`` returns, if any; the lock keeps records in order."""
         with self._changed:
             if not self.has_ended and (record := encode()):
                 self._outbox.append(record)
@@ -196,7 +196,7 @@ class DeviceStream:
         return thread
 
     def _repeat(self, step: Callable[[], None]) -> None:
-        """Repeat a step until the call ends. For a bug, Python prints the traceback."""
+        """Run ``step`` in a loop until the call ends, and record any failure for the reader."""
         failure: EdgeError = WireError("the remote call failed because of a bug in edgectl")
         try:
             while not self.has_ended:
@@ -245,7 +245,10 @@ class DeviceStream:
             self._changed.notify_all()
 
     def _acknowledge(self, read: int) -> None:
-        """Remove the chunks that the device has read. Only the last one's credit came at once."""
+        """Release the ``read`` bytes that the device has acknowledged, and adapt the window.
+
+        Only the last chunk is timed, because only its acknowledgement was not delayed.
+        """
         while read > 0 and self._unread:
             chunk = self._unread.popleft()
             self._window.remove(chunk)

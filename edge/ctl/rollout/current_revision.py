@@ -35,14 +35,17 @@ class CurrentRevision(Struct, frozen=True, kw_only=True):
 
     @property
     def has_passed(self) -> bool:
-        """Return whether the rollout is done, or waits only for sites to choose their time."""
+        """Return whether the rollout is done, or waits only for windows and busy applications."""
         return self.rollout is None or self.is_done or self.rollout.awaits_only_sites
 
 
 def fetch_current(
     fleet: Fleet, newest: Deployment, rollout: RolloutRow | None = None
 ) -> CurrentRevision:
-    """Ask the hub how the rollout of a verified revision went, unless ``rollout`` is given."""
+    """Return the newest revision with the one in effect, which differs after a rollback.
+
+    The hub is asked for the rollout's state unless ``rollout`` is given.
+    """
     if not outcome.has_staged_rollout(newest):
         return CurrentRevision(newest=newest, effective=newest)
     rollout = rollout or fleet.hub.get_rollout_with_encrypted_logs(newest.name)
@@ -70,7 +73,7 @@ def fetch_running(
 def fetch_all_running(
     fleet: Fleet, replicas: Sequence[ReplicaRow], rollouts: Sequence[RolloutRow] = ()
 ) -> tuple[dict[str, Deployment], dict[str, Deployment]]:
-    """Return the effective revisions, and the old ones of unfinished rollouts, by deployment.
+    """Return each deployment's revision in effect, and the old one of any unfinished rollout.
 
     This is for reports, so the newest revision stands in for one that cannot be loaded.
     ``rollouts`` are those that the caller has fetched already.

@@ -69,7 +69,7 @@ def find_copies_problem(
     deployments: Mapping[str, Deployment],
     names: Collection[str],
 ) -> str:
-    """Return why a workload with ``leader`` cannot spare the replicas on these devices, or ""."""
+    """Return an error if draining these devices leaves a ``leader`` too few copies, or ""."""
     drained = {*names, *(each.name for each in nodes if each.scheduling == "drained")}
     for group in leadership.group_by_site(rows):
         state = leadership.read_leadership(group)

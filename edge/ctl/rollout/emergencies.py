@@ -1,4 +1,4 @@
-"""Signs ``--now``: the rollout command that frees a revision or a secret from its waits.
+"""Signs ``--now``: the rollout command that lets a revision or a secret skip its waits.
 
 The command follows the revision in a request of its own, so it works the same for a revision that
 has been waiting for days. It neither pauses nor resumes a rollout.
@@ -18,7 +18,7 @@ from edge.util.text_utils import join_truncated
 
 
 def require_support(fleet: Fleet, revision: Deployment, planned: Iterable[str] = ()) -> None:
-    """Raise if the hub, or a device that runs a deployment or is ``planned`` to, is too old."""
+    """Raise if the hub, or a device that runs or will run a deployment, lacks ``--now``."""
     fleet.require_full_operator()
     control = _blank_control(fleet, revision)
     check_hub_supports_documents([control], fleet.hub)
@@ -31,7 +31,10 @@ def require_support(fleet: Fleet, revision: Deployment, planned: Iterable[str] =
 
 
 def free_revision(fleet: Fleet, revision: Deployment, *, is_undo: bool = False) -> None:
-    """Let the newest revision ignore windows and `busy`; an undo also skips the waves."""
+    """Sign ``--now`` for the newest revision, which then ignores update windows and `busy`.
+
+    An undo also skips the waves.
+    """
     control = _next_control(fleet, revision)
     before = control.emergency or Emergency()
     digest = fleet.ledger.heads[revision.stream].digest
@@ -49,7 +52,7 @@ def free_revision(fleet: Fleet, revision: Deployment, *, is_undo: bool = False) 
 
 
 def free_secrets(fleet: Fleet, revision: Deployment, versions: Mapping[str, int]) -> None:
-    """Let these versions of secret values, by full name, restart busy replicas."""
+    """Sign ``--now`` for these secret versions, so that they restart even busy replicas."""
     control = _next_control(fleet, revision)
     before = control.emergency or Emergency()
     earlier = [each for each in before.secrets.items() if each[0] not in versions]
@@ -58,10 +61,10 @@ def free_secrets(fleet: Fleet, revision: Deployment, versions: Mapping[str, int]
 
 
 def record_undo(fleet: Fleet, revision: Deployment) -> None:
-    """Record that the newest revision is an undo, so that `undo --now` does not take it back.
+    """Record that the newest revision is an undo, so that `undo --now` does not revert it.
 
-    That is needed only if it can wait for long. The record must not keep an older hub or device
-    from reading later commands.
+    That is needed only if its rollout can wait for long. Nothing is recorded if that would keep an
+    older hub or device from reading later commands.
     """
     has_window = revision.rollout is not None and revision.rollout.window is not None
     if not (has_window or revision.lets_sites_wait):
@@ -87,7 +90,7 @@ def _last_control(fleet: Fleet, revision: Deployment) -> Control | None:
 
 
 def _next_control(fleet: Fleet, revision: Deployment) -> Control:
-    """Return a command that replaces the last one, and leaves the rollout as it is."""
+    """Return the next rollout command, with the same effect on the rollout as the last one."""
     last = _last_control(fleet, revision)
     view, _ = fleet.hub.get_rollout_status(revision.name)
     action: RolloutAction = last.action if last else "resume"

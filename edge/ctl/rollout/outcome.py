@@ -112,7 +112,7 @@ def classify_rollout(rollout: RolloutView, version: int) -> RolloutOutcome:
 
 
 def _outdated_offline_devices(rollout: RolloutView) -> tuple[str, ...]:
-    """The hub assigns an offline device the revision only when it is back."""
+    """Return the offline devices that lack the revision; they get it only when they are back."""
     offline = (each for each in rollout.units if not (each.online or each.bad))
     return tuple(sorted({each.node for each in offline if each.version != rollout.version}))
 
@@ -150,7 +150,7 @@ def updating_replicas(rollout: RolloutView) -> tuple[RolloutReplicaView, ...]:
     ]
     has_queue = unproved and rollout.fallback and rollout.phase in {"rolling", "done"}
     queued = [each for each in online if has_queue and 0 < each.wanted < rollout.version]
-    # A replica that waits for its maintenance window is not assigned the revision yet.
+    # A replica that waits for its update window is not assigned the revision yet.
     outdated = [each for each in online if 0 < each.version < each.wanted == rollout.version]
     return (*outdated, *starting, *queued)
 
@@ -193,14 +193,14 @@ def format_rollout_success(rollout: RolloutView, took: str = "") -> str:
 
 
 def unverified_warnings(rollout: RolloutView) -> Iterator[str]:
-    """Yield why there is no evidence yet that some workloads work in the revision."""
+    """Yield a warning for the workloads whose health in the new revision is not verified yet."""
     codes = sorted({(workload_of(e.slot), e.unverified) for e in rollout.units if e.unverified})
     for code, names in names_by_reason(codes).items():
         yield f"warning: {join_truncated(names)}: not verified: {UNVERIFIED_CAUSES.get(code, code)}"
 
 
 def ignored_rule_warnings(rollout: RolloutView) -> Iterator[str]:
-    """Yield the rules in ``fail_on`` that were firing before the update."""
+    """Yield a warning for each ``fail_on`` rule that was already firing before the update."""
     ignored = sorted({(each.node, rule) for each in rollout.units for rule in each.ignored_rules})
     for rule, nodes in names_by_reason(ignored).items():
         state = f"alert rule {rule} was firing before the update on {join_truncated(nodes)}"

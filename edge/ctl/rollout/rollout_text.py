@@ -132,7 +132,7 @@ def format_countdown(rollout: RolloutView, now: float) -> str:
         return ""
     parts = [f"{rollout.unavailable} unavailable, {rollout.allowed} allowed"]
     if not rollout.strategy or strategies.get_strategy(rollout.strategy).has_two_sets:
-        parts = []  # there is no disruption budget, or the old replicas still serve
+        parts = []  # there are no disruption limits, or the old replicas still serve
     if rollout.phase == "rolling" and left > 0:
         parts.append(f"{units.format_duration(left)} left to become healthy")
     return ", ".join(parts)
@@ -262,7 +262,7 @@ def progress_log_lines(rollout: RolloutView) -> tuple[str, ...]:
 
 
 def timeout_lines(rollout: RolloutView, logged: Collection[str]) -> tuple[str, ...]:
-    """Return the progress for the error of a timeout, without the reasons that the log has."""
+    """Return the progress lines for a timeout error, without the reasons already printed."""
     log = "\n".join(logged)
     stated = f"{log}\n{rollout.reason}"
     brief = replace(

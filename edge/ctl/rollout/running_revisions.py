@@ -12,7 +12,7 @@ from edge.errors import RequestError, TrustError
 
 
 def fetch_by_replica(fleet: Fleet, rows: Iterable[ReplicaRow]) -> dict[str, Deployment]:
-    """Return the revision with which each replica would move, unless that is the newest one.
+    """Return the old revision that each replica would keep in a move; omit those on the newest.
 
     The devices decide by their own documents, so a revision that cannot be loaded is left out.
     """

@@ -173,7 +173,7 @@ class SecretDistributor(Struct, kw_only=True):
         values: Sequence[PlainSecret],
         needed: dict[str, ValueRecipients],
     ) -> list[str]:
-        """Add the offline holders of the current values to ``needed``, and return warnings.
+        """Add to ``needed`` the offline devices that have a secret's old value; return warnings.
 
         They would otherwise come back, and take a replica over with the old value.
         """

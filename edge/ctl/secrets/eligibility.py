@@ -148,7 +148,7 @@ class SecretEligibility(Struct, kw_only=True):
         return candidates
 
     def skipped_standbys(self, deployment: Deployment, name: str) -> set[str]:
-        """Return the devices that would get a secret if all were online, unless others stand in."""
+        """Return the offline standbys that miss a secret, unless online devices replace them."""
         allowed = self._allowed(deployment.scope)
         nodes = tuple(replace(e, reporting=True) for e in self.placement.nodes if e.name in allowed)
         ideal = recipients.choose_recipients(deployment, name, replace(self.placement, nodes=nodes))

@@ -1,7 +1,7 @@
 """Finds the newest version of each stored secret, who can decrypt it, and who signed its copies.
 
 Unlike the ledger, this includes copies that new machines reject, because their signer was removed,
-has expired or has lost the scope. Such lapsed copies may come from a thief.
+has expired or has lost the scope. Such lapsed copies may have been signed with a stolen key.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -16,7 +16,7 @@ from edge.trust import Ledger, Refused, Verdict, authority, succession
 
 
 class SecretCopy(Struct, frozen=True, kw_only=True, gc=False):
-    """One recipient's copy, signed by a key that has or once had the permission."""
+    """A secret encrypted for one recipient, signed by a key that is or once was authorised."""
 
     document: Secret
     operator: str
@@ -53,7 +53,7 @@ class StoredValue(Struct, frozen=True, kw_only=True):
 def newest_values(
     verdicts: Iterable[Verdict], ledger: Ledger, history: Collection[Operator], now: float
 ) -> list[StoredValue]:
-    """Return the values that were not removed, sorted by name.
+    """Return the newest version of each secret that was not removed, sorted by name.
 
     ``verdicts`` only establish authenticity. ``history`` has the entries of all key lists so far.
     """

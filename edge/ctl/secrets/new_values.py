@@ -40,7 +40,7 @@ def keep_if_unchanged(distributor: SecretDistributor, value: PlainSecret) -> Pla
 
 
 def replaces_value(distributor: SecretDistributor, value: PlainSecret) -> bool:
-    """Return whether another value is stored under this name, or one that cannot be compared."""
+    """Return whether setting a secret may overwrite a different value that is stored."""
     if not sealed.newest_in_scope(distributor.holders.fleet.ledger, value.name, value.scope):
         return False
     with suppress(TrustError):

@@ -128,7 +128,7 @@ def share_registry_login(
 def preview_login(
     distributor: SecretDistributor, registry: str, deployments: Iterable[Deployment]
 ) -> dict[str, list[str]]:
-    """Return the entry of `SecretChanges.to_send` for a login that some device lacks."""
+    """Return the devices that lack a registry login, as an entry of `SecretChanges.to_send`."""
     holders = distributor.holders
     devices = _devices(distributor, registry, deployments)
     if _undelivered_login(distributor, registry, devices) is None:

@@ -32,7 +32,7 @@ class DecryptionKey(Struct, frozen=True, kw_only=True):
 
 
 def fetch_values(fleet: Fleet, ledger: Ledger | None = None, prefix: str = "") -> list[StoredValue]:
-    """Return the values of this operator's scope, without adding them to the trust store."""
+    """Fetch the secret values in this operator's scope, without adding them to the trust store."""
     ledger = ledger or fleet.snapshot.documents(*ENROLMENT_PREFIXES, "deployment/", warn=False)
     signatures = fleet.store.signatures
     listing = signatures.check_ahead(fleet.hub.list_signed_documents(f"secret/{prefix}"))
@@ -50,7 +50,7 @@ def _operator_history(fleet: Fleet) -> list[Operator]:
 
 
 def warn_if_lapsed(fleet: Fleet, name: str) -> None:
-    """Name a value that is passed on, if its signer has lapsed since this machine accepted it."""
+    """Warn if a secret that is being passed on was signed by a removed or expired key."""
     signers = fleet.snapshot.box_signers.get(name, frozenset())
     if operator := succession.lapsed_operator(fleet.ledger, signers, fleet.now()):
         problem = f"using {name}, which a former or expired key of {operator} signed"
@@ -59,7 +59,7 @@ def warn_if_lapsed(fleet: Fleet, name: str) -> None:
 
 
 def decrypt_own_copy(fleet: Fleet, box: Secret) -> bytes:
-    """Decrypt one of the snapshot's copies to pass it on."""
+    """Decrypt this operator's copy of a secret, to encrypt it for other recipients."""
     warn_if_lapsed(fleet, box.name)
     ledger = fleet.ledger
     signers = fleet.snapshot.box_signers.get(box.name, frozenset({fleet.operator_public_key}))
@@ -76,7 +76,7 @@ def share_secrets(
     operators: Iterable[Operator] | None = None,
     values: Iterable[StoredValue] | None = None,
 ) -> list[str]:
-    """Give each operator the values of their scope; return the names of those that one still lacks.
+    """Encrypt the secrets for each operator whose scope covers them; return those left unshared.
 
     The defaults are all current operators and all values. ``key`` decrypts the values that this
     operator has no copy of. It is safe to repeat after a failure.
@@ -119,7 +119,7 @@ def _valid_copy(value: StoredValue, operator_key: str) -> SecretCopy | None:
 def _encrypt(
     fleet: Fleet, value: StoredValue, operators: Iterable[Operator], key: DecryptionKey | None
 ) -> tuple[Secret, ...]:
-    """Return new copies, except for recipients whose copy of this version would conflict."""
+    """Encrypt a secret for these operators, except those with a conflicting copy already."""
     if source := _valid_copy(value, fleet.operator_public_key):
         opener = fleet.operator_key.opener
     elif key and (source := _valid_copy(value, key.public)):
@@ -159,7 +159,7 @@ def format_remedy(fleet: Fleet, value: StoredValue) -> str:
 
 
 def format_titles(values: Iterable[StoredValue]) -> str:
-    """Name each secret once, however many sites or devices have a value of it."""
+    """Format the names of secrets, each once, even if it has a value for each site or device."""
     titles = {each.name: each.title for each in values}
     groups = secret_values.group_by_secret(titles).values()
     return ", ".join(

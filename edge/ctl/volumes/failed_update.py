@@ -49,7 +49,7 @@ def affected_writers(
     writers: set[str],
     rolled_back: Sequence[ReplicaRow],
 ) -> set[str]:
-    """Return the ``writers`` whose data a failed revision may have changed.
+    """Return the workloads in ``writers`` whose data a failed revision may have changed.
 
     ``earlier`` has the revisions since the last one that ran. A client can migrate the data of a
     workload that it needs, so that data counts until the client's old revision works on it.
@@ -79,7 +79,7 @@ def _changed_workloads(failed: Deployment, earlier: Sequence[Deployment]) -> lis
 def has_spared_leaders(
     failed: Deployment, earlier: Sequence[Deployment], rolled_back: Sequence[ReplicaRow]
 ) -> bool:
-    """Return whether a revision changed only replicated leaders, and has restarted none of them."""
+    """Return whether a revision changed only ``leader`` workloads, and restarted no leader."""
     changed = _changed_workloads(failed, earlier)
     has_job = any(each.run and each.run.is_once for each in failed.workloads)
     if has_job or not all(each.leader for each in changed):
@@ -103,7 +103,7 @@ def untouched_volumes(deployment: Deployment, affected: set[str]) -> frozenset[s
 
 
 def at_reached_sites(rows: Iterable[ReplicaRow], rollout: RolloutRow) -> list[ReplicaRow]:
-    """Leave out the replicas at the sites whose wave has not begun."""
+    """Return the replicas at the sites that a rollout has reached, or all if there are none."""
     reached = {
         unit.node
         for unit in rollout.units
@@ -121,7 +121,7 @@ def reported_data(name: str, nodes: Iterable[NodeRow]) -> list[tuple[NodeRow, Da
 
 
 def expecting_points(nodes: Sequence[NodeRow]) -> list[NodeRow]:
-    """Leave out the devices that need a standby for restore points, but are alone at their site."""
+    """Return the devices that can have restore points: with a local copy, or with a neighbour."""
     sizes = Counter(node.site for node in nodes)
     return [
         node
@@ -179,10 +179,10 @@ def find_update_points(
 def since_healthy_revision(
     points: UpdatePoints, rolled_back: Sequence[ReplicaRow], healthy_until: int
 ) -> UpdatePoints:
-    """Prefer the last point if its data is known to have worked.
+    """Return an update's restore points, narrowed to the last one if its data was known to work.
 
-    It has if the deployment was healthy until that revision, or if a revision from within the
-    series works on the present data.
+    It worked if the deployment was healthy until that revision. It also did if a revision from
+    within the series of updates works on the present data.
     """
     first = points.first
     last = points.last
@@ -220,9 +220,10 @@ def describe_points(points: UpdatePoints, revision: int, now: float) -> Iterator
 
 
 def replaced_since(listing: FleetVolumes, deployment: Deployment) -> list[str]:
-    """Return the IDs of the versions that were set aside after a revision was signed.
+    """Return the IDs of the volume versions that were set aside after a revision was signed.
 
-    A tail does not count, because an automatic failover continues with the same data.
+    A tail (the writes lost in an automatic failover) does not count, because the failover continues
+    with the same data.
     """
     own = (e for e in listing.volumes if e.deployment == deployment.name and e.divergence != "tail")
     return sorted({row.id for row in own if (row.set_aside_at or 0.0) > deployment.issued_at})

@@ -1,4 +1,4 @@
-"""Describes the copies of a workload with ``leader``, and what the promotion of one loses."""
+"""Describes the data copies of a ``leader`` workload, and what promoting one of them loses."""
 
 from collections.abc import Iterable, Iterator, Sequence
 
@@ -72,7 +72,7 @@ def describe_promotion(
 
 
 def refuse_if_led(request: PromoteVolumeRequest, node: str, replicas: Iterable[ReplicaRow]) -> None:
-    """Raise if the site has a leader, whose data only another version may replace."""
+    """Raise if the site has a leader, so that no other copy needs to be promoted."""
     for row in replicas:
         role = conditions.find(row, conditions.ROLE)
         if role and role.code == conditions.ROLE_LEADER and row.state != "unknown":

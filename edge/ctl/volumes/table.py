@@ -14,7 +14,7 @@ BACKUPS_SHOWN = 3
 
 
 def with_newest_backups(listing: FleetVolumes) -> FleetVolumes:
-    """Keep a few backups of each volume, because a month of a whole fleet hides all else."""
+    """Return the listing with only each volume's newest backups, so they do not hide the rest."""
     counts: Counter[str] = Counter()
     newest = []
     for row in listing.backups:

@@ -43,7 +43,7 @@ def require_complete(row: VersionRow, problem: str) -> None:
 
 
 def standby_source(row: VersionRow) -> VolumeVersion | None:
-    """Return how a device names a copy, a restore point or a backup; None for a Podman volume."""
+    """Return the request field that selects a copy, restore point or backup; None for a volume."""
     if isinstance(row, BackupRow):
         return VolumeVersion(kind="backup", id=row.key)
     if isinstance(row, PointRow):
@@ -129,7 +129,7 @@ def _is_complete(row: VersionRow) -> bool:
 def standby_warning(
     node: NodeRow, deployment: str, unit: Collection[str], promoted: Collection[str] = ()
 ) -> str:
-    """Return a warning if one more diverged version bars an older device as a standby, or "".
+    """Warn if an older device would get too many diverged volumes to be a standby, or return "".
 
     ``promoted`` names the device's volumes that become current.
     """

@@ -103,7 +103,10 @@ def _may_have_elected(fleet: Fleet, deployment: Deployment) -> bool:
 
 
 def _fetch_replaced_revisions(fleet: Fleet, deployment: Deployment) -> list[Deployment]:
-    """Return the revisions from the rollback target on, or else the previous one; [] on errors."""
+    """Return the revisions from the rollback target up to, but not including, this one.
+
+    Without a rollback target, return only the previous revision. Return [] on errors.
+    """
     numbers = range(deployment.fallback or deployment.version - 1, deployment.version)
     try:
         history = fleet.hub.revisions(deployment.name)
@@ -115,7 +118,7 @@ def _fetch_replaced_revisions(fleet: Fleet, deployment: Deployment) -> list[Depl
 def _check_health(
     fleet: Fleet, deployment: Deployment, *, may_wait: bool
 ) -> tuple[list[ReplicaRow], str]:
-    """Return the old revision's services at the sites that the update reached, and their health."""
+    """Return the rolled-back services at the sites that an update reached, and a health summary."""
     rollout = fleet.hub.get_rollout_with_encrypted_logs(deployment.name)
 
     def fetch() -> list[ReplicaRow]:
@@ -214,7 +217,7 @@ def _find_points(
 
 
 def undo_advice(fleet: Fleet, deployment: Deployment, first_failed: int) -> str:
-    """Return how to end the revisions from ``first_failed`` on, or "" if none runs."""
+    """Return advice on how to roll back the revisions from ``first_failed`` on; "" if none runs."""
     current = current_revision.fetch_current(fleet, deployment)
     if current.effective.version < first_failed:
         return ""
@@ -233,7 +236,11 @@ def undo_advice(fleet: Fleet, deployment: Deployment, first_failed: int) -> str:
 
 
 def _last_working_revision(fleet: Fleet, newest: Deployment, failed: int) -> Deployment | None:
-    """Return the last revision before ``failed`` that ran, and that no later one passed over."""
+    """Return the last revision before ``failed`` that worked, if any.
+
+    Stopped and rolled-back revisions are skipped, and so are those that a later revision did not
+    accept as its rollback target.
+    """
     rows = fleet.hub.revisions(newest.name)
     rolled_back = {row.version for row in rows if row.is_rolled_back}
     active = {each.name for each in newest.workloads if slot_kinds.is_active(each)}

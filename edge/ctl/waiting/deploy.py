@@ -105,7 +105,7 @@ class Update(RevisionStep, kw_only=True):
         return self._check_unfinished(view, rows.status, elapsed)
 
     def _leave_to_sites(self, view: RolloutView, status: Status) -> Progress:
-        """End the wait, because the remaining sites may take weeks."""
+        """End the wait early, because the remaining sites may take weeks to update."""
         if problem := outcome.stuck_replicas_problem(view):
             return Progress("failed", problem)
         passed = f"{sum(each.proved for each in view.units)}/{len(view.units)} replicas"
@@ -149,9 +149,10 @@ class Update(RevisionStep, kw_only=True):
             )
 
     def may_have_done_harm(self, *, has_timed_out: bool) -> bool:
-        """Return whether the revision has run.
+        """Return whether the failed revision has run, and so may have changed data.
 
-        After a mere timeout, one of its replicas must be down too. A job that still runs is not.
+        After a mere timeout, one of its replicas must also be down. A job that is still running
+        does not count as down.
         """
         view = self.view
         if view is None:
@@ -169,7 +170,7 @@ class Update(RevisionStep, kw_only=True):
 
     @property
     def awaits_opening(self) -> bool:
-        """Return whether the rollout waits for operating hours or for its maintenance window."""
+        """Return whether the rollout waits for operating hours or for its update window."""
         view = self.view
         if view is None or not self.is_staged:
             return False
@@ -270,7 +271,7 @@ def _has_no_deadline(row: ReplicaRow) -> bool:
 
 
 def _election_waits(deployment: Deployment, status: Status, site: str) -> Iterator[str]:
-    """Yield the online sites without a ready leader, and the standbys that cannot take over."""
+    """Yield a status line for each online site whose leader or standbys are not ready."""
     electing = {each.name for each in deployment.workloads if each.leader}
     replicas = (e for e in status.replicas if e.workload in electing and site in {"", e.site})
     for group in leadership.group_by_site(e for e in replicas if not conditions.is_paused(e)):
@@ -337,7 +338,7 @@ class Scheduling(RevisionStep, kw_only=True):
 
 
 class Election(RevisionStep, kw_only=True):
-    """Each online site still has a ready leader, and each online standby could take over."""
+    """Waits until each online site has a ready leader, and its standbys could take over."""
 
     changed_site: str = ""
     """As in `Update`."""
@@ -356,7 +357,7 @@ class Election(RevisionStep, kw_only=True):
 
     @property
     def default_timeout(self) -> float:
-        """Leave a standby as much time for its copy as a rollout does."""
+        """Return the rollout's progress deadline, which gives a standby time to copy data."""
         rollout = self.deployment.rollout
         return rollout.progress_deadline if rollout else DEFAULT_TIMEOUT
 

@@ -77,7 +77,10 @@ class Drain(Operation[FleetRows], kw_only=True):
         return self._review_outcome(rows, elapsed - max(self._moved_at, self.hub_missed_at))
 
     def _review_outcome(self, rows: FleetRows, waited: float) -> Progress:
-        """Check the evicted replicas and their data, ``waited`` seconds after they left."""
+        """Check that the evicted replicas run elsewhere with their data; return the progress.
+
+        ``waited`` is the number of seconds since they left.
+        """
         left = [] if self.leaves_data else self._review_volumes(rows)
         unstopped = self._unstopped_replicas(rows)
         if (self._unmoved or self._lacks_receipt or unstopped) and waited < REPORT_TIMEOUT:
@@ -140,15 +143,16 @@ class Drain(Operation[FleetRows], kw_only=True):
         return not self.leaves_data and bool({*self.tracker.unreceipted} - self._staying.keys())
 
     def _add_late_replicas(self, replicas: Iterable[ReplicaRow]) -> None:
-        """Record the takeovers and assignments that the hub did not list before the drain."""
+        """Add the replicas that appeared on the drained devices after the drain began."""
         known = {(row.slot, row.node) for row in self.before}
         local = (row for row in replicas if row.node in self.tracker.requests)
         self.before = (*self.before, *(row for row in local if (row.slot, row.node) not in known))
 
     def _pending_confirmations(self, nodes: Sequence[NodeRow], elapsed: float) -> Iterator[str]:
-        """Describe the devices whose report predates the drain, and may lack a takeover.
+        """Yield a status line for each device that has not confirmed the drain yet.
 
-        After an outage of the broker, a working device is listed as offline until it reconnects.
+        Its report may lack a takeover. After an outage of the broker, a working device is listed as
+        offline until it reconnects.
         """
         since = elapsed - RECONNECT_TIMEOUT
         awaited = {e for e, at in self._online_at.items() if max(at, self.hub_missed_at) > since}
@@ -159,7 +163,7 @@ class Drain(Operation[FleetRows], kw_only=True):
     def _unhealthy_successors(
         self, replicas: Iterable[ReplicaRow], states: Collection[str]
     ) -> Iterator[str]:
-        """Describe the evicted services that have such a state on their next device.
+        """Describe the evicted services that are unhealthy on their new device, in ``states``.
 
         Their earlier state does not matter: they may have been starting, or being updated.
         """
@@ -176,7 +180,7 @@ class Drain(Operation[FleetRows], kw_only=True):
         return Progress("superseded", problem, exit_code=ExitCode.ROLLOUT_FAILED)
 
     def _refilled_reason(self, rows: FleetRows) -> str:
-        """Return why a device has replicas again while the drain waits for the evicted ones."""
+        """Return an error if a device was undrained and got replicas again meanwhile, or ""."""
         in_use = {row.node for row in rows.replicas if row.wanted}
         refilled = (row for row in rows.nodes if row.name in in_use and row.scheduling != "drained")
         return self._superseded_reason(refilled, is_finished=False)

@@ -106,7 +106,7 @@ class MoveTracker(Struct, kw_only=True):
         )
 
     def follow(self, rows: FleetRows, elapsed: float) -> MoveProgress:
-        """Like `review`, and check the receipts. Without data to move, devices are ignored."""
+        """Return the move's progress as `review` does, and check that the data has arrived."""
         has_data = self.moving or self.unconfirmed or any(map(self._has_data_to_move, rows.nodes))
         nodes = rows.nodes if has_data else ()
         progress = self.review(nodes, rows.replicas, elapsed)
@@ -126,7 +126,7 @@ class MoveTracker(Struct, kw_only=True):
         return f"{problem}; keep {sources}, and see `edgectl volumes`"
 
     def _has_data_to_move(self, row: NodeRow) -> bool:
-        """Notice data that a failover has brought to a source, unknown to the hub at first."""
+        """Return whether a source device has data to move, even data from a recent failover."""
         if row.name not in self.requests:
             return False
         leaves_data = control_labels.drain_leaves_data(row.labels)
@@ -212,7 +212,7 @@ class Move(Operation[FleetRows], kw_only=True):
         return self.name
 
     def _later_revision(self, replicas: Iterable[ReplicaRow]) -> int:
-        """Return the revision that has replaced the request on its online source, or 0."""
+        """Return the number of a later revision that has cancelled the move request, or 0."""
         tracker = self.tracker
         unmoved = (e for e in replicas if e.slot in tracker.moving and e.node in tracker.requests)
         reported = (each.revision for each in unmoved if each.wanted and each.state != "unknown")

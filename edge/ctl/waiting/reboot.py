@@ -1,4 +1,4 @@
-"""The rules for the success of a reboot: the device is back and works, and no replica got worse."""
+"""Decides when a reboot has succeeded: the device is back and works, and no replica got worse."""
 
 from collections.abc import Collection
 

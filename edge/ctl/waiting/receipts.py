@@ -12,7 +12,7 @@ RecordsByDevice = Mapping[str, Sequence[Handover]]
 
 
 class Receipts(Struct, kw_only=True):
-    """The handovers that one command waits for."""
+    """Tracks whether the data that one `move` or `drain` command moves has arrived."""
 
     sources: dict[str, str] = {}
     """Replica ID → the name of the device that had its data."""
@@ -23,7 +23,7 @@ class Receipts(Struct, kw_only=True):
     def missing(
         self, nodes: Sequence[NodeRow], replicas: Iterable[ReplicaRow], elapsed: float
     ) -> Iterator[str]:
-        """Yield the assigned replicas whose device is not known to have the source's data."""
+        """Yield the replicas whose new device has not confirmed receiving their data."""
         by_name = {row.name: row for row in nodes}
         assigned = sorted((e for e in replicas if e.wanted and e.node), key=lambda row: row.term)
         owners = {row.slot: row for row in assigned if row.slot in self.sources}
@@ -46,10 +46,11 @@ class Receipts(Struct, kw_only=True):
 
 
 def ended_handovers(nodes: Sequence[NodeRow], drained: Collection[str] = ()) -> frozenset[str]:
-    """Return the value of `Receipts.earlier`. A command may join a handover that is in progress.
+    """Return the IDs of the data handovers that had ended before this command began.
 
-    A handover that brings data to the ``drained`` devices precedes the drain. It would otherwise
-    close the chain of receipts into a loop if the drain sends the data back.
+    They are the value of `Receipts.earlier`. A handover in progress is left out, because the
+    command may join it. One that brings data to the ``drained`` devices counts as ended. It would
+    otherwise close the chain of receipts into a loop if the drain sends the data back.
     """
     sources = {row.id for row in nodes if row.name in drained}
     known = set()
@@ -67,7 +68,7 @@ def ended_handovers(nodes: Sequence[NodeRow], drained: Collection[str] = ()) -> 
 
 
 def last_recipient(records: RecordsByDevice, source: str) -> str:
-    """Return the device at the end of a chain of receipts, or "" if the chain is broken."""
+    """Return the device that has ``source``'s data after all handovers; "" if unconfirmed."""
     visited = set()
     holder = source
     while holder not in visited:
@@ -84,7 +85,10 @@ def last_recipient(records: RecordsByDevice, source: str) -> str:
 def _receipts(
     records: RecordsByDevice, source: str, release: Handover | None
 ) -> Iterator[Handover]:
-    """Yield the valid receipts for a device's data. Its own record may not have reached the hub."""
+    """Yield the records in which other devices confirm that they received ``source``'s data.
+
+    ``release`` is the source's own record, which may not have reached the hub.
+    """
     state = release.state if release else "released"
     for device, entries in records.items():
         for entry in entries:

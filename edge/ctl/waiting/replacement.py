@@ -1,4 +1,4 @@
-"""When a replacement device has its documents, and when it votes."""
+"""Decides when a replacement device has received its documents, and when it can vote."""
 
 from collections.abc import Iterable, Mapping
 
@@ -28,7 +28,7 @@ class SiteRows(Struct, frozen=True):
 
 
 def device_wait_reason(device: str, versions: Mapping[str, int], rows: Iterable[NodeRow]) -> str:
-    """Return why a device is not working with these versions of documents yet, or ""."""
+    """Return why a device is not ready or lacks one of these document versions, or ""."""
     row = next((each for each in rows if each.id == device), None)
     if row is None:
         return "the hub does not list it"

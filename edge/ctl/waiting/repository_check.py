@@ -25,9 +25,10 @@ def check_repositories(
     rows: Sequence[ReplicaRow],
     submitted: Iterable[Document] = (),
 ) -> Iterator[str]:
-    """Test what a revision or the ``submitted`` secrets have changed, and yield the lines to print.
+    """Have devices test a changed backup repository or login, and yield the lines to print.
 
-    Only the first few devices are asked, to keep the command short.
+    The change may come from the revision or from the ``submitted`` secrets. Only the first few
+    devices are asked, to keep the command short.
     """
     earlier = before.workloads if before else ()
     known = [backups.access_settings(each.backup) for each in earlier if each.backup]

@@ -8,7 +8,7 @@ from edge.status import rotation_status
 
 
 class RotationFailover(RevisionStep, kw_only=True):
-    """One of the replicas has started on an online device, or none of them can fail over."""
+    """Waits until one of the replicas runs on an online device, or none can fail over."""
 
     slots: Collection[str]
     has_standby: bool
@@ -36,7 +36,7 @@ class RotationFailover(RevisionStep, kw_only=True):
 
     @property
     def default_timeout(self) -> float:
-        """Add the time for which a standby waits on purpose."""
+        """Return the default timeout plus the longest lease and failover delay."""
         workloads = self.deployment.workloads
         delays = (e.lease + (e.replicate.failover_after if e.replicate else 0) for e in workloads)
         return DEFAULT_TIMEOUT + max(delays, default=0)

@@ -1,4 +1,4 @@
-"""Ends the wait for a revision without a rollout, once only sick devices hold it up."""
+"""Stops waiting for a revision without a rollout once only sick devices are left to update."""
 
 from msgspec import Struct
 
@@ -35,12 +35,12 @@ class SickDeviceWait(Struct):
         return join_truncated((f"{row.replica}: {row.reason}" for row in stuck), separator="; ")
 
     def time_left(self, now: float) -> float | None:
-        """Return the seconds until `find_problem` reports one; None if no replica is stuck."""
+        """Return the seconds until `find_problem` gives up; None if no replica is stuck."""
         return None if self._ends_at is None else self._ends_at - now
 
 
 def _stuck_replicas(view: RolloutView, status: Status) -> list[ReplicaRow]:
-    """Return the unfinished replicas on sick devices, unless another one may still progress."""
+    """Return the unfinished replicas on sick devices; none while another replica may progress."""
     awaited = (each for each in view.units if not (each.proved or each.missing_need))
     unfinished = {(each.slot, each.node) for each in awaited if each.node}
     rows = [row for row in status.replicas if (row.slot, row.node) in unfinished]

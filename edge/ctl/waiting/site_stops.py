@@ -31,7 +31,7 @@ class _SiteStep(RevisionStep, kw_only=True):
         return Progress("superseded", f"cannot finish {self.subject}: {cause} meanwhile")
 
     def _end(self, replicas: list[ReplicaRow], verb: str) -> Progress:
-        """Succeed, unless a device that may have one of the replicas is offline."""
+        """Return success, or a timeout if one of the replicas is on an offline device."""
         if offline := [f"{e.replica} on {e.node}" for e in replicas if e.state == "unknown"]:
             problem = f"cannot confirm that {join_truncated(offline)} {verb}: the device is offline"
             effect = f"{self.subject} is accepted, and applies when it reconnects"
@@ -50,7 +50,7 @@ class _SiteStep(RevisionStep, kw_only=True):
 
 
 def _is_reported(row: ReplicaRow) -> bool:
-    """A replica behind failed tunnels is unknown, but its device still reports a stop."""
+    """Return whether a replica's device still reports its state, even if its tunnels are down."""
     return row.state != "unknown" or bool(conditions.find(row, conditions.MAY_SERVE, "tunnels"))
 
 
@@ -69,7 +69,7 @@ def _describe_rollbacks(replicas: list[ReplicaRow]) -> dict[str, str]:
 
 
 class SiteStopped(_SiteStep, kw_only=True):
-    """The device of each replica that a stop covers has that stop, and runs none of them.
+    """Waits until a site's devices have the stop order, and run none of the stopped replicas.
 
     That includes the replicas that only an earlier revision has, as in an unfinished rename.
     """
@@ -92,9 +92,10 @@ class SiteStopped(_SiteStep, kw_only=True):
 
 
 class StartReceived(Operation[FleetRows], kw_only=True):
-    """Each device that never confirmed the stop has received the start.
+    """Waits until the devices of the stopped replicas have received the order to start.
 
-    Until then, their replicas may have stopped since the last report.
+    Until then, a device that never confirmed the stop may have stopped its replicas since its last
+    report.
     """
 
     start: SiteStop
@@ -121,7 +122,7 @@ class StartReceived(Operation[FleetRows], kw_only=True):
 
 
 class SiteStarted(_SiteStep, kw_only=True):
-    """Each of these workloads' replicas at a site is healthy again."""
+    """Waits until all replicas of these workloads at a site are healthy again."""
 
     allow_unplaced: bool = False
     known_failures: Collection[str] = ()
@@ -189,7 +190,7 @@ class SiteStarted(_SiteStep, kw_only=True):
 
 
 class HoldReceived(Operation[FleetRows], kw_only=True):
-    """A site's devices have the revision that holds it, and so refuse the one that it replaces."""
+    """Waits until a site's devices have the revision that holds it, and so refuse the last one."""
 
     deployment: Deployment
     site: str

@@ -185,7 +185,7 @@ class _Builder:
 
 
 class StreamReader(_Builder):
-    """Parses files of several YAML or JSON documents, with limits for all of them together.
+    """Parses files of several YAML or JSON documents, with size limits for all of them together.
 
     Its errors quote nothing from a file, which may contain passwords. As in Helm, the last of two
     equal keys counts.
@@ -244,7 +244,7 @@ class StreamReader(_Builder):
 
 
 def _join_surrogates(match: re.Match[str]) -> str:
-    """Convert JSON's escape for a character beyond 16 bits, which YAML does not have."""
+    """Decode a JSON surrogate pair, an escape that YAML does not have."""
     if match[1] is None:
         return match[0]
     return bytes.fromhex(match[1] + match[2]).decode("utf-16-be")

@@ -1,4 +1,4 @@
-"""Lets the Compose converter look up how a deployment's file was read when it was deployed."""
+"""Lets the Compose converter look up which conversion rules the deployed revision used."""
 
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
@@ -24,7 +24,7 @@ def with_lookup(fleet: Fleet, options: ComposeOptions) -> ComposeOptions:
 def with_lazy_lookup(
     open_fleet: Callable[[], AbstractContextManager[Fleet]], options: ComposeOptions
 ) -> ComposeOptions:
-    """Like `with_lookup`, but open the fleet only if a file needs it."""
+    """Return Compose options that look up the deployed revision, opening the fleet on demand."""
 
     def fetch_reading(name: str) -> str:
         with open_fleet() as fleet:

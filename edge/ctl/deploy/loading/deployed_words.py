@@ -1,4 +1,4 @@
-"""Looks up what `edge.ctl.compose.plain_words` needs to know about a fleet."""
+"""Looks up which Compose passwords are already deployed in plain text, or cannot be encrypted."""
 
 import io
 import tarfile
@@ -20,7 +20,10 @@ from edge.secrets.secret_files import SECRET_FILES_FEATURE
 
 
 def load_state(fleet: Fleet, parsed: Manifest, scripts: Sequence[PlainWordScript]) -> DeployedState:
-    """Compare the scripts with the verified running revision, and check the devices."""
+    """Return which of the scripts' passwords the running revision has exposed or encrypted.
+
+    The result also names the workloads whose devices cannot receive encrypted files.
+    """
     before = fleet.snapshot.deployment(parsed.name)
     workloads = before.workloads if before else ()
     encrypted = frozenset(target for each in workloads for target in each.secrets.values())
@@ -61,7 +64,7 @@ def _download_layer(fleet: Fleet, image_id: str) -> bytes:
 
 
 def _blocked_workloads(fleet: Fleet, parsed: Manifest) -> Iterator[str]:
-    """Yield the workloads that may run on an unapproved or outdated device.
+    """Yield the workloads that may run on a device that is unapproved or too old for secrets.
 
     The images are not resolved yet, so the scheduler cannot tell where a new replica will run.
     """

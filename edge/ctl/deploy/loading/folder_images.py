@@ -64,7 +64,10 @@ def make_image(entries: Iterable[LocalEntry]) -> LocalImage:
 
 
 def read_folders(parsed: Manifest, convert: Callable[[list[LocalEntry]], T]) -> dict[str, T]:
-    """Return image name → converted entries for a manifest's folders; raise `ManifestError`."""
+    """Apply ``convert`` to each folder that a manifest mounts as an image; key by image name.
+
+    Raises `ManifestError` if a folder cannot be read.
+    """
     project = ProjectFolder(parsed.file)
     names = drafts.mounted_folders(parsed)
     by_folder: dict[str, T] = {}

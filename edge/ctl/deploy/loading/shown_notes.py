@@ -1,7 +1,7 @@
 """Remembers which notes about a Compose file `deploy` has printed on this machine.
 
-A revision cannot tell, because most notes are about settings that it lacks. Errors are ignored:
-without the record, the notes are printed again.
+That cannot be derived from a revision, because most notes are about settings that it lacks. Errors
+are ignored: without the record, the notes are printed again.
 """
 
 import hashlib
@@ -18,7 +18,7 @@ _POSITION = re.compile(r"^.*?:\d+: ")
 
 
 def find_new(record: Path, notes: Sequence[str]) -> list[str]:
-    """Return the notes that are not in the record, at any line of the file."""
+    """Return the notes that were not printed before, ignoring their line numbers."""
     with suppress(OSError):
         known = record.read_bytes().split()
         return [each for each in notes if _digest(each) not in known]

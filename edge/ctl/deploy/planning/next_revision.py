@@ -111,7 +111,7 @@ def _with_waves(
     devices: Sequence[RolloutDevice],
     fallback: int,
 ) -> Deployment:
-    """Return the revision with its rollout, whose early waves leave out held and stopped sites."""
+    """Return the revision with its waves, keeping held and stopped sites out of the early ones."""
     watched = rule_canaries.watched_workloads(deployment, request.rollout)
     devices = [e._replace(watched_count=len(e.workloads & watched)) for e in devices]
 
@@ -138,7 +138,10 @@ def _with_waves(
 
 
 def _with_hosts(fleet: Fleet, new: Deployment, devices: Sequence[RolloutDevice]) -> Deployment:
-    """Sign the hosts for ``fail_on``. Without a verified target, everything counts as changed."""
+    """Add to each wave how many of its devices run each workload, for ``fail_on``.
+
+    If the rollback target cannot be verified, every workload counts as changed.
+    """
     if new.rollout is None or not new.rollout.fail_on:
         return new
     target = fleet.snapshot.newest_revision(new.name)

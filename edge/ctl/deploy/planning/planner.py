@@ -134,7 +134,7 @@ def _schedule(
 
 
 def _other_running_revisions(fleet: Fleet, name: str, rows: FleetStatus) -> Iterator[Deployment]:
-    """Yield the other deployments. A revision that was rolled back holds no port or memory."""
+    """Yield the revision in effect of each other deployment, to count its ports and memory."""
     assigned = {(row.deployment, row.wanted) for row in rows.replicas if row.wanted}
     for newest in [each for each in fleet.snapshot.deployments().values() if each.name != name]:
         effective = newest

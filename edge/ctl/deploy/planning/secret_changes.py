@@ -63,7 +63,7 @@ def seal_secrets(fleet: Fleet, request: DeployRequest, deployment: Deployment) -
 
 
 def _require_same_backup_passwords(fleet: Fleet, request: DeployRequest) -> None:
-    """Raise if a Compose file would replace a repository's password, which needs confirmation."""
+    """Raise if a Compose deploy would change a backup password; only `secret set` may do that."""
     before = fleet.snapshot.newest_revision(request.name) if request.given else None
     passwords = backups.password_secrets(request.name, before.workloads if before else ())
     if passwords and (changed := passwords.intersection(changed_secrets(fleet, request) or ())):
@@ -99,7 +99,10 @@ def _check_changed_per(fleet: Fleet, deployment: Deployment, missing: list[str])
 
 
 def _require_backup_values(fleet: Fleet, deployment: Deployment, missing: Iterable[str]) -> None:
-    """Raise if an update adds a backup that cannot run. Its replicas would still be healthy."""
+    """Raise if an update adds a backup whose secrets are not set.
+
+    The rollout would not notice, because the replicas would still be healthy.
+    """
     before = fleet.snapshot.newest_revision(deployment.name)
     if before is None:
         return

@@ -17,7 +17,7 @@ from edge.util.text_utils import join_truncated
 
 
 def with_holds(fleet: Fleet, request: DeployRequest) -> DeployRequest:
-    """Return the request with the holds in force, whatever revision its workloads come from."""
+    """Return a deploy request with the current site holds (`edgectl rollout hold`) added."""
     if request.sets_holds:
         return request
     newest = fleet.snapshot.newest_revision(request.name)
@@ -37,7 +37,10 @@ def with_holds(fleet: Fleet, request: DeployRequest) -> DeployRequest:
 
 
 def _revision_in_force(fleet: Fleet, newest: Deployment) -> Deployment:
-    """Return the rollback target of a failed revision: a hold whose end failed is still there."""
+    """Return the newest revision, or its rollback target if it has been rolled back.
+
+    A hold is still in force if the revision that ended it has failed.
+    """
     assigned = ((row.deployment, row.wanted) for row in fleet.snapshot.replicas())
     if newest.fallback and (newest.name, newest.fallback) in assigned:
         with suppress(RequestError, TrustError):
@@ -46,7 +49,10 @@ def _revision_in_force(fleet: Fleet, newest: Deployment) -> Deployment:
 
 
 def _confirm_unverified_holds(fleet: Fleet, source: Deployment, request: DeployRequest) -> None:
-    """Have a person review programs that a stolen key may have signed; ``--yes`` is no review."""
+    """Ask the user to review the site holds of a revision whose signature cannot be verified.
+
+    A stolen key may have signed them, so ``--yes`` does not skip the review.
+    """
     sites = join_truncated(source.held_sites)
     problem = f"revision {source.version} cannot be verified, and it holds {sites}"
     if not fleet.ui.is_interactive():
@@ -62,7 +68,7 @@ def _confirm_unverified_holds(fleet: Fleet, source: Deployment, request: DeployR
 
 
 def current_stops(fleet: Fleet, name: str) -> dict[str, SiteStop]:
-    """Return a deployment's stops by site. Those from before a deletion do not count."""
+    """Return a deployment's stop orders by site, except those from before a deletion."""
     newest = fleet.snapshot.newest_revision(name)
     if newest is None or not any(overrides.start_workload(e).every for e in newest.workloads):
         return {}  # saves most deploys a request
@@ -72,7 +78,10 @@ def current_stops(fleet: Fleet, name: str) -> dict[str, SiteStop]:
 def choose_canaries(
     fleet: Fleet, revision: Deployment, devices: Sequence[RolloutDevice]
 ) -> list[RolloutDevice]:
-    """Return the devices at sites without a hold or stop, or else those that can test anything."""
+    """Return the devices that may be canaries: those at sites that are neither held nor stopped.
+
+    If there are none, return the devices that run any workload that is neither held nor stopped.
+    """
     stops = current_stops(fleet, revision.name)
     exempt = {*revision.held_sites, *stops}
     unaffected = [each for each in devices if each.site not in exempt]
@@ -96,7 +105,7 @@ def _can_test(revision: Deployment, name: str, site: str, stops: Mapping[str, Si
 
 
 def check_stops(fleet: Fleet, before: Deployment | None, after: Deployment) -> None:
-    """Refuse a revision that is incompatible with a site's stop."""
+    """Raise if a new revision conflicts with a site's `edgectl stop --site`."""
     for site, stop in current_stops(fleet, after.name).items():
         if problem := stopped_sites.revision_problem(before or after, after, stop):
             advice = f"run `edgectl start {after.name} --site {site}` first"
@@ -106,7 +115,11 @@ def check_stops(fleet: Fleet, before: Deployment | None, after: Deployment) -> N
 def stop_documents(
     fleet: Fleet, before: Deployment | None, after: Deployment
 ) -> Iterator[SiteStop]:
-    """Yield the stops to sign with a revision. They end with a deletion, and follow a new scope."""
+    """Yield the site stop orders that must be signed again together with a revision.
+
+    A deployment that is created again after a deletion ends them. A new scope needs them signed
+    anew.
+    """
     is_unchanged = before.scope == after.scope if before else after.version == 1
     if is_unchanged:
         return
@@ -118,7 +131,7 @@ def stop_documents(
 
 
 def describe_exceptions(fleet: Fleet, revision: Deployment) -> Iterator[str]:
-    """Yield a note on the sites that do not get a revision's programs, and on those that wait."""
+    """Yield the notes that name a revision's held sites and its stopped sites."""
     held = (f"{site} (revision {number})" for site, number in revision.held_sites.items())
     if names := join_truncated(held):
         yield f"held sites keep their images and configuration: {names}"

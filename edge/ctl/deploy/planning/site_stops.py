@@ -8,7 +8,10 @@ from edge.documents.operator_signed import stop_stream
 
 
 def fetch_stops(snapshot: Snapshot, name: str) -> dict[str, SiteStop]:
-    """Return a deployment's stops by site, even if their signer has lapsed: devices obey those."""
+    """Return a deployment's stop orders by site.
+
+    Those whose signer was removed or has expired are included, because devices still obey them.
+    """
     prefix = stop_stream(name, "")
     ledger = snapshot.documents(prefix)
     lapsed = (each for each, rejection in snapshot.rejected.items() if rejection.is_lapsed)
@@ -28,7 +31,7 @@ def is_verified(snapshot: Snapshot, stop: SiteStop) -> bool:
 def next_stop(
     fleet: Fleet, deployment: Deployment, site: str, workloads: tuple[str, ...]
 ) -> SiteStop:
-    """Return the unsigned document that stops exactly these workloads; call `fetch_stops` first."""
+    """Return the unsigned order that stops these workloads at a site; `fetch_stops` goes first."""
     return SiteStop(
         fleet=deployment.fleet,
         name=deployment.name,

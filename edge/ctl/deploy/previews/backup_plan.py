@@ -124,7 +124,7 @@ def _password(backup: Backup) -> tuple[str, str]:
 
 
 def _ended_backups(inputs: ImpactInput) -> Iterator[str]:
-    """Warn of volumes that stay in use, also if the one member of a group with ``backup`` stops."""
+    """Warn of the volumes that stay in use but are no longer backed up."""
     if inputs.before is None or not (before := _backed_up_volumes(inputs.before)):
         return
     services = (e for e in inputs.after.workloads if slot_kinds.is_active(e) and not e.run)
@@ -138,7 +138,7 @@ def _backed_up_volumes(deployment: Deployment) -> set[str]:
 
 
 def _ended_exclusions(inputs: ImpactInput) -> Iterator[str]:
-    """Warn of excluded volumes that are unmounted, because a unit keeps those for a rollback."""
+    """Warn that a volume loses its backup exclusion when it is unmounted but kept."""
     if not any(each.backup for each in inputs.after.workloads):
         return
     entries = (entry for e in inputs.old_workloads.values() for entry in e.excluded_from_backup)

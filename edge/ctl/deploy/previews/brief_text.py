@@ -1,4 +1,4 @@
-"""Formats a plan without what stays the same: the changes, the new notes and the warnings.
+"""Formats a short deploy preview, with only the changes, the new notes and the warnings.
 
 The only warning that is left out is the known risk of a network split between two devices.
 """
@@ -85,7 +85,7 @@ def _without_known_notes(plan: DeployPlan) -> DeployPlan:
 
 
 def _merge_known_weakenings(plan: DeployPlan) -> tuple[str, ...]:
-    """Put a workload's old security warnings on one line, so that the new ones stand out."""
+    """Return a plan's security warnings, with each workload's old ones merged into one line."""
     old = (each.partition(": ") for each in plan.weakenings if each in plan.known_notes)
     by_workload = names_by_reason((text, names) for names, _, text in old)
     merged = (f"{names} (as before): {'; '.join(texts)}" for names, texts in by_workload.items())

@@ -177,7 +177,7 @@ def _add_client_advice(
 
 
 def _old_program_warnings(planned: PlannedRevision) -> tuple[str, ...]:
-    """Return the changes that affect the replicas which are updated later, or held."""
+    """Return the warnings about replicas that keep the old revision for a while, or are held."""
     deployment = planned.deployment
     return (
         *service_renames.lost_name_warnings(planned.running, deployment),

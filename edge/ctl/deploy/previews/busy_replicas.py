@@ -14,7 +14,7 @@ from edge.documents import Deployment
 def find_leaving(
     running: Deployment | None, changes: Iterable[ReplicaChange]
 ) -> list[ReplicaChange]:
-    """Return the protected replicas that are moved or removed."""
+    """Return the moved or removed replicas that have a ``busy`` probe for updates."""
     leaving = (each for each in changes if each.kind in {"moved", "removed"})
     return [each for each in leaving if running and busy.is_protected(running, each.workload)]
 
@@ -25,7 +25,7 @@ def find_moved_or_renamed(
     changes: Sequence[ReplicaChange],
     sites: Mapping[str, str],
 ) -> list[str]:
-    """Return the protected replicas that a revision moves, or replaces at their site.
+    """Return the replicas with a ``busy`` probe that a revision moves or renames.
 
     ``sites`` has each device's site.
     """

@@ -206,7 +206,7 @@ def _unmounted_volumes(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
 
 
 def _remounted_paths(plan: DeployPlan, inputs: ImpactInput, name: str) -> set[str]:
-    """Return the paths at which each replica of a workload mounts its anonymous volume by name."""
+    """Return the paths at which a workload's new named mount reuses its old anonymous volume."""
     sources = {each.target: each.source for each in inputs.new_workloads[name].volumes}
     for change in (each for each in plan.changes if each.workload == name and each.node):
         device = inputs.nodes.get(NodeName(change.before or change.node))

@@ -9,9 +9,10 @@ from edge.util.text_utils import join_truncated
 
 
 def unloaded_file_warnings(inputs: ImpactInput) -> Iterator[str]:
-    """Yield a warning for each changed run-once job that writes a volume of an unchanged service.
+    """Warn of each changed run-once job that writes to the volume of an unchanged service.
 
-    The rollout would pass without testing the files, and the service's next restart load them.
+    The rollout would pass without testing the new files, and the service would load them only at
+    its next restart.
     """
 
     def is_kept(workload: Workload) -> bool:

@@ -80,7 +80,7 @@ def _warnings(
 
 
 def _stopped_replicas(draft: PreparedDeploy, running: Mapping[Slot, NodeName]) -> Iterator[str]:
-    """Warn of the replicas that stop because their device no longer qualifies, as with ``--on``."""
+    """Warn of the replicas that stop because ``--on`` or the file now excludes their device."""
     targets = {each.slot: each.node for each in draft.plan.changes}
     stopped = []
     for slot, name in sorted(running.items()):

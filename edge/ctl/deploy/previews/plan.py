@@ -172,7 +172,7 @@ def mark_kept_containers(
     runs: Mapping[Slot, Workload],
     nodes: Mapping[NodeName, NodeView],
 ) -> DeployPlan:
-    """Mark replicas as unchanged if the revisions are equal as their own device resolves them."""
+    """Mark in a plan the replicas that keep their container, given their device's values."""
     old = before.workloads_by_name if before else {}
     new = after.workloads_by_name
 

@@ -1,4 +1,4 @@
-"""Warns of the replicas that the first stall of a Wi-Fi link would move."""
+"""Warns of the replicas that would fail over at every short stall of a Wi-Fi link."""
 
 from collections.abc import Iterable, Mapping
 
@@ -19,7 +19,10 @@ def add_wifi_warning(
     places: Mapping[Slot, NodeName],
     nodes: Iterable[NodeRow],
 ) -> DeployPlan:
-    """A lease or ``failover_after`` outlasts a stall, so those workloads need no warning."""
+    """Add a warning to a plan if a short Wi-Fi stall would make replicas fail over.
+
+    A lease or ``failover_after`` outlasts a stall, so those workloads need no warning.
+    """
     movable = {
         each.name
         for each in deployment.workloads

@@ -55,7 +55,10 @@ def release_site(workloads: Sequence[Workload], site: str) -> tuple[Workload, ..
 
 
 def hold_site(workloads: Sequence[Workload], source: Deployment, site: str) -> tuple[Workload, ...]:
-    """Return the workloads with a site held on what it runs in ``source``; raise `ConfigError`."""
+    """Return the workloads with a site pinned to the images and settings it has in ``source``.
+
+    Raises `ConfigError` if a later change is incompatible with those.
+    """
     if conflict := _find_conflict(source.workloads, workloads, site):
         advice = "choose a later revision with --to, or restore that setting first"
         raise ConfigError(f"since revision {source.version}, {conflict}; {advice}")
@@ -87,13 +90,13 @@ def _site_program(workload: Workload, site: str, revision: int) -> HeldProgram:
 
 
 def _for_sites(program: HeldProgram, sites: dict[str, int]) -> HeldProgram:
-    """Return a program for these sites, without the values of the others."""
+    """Return a held program limited to these sites, without other sites' placeholder values."""
     tables = {key: table.only_for_sites(sites) for key, table in program.value_tables.items()}
     return replace(program, sites=sites, value_tables=tables)
 
 
 def _add_program(workload: Workload, new: HeldProgram) -> tuple[HeldProgram, ...]:
-    """Return a workload's held programs with another. Sites with the same one share its entry."""
+    """Return a workload's held programs with ``new`` added, merged with an equal one if any."""
     for index, known in enumerate(workload.held):
         if _for_sites(known, {}) == _for_sites(new, {}):
             tables: dict[str, ValueTable] = {
@@ -123,7 +126,7 @@ def carry_holds(source: Deployment, workloads: Sequence[Workload]) -> tuple[Work
 
 
 def _find_conflict(before: Sequence[Workload], after: Sequence[Workload], site: str) -> str:
-    """Describe a change with which a site's old programs might not work; "" if there is none."""
+    """Describe a change that could break what a held site still runs; "" if there is none."""
     old = site_workloads(before, site)
     new = site_workloads(after, site)
     if removed := join_truncated(sorted(old.keys() - new.keys())):
@@ -145,7 +148,7 @@ def _dns_names(workloads: Iterable[Workload]) -> set[str]:
 
 
 def shared_change_warnings(before: Deployment, after: Deployment) -> Iterator[str]:
-    """Yield the changes that reach held sites, and the edits of their values that do not."""
+    """Warn of the changes that also reach held sites, and of value edits that do not."""
     sites = sorted(before.held_sites.keys() & after.held_sites.keys())
     reaching = ((site, e) for site in sites if (e := _shared_changes(before, after, site)))
     for changes, names in names_by_reason(reaching).items():
@@ -176,7 +179,7 @@ def _own_values(revision: Deployment, site: str) -> dict[str, str]:
 
 
 def describe_programs(source: Deployment, workloads: Sequence[Workload]) -> Iterator[str]:
-    """Yield everything in which the held programs differ from these workloads, for a review."""
+    """Yield lines that show how the held sites' settings differ from these workloads."""
     new = {each.name: each for each in workloads}
     for held in source.workloads:
         for program in held.held:

@@ -19,7 +19,7 @@ MIGRATION_ADVICE = (
 
 
 def find_edit_problem(earlier: Iterable[Deployment], after: Deployment) -> str:
-    """Return why a revision cannot replace the ones that devices may still run, or ""."""
+    """Return why a revision's edit of a ``leader`` workload is refused, or ""."""
     problems = (problem for before in earlier for problem in _edit_problems(before, after))
     return next((f"{problem}; {MIGRATION_ADVICE}" for problem in problems), "")
 
@@ -37,7 +37,7 @@ def _edit_problems(before: Deployment, after: Deployment) -> Iterator[str]:
 
 
 def _is_leader_rename(removed: Workload, added: Workload) -> bool:
-    """Return whether a new workload would continue a removed one under another lease, or none."""
+    """Return whether ``added`` looks like ``removed`` renamed, and one of them has ``leader``."""
     if not (removed.leader or added.leader) or removed.run or added.run:
         return False
     old_data = set(volumes.writable_mount_sources(removed))

@@ -1,4 +1,4 @@
-"""Decides which devices must vouch for the workloads whose alert rules are in ``fail_on``."""
+"""Decides on how many devices a ``fail_on`` workload must pass before the next wave starts."""
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -22,7 +22,10 @@ def watched_workloads(deployment: Deployment, rollout: Rollout | None) -> frozen
 def with_hosts(
     deployment: Deployment, target: Deployment | None, fleet: Sequence[RolloutDevice]
 ) -> Deployment:
-    """Sign which workloads run in each wave, and which differ there from the rollback target."""
+    """Return the revision with each wave's count of devices for each workload.
+
+    A second count has only the devices on which the workload differs from the rollback ``target``.
+    """
     rollout = deployment.rollout
     if rollout is None:
         return deployment
@@ -62,7 +65,7 @@ def _count_hosts(
 
 
 def untested_warnings(deployment: Deployment) -> Iterator[str]:
-    """Warn of the watched workloads that have no canary in the first wave."""
+    """Warn of the ``fail_on`` workloads that no device of the first wave runs."""
     rollout = deployment.rollout
     if rollout is None or not (deployment.fallback and rollout.waves[1:]):
         return

@@ -14,7 +14,7 @@ from edge.util.text_utils import join_truncated
 def after_stop(
     deployment: Deployment, site: str, before: SiteStop | None, name: str
 ) -> tuple[str, ...]:
-    """Return `SiteStop.workloads` after a stop of one workload, or of all for ""."""
+    """Return a site's stopped workloads after stopping ``name``, or all workloads if it is ""."""
     local = held_sites.site_workloads(deployment.workloads, site)
     if not local or (name and name not in local):
         why = f"only workloads with `every` belong to a site, and `sites` must include {site}"
@@ -30,7 +30,7 @@ def after_stop(
 def after_start(
     deployment: Deployment, site: str, before: SiteStop | None, name: str
 ) -> tuple[str, ...]:
-    """Return `SiteStop.workloads` after a start of one workload, or of all for ""."""
+    """Return a site's stopped workloads after starting ``name``, or all workloads if it is ""."""
     if before is None or not name:
         return ()
     if not before.includes(name):
@@ -53,7 +53,10 @@ def _running_dependants(local: Mapping[str, Workload], stopped: Collection[str],
 
 
 def revision_problem(before: Deployment, after: Deployment, stop: SiteStop) -> str:
-    """Return why a revision could start a stopped workload or wait for one for ever, or ""."""
+    """Return why a revision conflicts with a site's stop order, or "".
+
+    It does if it could start a stopped workload, or make another one wait for it for ever.
+    """
     old = held_sites.site_workloads(before.workloads, stop.site)
     new = held_sites.site_workloads(after.workloads, stop.site)
     gone = {name for name in old.keys() - new.keys() if stop.includes(name)}

@@ -14,7 +14,7 @@ from edge.rollout.waves import finder
 
 
 def count_unchanged_waves(old: Deployment, new: Deployment, hosts: Iterable[NodeView]) -> int:
-    """Return how many waves come before the first of ``hosts`` that the update can affect.
+    """Return how many of a rollout's first waves have no device that the update changes.
 
     Every workload that a device may run counts, so that no placement can hide a change.
     """

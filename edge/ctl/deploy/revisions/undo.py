@@ -76,7 +76,7 @@ def previous_content(
 def find_reverted_change(
     newest: Deployment, rows: Sequence[Revision], load: AncestorLoader
 ) -> tuple[int, int] | None:
-    """Return the revisions before and after the change that the newest one takes back, if any."""
+    """If the newest revision undoes a change, return the revisions before and after that change."""
     with suppress(CommandExit):  # there are too few revisions
         after = previous_content(newest, rows, load)
         before = previous_content(after, rows, load)
@@ -86,7 +86,7 @@ def find_reverted_change(
 
 
 def _refuse_changed_hold(parent: Deployment, newest: Deployment) -> None:
-    """Raise if the last change is a held site's program. An undo would revert an older change."""
+    """Raise if the newest revision only changed a site's hold, as undo would revert another."""
     for site in sorted(parent.held_sites.keys() | newest.held_sites.keys()):
         if not has_same_programs(parent, newest, site):
             before = parent.held_sites.get(site)

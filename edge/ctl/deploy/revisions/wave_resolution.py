@@ -113,10 +113,11 @@ def with_rollout_settings(
 def _with_spare_canary(
     deployment: Deployment, rollout: Rollout, fleet: Sequence[RolloutDevice]
 ) -> Rollout:
-    """Add a device with the canary's workloads to its wave, as a release cannot change the waves.
+    """Add a second canary to the first wave of a deployment that has deploy keys.
 
-    The spare is next in line, so it overtakes no wave. A named wave keeps a device, and so do the
-    later waves together. A canary site needs a spare only if it has a single device.
+    A release cannot change the waves, so it needs a spare. The spare runs the canary's workloads
+    and is next in line, so it overtakes no wave. A named wave keeps a device, and so do the later
+    waves together. A canary site needs a spare only if it has a single device.
     """
     waves = list(rollout.waves)
     canary = next((each for each in fleet if waves[0].nodes == (each.name,)), None)
@@ -149,7 +150,7 @@ def _with_spare_canary(
 
 
 def with_first_canary(deployment: Deployment, canaries: Sequence[RolloutDevice]) -> Deployment:
-    """Name one of these devices in a first wave whose percentage includes none of them."""
+    """Put one of ``canaries`` into the first wave, if that wave's percentage selects none."""
     rollout = deployment.rollout
     if rollout is None:
         return deployment
@@ -187,9 +188,10 @@ def with_current_sites(deployment: Deployment, fleet: Sequence[RolloutDevice]) -
 def rollback_target(
     before: Deployment | None, control: Control | None = None, status: RolloutRow | None = None
 ) -> int:
-    """Return the last revision that passed for every workload; 0 for none.
+    """Return the revision that a new one would roll back to; 0 for none.
 
-    That is ``before``, or else its own rollback target.
+    That is ``before`` if it passed its health checks for every workload, or else its own rollback
+    target.
     """
     if before is None:
         return 0
@@ -219,10 +221,11 @@ def failing_target_warnings(deployment: Deployment, rows: Iterable[ReplicaRow]) 
 
 
 def _has_passed(status: RolloutRow) -> bool:
-    """Return whether a revision has passed for every workload, and no wave is closed to it.
+    """Return whether a revision passed for every workload, and so can be a rollback target.
 
-    Devices accept a rollback target in any wave. A finished rollout has excused the workloads that
-    were offline or also fail on the old revision; they must not pin the target for ever.
+    No wave may still be closed to it, because devices accept a rollback target in any wave. A
+    finished rollout has excused the workloads that were offline or also fail on the old revision;
+    they must not pin the target for ever.
     """
     units = status.units
     if status.phase in ROLLBACK_PHASES or any(each.unverified == "failed" for each in units):

@@ -1,1 +1,1 @@
-"""`edgectl upgrade --bridge`, for device images of release 0.2.0, which have no updater."""
+"""`edgectl upgrade --bridge`, for firmware images of release 0.2.0, which have no updater."""

@@ -1,4 +1,4 @@
-"""Infers receipts from status reports, for sites with a device or hub of release 0.4.0 or older.
+"""Infers from status reports whether data has moved, if a device or hub runs 0.4.0 or older.
 
 The inference can take a failover for a handover. No other module may guess that data has arrived.
 """
@@ -21,7 +21,7 @@ def lacks_records(row: NodeRow) -> bool:
 
 
 class InferredReceipts(Struct):
-    """What the polls have shown about one replica."""
+    """What successive status polls show about whether one replica's data has moved."""
 
     _holders: set[str] = set()
     """The source, and the devices that have run the replica since."""
@@ -32,7 +32,7 @@ class InferredReceipts(Struct):
     def infer(
         self, source: NodeRow, replica: ReplicaRow, nodes: Mapping[str, NodeRow], elapsed: float
     ) -> list[Handover]:
-        """Return a receipt of the replica's device, unless a former one seems to have the data."""
+        """Return an inferred receipt for a replica's data, unless an old device still has it."""
         if replica.healthy:
             self._holders.add(replica.node)
         former = {source.name} | (self._holders - {replica.node})

@@ -1,4 +1,4 @@
-"""Fitting steps that matter only with older releases.
+"""Steps that adapt a deploy request to hubs, devices and revisions of older releases.
 
 - `old_machines` has the steps for a hub or devices of release 0.2.0. It uses `downgrade`,
   `mount_downgrade` and `archive_fallback`.

@@ -1,4 +1,4 @@
-"""The fitting step for Compose jobs that were deployed with Tutti 0.3.0."""
+"""Keeps the default timeout of Compose jobs that were deployed with Tutti 0.3.0."""
 
 from msgspec.structs import replace
 
@@ -9,9 +9,9 @@ from edge.util.units import DAY
 
 
 def keep_job_timeouts(request: DeployRequest, fleet: Fleet) -> StepResult:
-    """Keep the limit that 0.3.0 gave ``restart: on-failure``, if the workloads are otherwise equal.
+    """Keep the 24-hour timeout that 0.3.0 gave ``restart: on-failure``, if nothing else changes.
 
-    A revision that only lifted it would run every run-once job again.
+    A revision that only lifted the timeout would run every run-once job again.
     """
     before = fleet.snapshot.deployment(request.name) if request.implied_timeouts else None
     if before is None:

@@ -13,7 +13,7 @@ from edge.placement import volumes
 
 
 class Layout(Struct, frozen=True, kw_only=True):
-    """The settings that decide which replicas, leases and data a workload has."""
+    """A workload's settings that decide which replicas, leases and volumes it has."""
 
     every: str
     failover: str
@@ -24,7 +24,7 @@ class Layout(Struct, frozen=True, kw_only=True):
 
     @property
     def is_stateful(self) -> bool:
-        """Return whether the replicas have a lease, a group or data that an edit must pass on."""
+        """Return whether the workload is ``strict``, is in a group or has named volumes."""
         return bool(self.failover == "strict" or self.group or self.volumes)
 
 
@@ -43,7 +43,7 @@ def layouts_by_workload(revision: Deployment) -> dict[str, Layout]:
 
 
 def edited_workloads(before: Deployment, after: Deployment) -> set[str]:
-    """Return the workloads whose layout differs, with both names of each possible rename."""
+    """Return the stateful workloads whose `Layout` changes, with both names of each rename."""
     old = layouts_by_workload(before)
     new = layouts_by_workload(after)
     edited = {

@@ -15,7 +15,7 @@ from edge.placement.colocation import colocation_group_key
 
 
 def mark_restarts(plan: DeployPlan, inputs: ImpactInput, rows: Iterable[ReplicaRow]) -> DeployPlan:
-    """Return the plan, in which the replicas that get their new group's term are changed."""
+    """Mark in a plan the ``strict`` replicas that restart because they join a `together` group."""
     if not inputs.after.together or inputs.before is None or inputs.before.together:
         return plan
     terms = {row.slot: row.term for row in rows if row.node and row.wanted}

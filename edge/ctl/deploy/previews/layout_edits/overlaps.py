@@ -1,4 +1,4 @@
-"""Fetches what `unfinished` needs to warn of a layout edit that overlaps an earlier change."""
+"""Fetches the rollout state needed to warn of a layout edit during an unfinished change."""
 
 from collections.abc import Iterator
 
@@ -30,7 +30,7 @@ def unfinished_edit_warnings(fleet: Fleet, draft: PreparedDeploy) -> Iterator[st
 
 
 def _fetch_progress(fleet: Fleet, newest: Deployment, replicas: list[ReplicaRow]) -> EditProgress:
-    """Return the state of a deployment. Its old revisions are unverified, but only compared."""
+    """Fetch how far a deployment's rollouts have got. Its old revisions are not verified."""
     name = newest.name
     versions = {newest.fallback or newest.version - 1, *(row.revision for row in replicas)}
     versions.discard(newest.version)

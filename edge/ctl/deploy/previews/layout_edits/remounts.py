@@ -1,4 +1,4 @@
-"""Finds a volume that a deploy mounts again, but that is apart from its replica's other data.
+"""Finds a volume that a deploy mounts again, but that is not with its replica's other volumes.
 
 On either device, the replica or its group would start with an empty or an outdated volume.
 """

@@ -39,7 +39,10 @@ def _devices_at_mixed_sites(inputs: ImpactInput) -> set[str]:
 
 
 def _combined_edit_warnings(inputs: ImpactInput, changes: Sequence[ReplicaChange]) -> Iterator[str]:
-    """Warn of what looks like a rename with a change of the mode. Voters order only leases."""
+    """Warn of a likely rename that also changes ``failover`` to or from ``strict``.
+
+    Both names may then run at once, because voters can only order replicas that need a lease.
+    """
     before = {(e.name, replica_id_separator(e)): e for e in inputs.old_workloads.values()}
     after = {(e.name, replica_id_separator(e)): e for e in inputs.new_workloads.values()}
     running = {each.workload for each in changes if each.before}
@@ -71,7 +74,7 @@ def _reused_name_warnings(inputs: ImpactInput, changes: Sequence[ReplicaChange])
 
 
 def _rename_warnings(inputs: ImpactInput, changes: Sequence[ReplicaChange]) -> Iterator[str]:
-    """Yield a warning for sites with older releases, whose voters do not order the two names."""
+    """Warn of a ``strict`` rename at a site with an older release, where both names may run."""
     exposed = _devices_at_mixed_sites(inputs)
     for new, names in strict_predecessors(inputs.before, inputs.after).items():
         for old in sorted(names):

@@ -43,7 +43,7 @@ class EditProgress(Struct, frozen=True, kw_only=True):
 
     @property
     def previous_version(self) -> int:
-        """Return the number of the revision that the effective one replaces."""
+        """Return the number of the revision that ran before the one now in effect."""
         if self.phase in ROLLBACK_PHASES:
             return self.newest.version
         return self.newest.fallback or self.newest.version - 1
@@ -80,7 +80,10 @@ def overlap_warnings(
 
 
 def _newly_edited(progress: EditProgress, after: Deployment) -> set[str]:
-    """Return the workloads that ``after`` edits, or adds while a removed one is still there."""
+    """Return the workloads whose layout ``after`` changes.
+
+    That includes a workload that it adds while a removed one still runs, which may be a rename.
+    """
     effective = progress.effective
     workloads = effective.workloads_by_name
     edited = edited_workloads(effective, after)
@@ -133,7 +136,7 @@ def _unproved_replicas(progress: EditProgress) -> set[str]:
 
 
 def _is_pending(row: ReplicaRow) -> bool:
-    """Return whether a replica that has its revision has yet to take over from the old one."""
+    """Return whether an updated replica has not yet taken over from its old container."""
     if row.old_running or conditions.find(row, conditions.NOT_EXCLUSIVE):
         return True
     is_idle = row.job is not None or conditions.is_paused(row)
@@ -141,7 +144,7 @@ def _is_pending(row: ReplicaRow) -> bool:
 
 
 def _is_numbered_predecessor(row: ReplicaRow, progress: EditProgress) -> bool:
-    """Return whether a replica is being replaced by one that may be at any site, or unassigned."""
+    """Return whether a numbered replica is being replaced, perhaps by one at another site."""
     workload = progress.effective.workloads_by_name.get(row.workload)
     return parts_of(row.slot)[1] == "." and not _is_replica_of(row, workload)
 

@@ -21,7 +21,10 @@ def beside_old_members(
     current: Mapping[Slot, Held],
     views: Iterable[NodeView],
 ) -> Placement:
-    """Return the placement during a rollout. ``current`` has the deployment's replicas."""
+    """Return the placement with a renamed `together` group moved to its old members' device.
+
+    ``current`` has the deployment's present replicas.
+    """
     if not (deployment.together and deployment.fallback and placed.places):
         return placed
     nodes = {each.name: each for each in views if each.scheduling != "drained"}

@@ -1,4 +1,4 @@
-"""Refuses to reuse a workload's name while that would undo the ordering of a ``strict`` rename.
+"""Refuses to reuse a ``strict`` workload's old name while the workload could then run twice.
 
 Voters do not order two names that a revision has side by side
 (`edge.placement.layout_edits.renames`). After ``a`` is renamed to ``b``, a revision with ``b`` and
@@ -21,7 +21,7 @@ from edge.rollout.replacement import container_spec
 def unordered_rename_problem(
     newest: Deployment, after: Deployment, running: Collection[str]
 ) -> str:
-    """Return a problem if one deploy renames a ``running`` workload and reuses a name, or ""."""
+    """Return an error if a running ``strict`` workload is renamed and a name is reused, or ""."""
     ending = (each for each in _changed_programs(newest, after) if each.name in running)
     for old, new in product(ending, _changed_programs(after, newest)):
         is_reused = old.name in after.workloads_by_name or new.name in newest.workloads_by_name
@@ -41,9 +41,10 @@ def unordered_rename_problem(
 
 
 def _stay_apart(old: Workload, new: Workload, newest: Deployment, after: Deployment) -> bool:
-    """Return whether two workloads select other devices, and a reused name keeps its own.
+    """Return whether two similar workloads run on different devices, and so are not a rename.
 
-    One site's workload then merely gets the settings that another site's had.
+    Their selectors differ, and each reused name keeps its own. One site's workload then merely gets
+    the settings that another site's had.
     """
     successor = after.workloads_by_name.get(old.name, old)
     predecessor = newest.workloads_by_name.get(new.name, new)
@@ -55,7 +56,7 @@ def _selectors(workload: Workload) -> tuple[set[str], Mapping[str, str]]:
 
 
 def possible_renames(before: Deployment, after: Deployment) -> dict[str, list[str]]:
-    """Map each workload to the new names that it may have, where the deploy reuses a name.
+    """Map each workload to the names that it may be renamed to, in a deploy that reuses a name.
 
     An edited workload cannot be recognised with certainty, so this justifies only a warning. Two
     workloads that both stay, or of which only one is strict, count if a setting has moved.
@@ -101,7 +102,7 @@ def may_reuse_name(newest: Deployment, after: Deployment) -> bool:
 
 
 def reused_name_problem(older: Sequence[Deployment], newest: Deployment, after: Deployment) -> str:
-    """Return why ``after`` must not follow ``newest`` yet, or "".
+    """Return an error if ``after`` adds a name that a ``strict`` rename has not freed yet, or "".
 
     ``older`` are the revisions that still run, or that a rollback would start.
     """
@@ -129,7 +130,7 @@ def _is_same_program(old: Workload, new: Workload) -> bool:
 
 
 def _other_name(workload: Workload, own: Deployment, newest: Deployment, other: Deployment) -> str:
-    """Return the name that a workload may have in revision ``other`` by way of ``newest``."""
+    """Return the name that a twice-renamed ``strict`` workload may have in ``other``, or ""."""
     is_job = workload.run is not None
     is_renamed = any(bool(each.run) == is_job for each in _only_in(newest, own))
     if workload.failover != "strict" or not is_renamed:
