@@ -1,4 +1,4 @@
-"""Finds a unit's backup settings, and describes the helper container that runs restic."""
+"""Finds the backup settings of a set of volumes, and describes the container that runs restic."""
 
 from collections.abc import Iterable, Iterator
 
@@ -26,12 +26,12 @@ def access_settings(backup: Backup) -> object:
 
 
 def find_owner(unit: Iterable[Workload]) -> Workload | None:
-    """Return the workload whose ``backup`` table covers a unit's volumes."""
+    """Return the workload that has the ``backup`` table, among workloads that share data."""
     return next((each for each in unit if each.backup), None)
 
 
 def with_helpers(workloads: Iterable[Workload]) -> Iterator[Workload]:
-    """Yield each workload, followed by its backup helper if it has one."""
+    """Yield each workload, followed by its backup container's workload if it has one."""
     for workload in workloads:
         yield workload
         if helper := workload.backup_helper:
@@ -39,7 +39,7 @@ def with_helpers(workloads: Iterable[Workload]) -> Iterator[Workload]:
 
 
 def helper_on_device(owner: Workload, device: LabelledDevice) -> Workload:
-    """Return `Workload.backup_helper` with a device's values and the names of its secrets."""
+    """Return a workload's backup container, with one device's values and secret names."""
     helper = owner.backup_helper
     assert helper is not None  # noqa: S101 - an invariant
     helper = substitution.workload_on_device(helper, device)

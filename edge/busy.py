@@ -5,7 +5,11 @@ from edge.runs import dependencies
 
 
 def is_protected(revision: Deployment, workload: str) -> bool:
-    """Return whether a workload has such a probe, or is grouped with or needed by one that has."""
+    """Return whether a ``busy`` probe can delay a workload's update.
+
+    The probe may be the workload's own, that of a member of its group, or that of a workload that
+    needs it.
+    """
     return any(
         revision.together
         or each.name == workload

@@ -186,7 +186,7 @@ def find_value(replica: HasConditions, kind: str, name: str) -> str:
 
 
 def delay_code(replica: HasConditions) -> str:
-    """Return the one of `DELAY_HOLDS` for which a replica's update waits, or ""."""
+    """Return the code for why a replica's update is delayed (`DELAY_HOLDS`), or ""."""
     holds = (each.code for each in replica.conditions if each.kind == HOLD)
     return next(filter(DELAY_HOLDS.__contains__, holds), "")
 
@@ -225,7 +225,11 @@ def unchanged_code(status: ReplicaStatus) -> str:
 
 
 def with_unchanged_mark(status: ReplicaStatus) -> ReplicaStatus:
-    """Return a status whose pass is no proof even once its conditions are removed."""
+    """Return a status with its `UNCHANGED` condition also recorded in its reason text.
+
+    Even if its conditions are later removed, the replica then does not count as a test of the
+    revision.
+    """
     if not (status.proved and find(status, UNCHANGED)):
         return status
     reason = status.reason[: CONDITION_VALUE_MAX // 2]  # leaves room for the mark
@@ -244,7 +248,7 @@ def is_paused(replica: HasConditions) -> bool:
 
 
 def is_stopped(replica: HasConditions) -> bool:
-    """Return whether a replica's device knows that it is stopped at its site."""
+    """Return whether a replica's device has confirmed its site's `edgectl stop --site`."""
     return find(replica, HOLD, STOP_HOLD) is not None
 
 
@@ -253,12 +257,12 @@ def is_leader(replica: HasConditions) -> bool:
 
 
 def has_passed(status: ReplicaStatus) -> bool:
-    """Return whether a replica has passed its bake time, even if only with a held program."""
+    """Return whether a replica stayed healthy for its bake time, even at a held site."""
     return status.proved or find(status, HELD_PROGRAM, "passed") is not None
 
 
 def is_restoring(replica: HasConditions) -> bool:
-    """Return whether a replica's backup is being downloaded, for which no deadline runs."""
+    """Return whether a replica's backup is being downloaded; no deadline applies meanwhile."""
     return find(replica, RESTORE, "running") is not None
 
 

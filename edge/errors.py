@@ -119,7 +119,7 @@ class Unreachable(TemporaryError):  # noqa: N818 - reads as the state it names
 
 
 class ProxyError(Unreachable):
-    """A device's HTTP proxy does not pass a connection on; ``kind`` is the device problem's."""
+    """A connection through a device's HTTP proxy failed; ``kind`` is the reported problem."""
 
     def __init__(self, kind: str, summary: str, advice: str) -> None:
         """Store the parts of the message separately, for the status report."""

@@ -48,5 +48,5 @@ def matching_devices(workload: Workload, nodes: Iterable[NodeView]) -> list[Node
 
 
 def min_copies(settings: Leader, copies: int) -> int:
-    """Return how many copies must have a write, at a site with this number of devices."""
+    """Return how many copies must have each write, at a site with ``copies`` devices."""
     return settings.min_copies or (2 if copies > MIN_DEVICES else 1)

@@ -1,4 +1,4 @@
-"""The size of a site's quorum, which the lease protocol needs and `edgectl` shows."""
+"""The size of a site's quorum, for the lease protocol and for `edgectl`."""
 
 
 def quorum_size(count: int) -> int:

@@ -41,7 +41,7 @@ def reported_state(replica: HasConditions) -> RotationState | None:
 
 
 def is_delayed_by_busy(replica: HasConditions) -> bool:
-    """Return whether a replica keeps its old values, because an application is busy."""
+    """Return whether a ``busy`` probe is delaying a replica's secret rotation."""
     return conditions.find(replica, conditions.ROTATION, conditions.ROTATION_BUSY) is not None
 
 

@@ -1,12 +1,14 @@
-"""Decides whether a site can rely on recorded transitions: successors, revisions and receipts.
+"""Decides whether all devices of a site support recorded transitions.
 
-That needs all of its devices, because two majorities of the voters may share only one. Devices
-always write their records. The site's failover plan says whether their neighbours do so too.
+Those are the records of renames, of each replica's revision, and of data handovers. All devices
+must support them, because two majorities of the voters may share only one. Devices always write
+their records. A mark in the site's failover plan says whether their neighbours do so too.
 
 The mark is a reserved entry instead of a new field. So a device that joins with an older release,
 or rolls back to one, can still read the plan. The mark then disappears, which stops no replica.
 
-Voters order a successor after its predecessor whatever the plan says, so a hub cannot end that.
+Voters order a renamed replica after its old name whatever the plan says, so a hub cannot turn that
+off.
 """
 
 from collections.abc import Container, Iterable
@@ -26,7 +28,7 @@ def are_transitions_supported(features_by_device: Iterable[Container[str]]) -> b
 
 
 def mark_plan(plan: Plan, features_by_device: Iterable[Container[str]]) -> Plan:
-    """Return the plan, with the mark if all devices of its site report the feature."""
+    """Return a failover plan, marked if all its site's devices support recorded transitions."""
     if not plan.members or not are_transitions_supported(features_by_device):
         return plan
     first, *others = plan.members

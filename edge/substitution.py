@@ -107,7 +107,7 @@ def device_values(workload: Workload, device: LabelledDevice) -> dict[str, str]:
 
 
 def with_site_program(workload: Workload, site: str) -> Workload:
-    """Return a workload with the program that a site runs, and without the holds."""
+    """Return a workload as a site runs it, with the held image and settings if it is held."""
     return workload.with_program(workload.held_program(site)) if workload.held else workload
 
 
@@ -117,7 +117,7 @@ def setting_values(workload: Workload, site: str) -> dict[str, str]:
 
 
 def site_texts(tables: Mapping[str, ValueTable], site: str) -> dict[str, str]:
-    """Return a site's text of each key, or else its default."""
+    """Return each placeholder's value at a site: the site's override, or else the default."""
     texts = ((key, table.for_site(site)) for key, table in tables.items())
     return {key: (tables[key].default or "") if text is None else text for key, text in texts}
 
@@ -144,7 +144,7 @@ def fill_in_settings(settings: SettingsT, texts: Mapping[str, str]) -> SettingsT
 
 
 def fill_in_fields(templates: Mapping[FieldT, str], texts: Mapping[str, str]) -> dict[str, object]:
-    """Return the value of each field that has a template; none if one value is invalid."""
+    """Return each templated field with its placeholders filled in; {} if any is invalid."""
     try:
         return {
             name: SETTING_PARSERS.get(name, str)(substitute_labels(template, texts))

@@ -1,4 +1,4 @@
-"""API types for share links, which open the dashboard without an operator key."""
+"""API types for dashboard links, which open the dashboard without an operator key."""
 
 from typing import Annotated, Literal
 
@@ -9,7 +9,7 @@ from edge.api.nodes import Timestamp
 from edge.names import Name
 
 LinkScope = Literal["wall", "all"]
-"""What a dashboard share link opens: only the wall display page, or all pages."""
+"""What a dashboard link opens: only the wall display page, or all pages."""
 SERIES_PATTERN = r"^([a-z0-9*-]{1,63}/)?[a-z0-9_*]{1,63}$"
 SeriesFilter = Annotated[
     tuple[Annotated[str, Meta(pattern=SERIES_PATTERN)], ...],
@@ -21,7 +21,7 @@ LINK_LIFETIME_MAX = 10 * 365 * 24 * 3600.0
 
 
 class LinkWish(Struct, frozen=True, kw_only=True):
-    """A request to create a dashboard share link."""
+    """A request to create a dashboard link."""
 
     name: Name
     shows: LinkScope = "wall"
@@ -30,13 +30,13 @@ class LinkWish(Struct, frozen=True, kw_only=True):
 
 
 class LinkSeries(Struct, frozen=True, kw_only=True):
-    """A request to change which application metrics a share link shows."""
+    """A request to change which application metrics a dashboard link shows."""
 
     series: SeriesFilter
 
 
 class LinkMade(Struct, frozen=True, kw_only=True):
-    """A newly created share link; its URL is returned only once."""
+    """A newly created dashboard link; its URL is returned only once."""
 
     url: str
     ends_at: Timestamp
@@ -44,7 +44,7 @@ class LinkMade(Struct, frozen=True, kw_only=True):
 
 
 class LinkRow(Struct, frozen=True, kw_only=True):
-    """A valid dashboard share link."""
+    """A valid dashboard link."""
 
     name: str
     shows: LinkScope
@@ -59,6 +59,6 @@ class LinkRow(Struct, frozen=True, kw_only=True):
 
 
 class Links(Struct, frozen=True, kw_only=True):
-    """All valid share links, sorted by name."""
+    """All valid dashboard links, sorted by name."""
 
     links: tuple[LinkRow, ...] = ()

@@ -173,17 +173,20 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def sickness(self) -> DeviceProblem | None:
-        """Return why a device that is alive cannot do its work, if it cannot."""
+        """Return the local fault that keeps a reachable device from working, or None."""
         return None if self.state in UNREACHED_STATES else sickness.find_problem(self.problems)
 
     @property
     def can_store_documents(self) -> bool:
-        """Return False if a sickness keeps the device from saving documents and votes."""
+        """Return whether the device can save documents and votes, even if it is sick."""
         return sickness.can_save(sickness.cause_of(self.sickness) if self.sickness else "")
 
     @property
     def is_online(self) -> bool:
-        """Like ``reporting``, but neighbours notice a power cut long before the broker does."""
+        """Return whether the device is reporting, and its neighbours do not see it as dead.
+
+        They notice a power cut long before the broker does.
+        """
         return self.reporting and self.state not in {"dead", "revoked"}
 
 

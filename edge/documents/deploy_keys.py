@@ -38,7 +38,7 @@ class RestrictedKey(model.Value, frozen=True):
 
     @property
     def is_support(self) -> bool:
-        """Return whether a read-only operator may also make the calls of `edge.remote.support`."""
+        """Return whether this is a support key: read-only, plus the `edge.remote.support` calls."""
         return self.role == "read-only" and self.quota == SUPPORT_QUOTA
 
     @property

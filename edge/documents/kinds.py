@@ -155,7 +155,7 @@ def streams_for(recipients: Recipients, subject: str = "") -> list[str]:
 
 
 def with_site_stops(streams: Iterable[str], site: str) -> Iterator[str]:
-    """Yield these names, with each deployment preceded by its stop at a site.
+    """Yield these document names, with each deployment preceded by its stop order for a site.
 
     In this order, a device never has a revision that it could start without knowing of the stop.
     """

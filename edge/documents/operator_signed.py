@@ -111,13 +111,16 @@ class Deployment(Document, frozen=True, tag="deployment"):
 
     @property
     def lets_sites_wait(self) -> bool:
-        """Return whether each site chooses when it updates, so that sites may be weeks apart."""
+        """Return whether a site can delay its update, by its own window or a ``busy`` probe.
+
+        The sites' revisions may then be weeks apart.
+        """
         window = self.rollout.window if self.rollout else None
         return bool(window and window.templates) or any(e.can_delay_updates for e in self.workloads)
 
     @property
     def held_sites(self) -> dict[str, int]:
-        """Return each held site, in order, with the revision whose program it keeps."""
+        """Return the revision on which each held site is kept, sorted by site."""
         programs = (program for each in self.workloads for program in each.held)
         return dict(sorted(item for each in programs for item in each.sites.items()))
 
@@ -138,7 +141,7 @@ class Tombstone(Document, frozen=True, tag="tombstone"):
 
 
 class Emergency(model.Value, frozen=True):
-    """What an operator has freed from update windows and `busy` probes, with ``--now``."""
+    """The revision and secrets for which ``--now`` skips update windows and `busy` probes."""
 
     revision: Digest | Literal[""] = ""
     """The digest of the freed revision, or "" for none.
@@ -270,18 +273,18 @@ class Voters(SettingsDocument, frozen=True, tag="voters"):
 
 
 class Maintenance(SettingsDocument, frozen=True, tag="maintenance"):
-    """A maintenance window, during which the hub raises no new alerts for a site."""
+    """A site's maintenance period, during which the hub raises no new alerts for a site."""
 
     site: Name
     version: Counter
     until: Annotated[Seconds, Since(5)]
-    """When the maintenance window ends; a time in the past ends it immediately."""
+    """When the maintenance ends; a time in the past ends it immediately."""
     issued_at: Seconds
     scope: Short = ""
 
     @property
     def stream(self) -> str:
-        """Return the name of the revision history of this site's maintenance window."""
+        """Return the name of the revision history of this site's maintenance."""
         return f"maintenance/{self.site}"
 
     def is_in_force(self, now: float, /) -> bool:
@@ -344,15 +347,15 @@ class SiteStop(SettingsDocument, frozen=True, tag="stop"):
 
     @property
     def stream(self) -> str:
-        """Return the name of the history of this deployment's stops at this site."""
+        """Return the document name under which the versions of this stop order are stored."""
         return stop_stream(self.name, self.site)
 
     def includes(self, workload: str) -> bool:
-        """Return whether the stop names a workload."""
+        """Return whether this stop order covers a workload."""
         return ALL_WORKLOADS in self.workloads or workload in self.workloads
 
     def stops(self, slot: str) -> bool:
-        """Return whether a replica at this site must not run. A numbered one belongs to no site."""
+        """Return whether this order stops a replica. Numbered replicas belong to no site."""
         workload, separator, _ = parts_of(slot)
         return deployment_of(slot) == self.name and separator != "." and self.includes(workload)
 

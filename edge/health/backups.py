@@ -1,4 +1,4 @@
-"""Backups that are overdue or fail, and backups that a replica has started without."""
+"""Checks for backups that are overdue or fail, and for replicas that started without theirs."""
 
 from collections.abc import Iterator
 
@@ -24,7 +24,7 @@ def check_backups(rows: FleetRows) -> Iterator[Problem]:
 
 
 def _check_stopped(deployment: Deployment, rows: FleetRows) -> Iterator[Problem]:
-    """A stopped workload has no replica that could upload its last writes."""
+    """Yield a problem for each stopped workload whose last writes are not backed up."""
     for workload in deployment.workloads:
         backup = workload.backup
         if backup is None or slot_kinds.is_active(workload):
@@ -42,7 +42,7 @@ def _check_stopped(deployment: Deployment, rows: FleetRows) -> Iterator[Problem]
 
 
 def replica_problems(row: ReplicaRow, now: float) -> Iterator[Problem]:
-    """Yield nothing during a restore, for which the replica's own state has the reason."""
+    """Yield the problems of a replica's backups; none while it is restoring one."""
     condition = conditions.find(row, conditions.BACKUP)
     if condition is None or conditions.find(row, conditions.RESTORE):
         return

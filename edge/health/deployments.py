@@ -51,7 +51,7 @@ def check_states(rows: FleetRows) -> Iterator[Problem]:
 
 
 def check_site_stops(rows: FleetRows) -> Iterator[Problem]:
-    """Yield the stops that an online device does not know of, such as after a downgrade."""
+    """Yield a problem for each site stop order that an online device has not applied."""
     for name in rows.ledger.stops:
         online = (e for e in rows.replicas if e.deployment == name and e.state != "unknown")
         covered = (each for each in online if each.node and rows.has_site_stop(each))
@@ -127,7 +127,7 @@ def _outage(rows: FleetRows, group: Sequence[ReplicaRow], at_site: str) -> Itera
 def _missing_leader(
     rows: FleetRows, group: Sequence[ReplicaRow], at_site: str
 ) -> Iterator[Problem]:
-    """Yield the outage of a workload with ``leader`` whose replicas run, but have no leader."""
+    """Yield an outage if a ``leader`` workload's replicas at a site have no ready leader."""
     wanted = [row for row in group if leaders.is_meant_to_run(rows, row)]
     if not wanted or (state := leadership.read_leadership(wanted)).is_ready:
         return
@@ -183,7 +183,7 @@ def _awaits_first_start(rows: FleetRows, row: ReplicaRow) -> bool:
 
 
 def _starts_slowly(rows: FleetRows, row: ReplicaRow) -> bool:
-    """Return whether a replica is down only for its own or a dependency's ``start_period``."""
+    """Return whether a replica is down only because it or a dependency is in ``start_period``."""
     is_pending = row.state == "starting" or conditions.find(row, conditions.HOLD, "needs")
     if row.restarts or not is_pending:
         return False

@@ -1,4 +1,4 @@
-"""Devices that are unavailable or sick, report a fault, keep reconnecting or have a wrong clock."""
+"""Checks for devices that are down, sick or degraded, keep reconnecting or have a wrong clock."""
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
@@ -51,7 +51,7 @@ CLOCK_SKEW_RESOLVED = 10.0
 
 
 def check_sickness(rows: FleetRows) -> Iterator[Problem]:
-    """Yield the sick devices. One that was sick when it was last reached keeps its alert."""
+    """Yield a problem for each sick device, including one that was sick when last reached."""
     for name, row in rows.devices.items():
         if row.state != "dead" and (fault := sickness.find_problem(row.problems)):
             yield Problem(
@@ -94,7 +94,10 @@ def check_states(rows: FleetRows) -> Iterator[Problem]:
 
 
 def check_replacements(rows: FleetRows) -> Iterator[Problem]:
-    """Yield the sites that wait for their only device. They have no replica to raise an alert."""
+    """Yield a problem for each site whose only device is waiting to be replaced.
+
+    Such a site has no replica that could raise an alert.
+    """
     for site, name in rows.awaited_replacements.items():
         yield Problem(
             Kind.REPLACEMENT_AWAITED,
@@ -160,7 +163,7 @@ def check_faults(rows: FleetRows) -> Iterator[Problem]:
 
 
 def _has_own_check(row: NodeRow, fault: DeviceProblem) -> bool:
-    """Return whether `check_sickness`, `check_states` or `disks.check_space` yields a fault."""
+    """Return whether another check already reports this fault of a device."""
     sick = sickness.find_problem(row.problems)
     if fault.kind == legacy_status.RUNTIME_PROBLEM:
         return row.state == "not ready" or sick is not None
@@ -168,9 +171,9 @@ def _has_own_check(row: NodeRow, fault: DeviceProblem) -> bool:
 
 
 def check_lan_faults(rows: FleetRows) -> Iterator[Problem]:
-    """Yield each fault of a device's link once, whether it or its neighbours report it.
+    """Yield one problem for each fault of a device's LAN link, whichever device reports it.
 
-    A current report counts before the last report of a device that has lost the hub.
+    A current report takes precedence over the last report of a device that has lost the hub.
     """
     problems: dict[str, Problem] = {}
     for reporter in sorted(rows.devices.values(), key=lambda row: (not row.reporting, row.name)):

@@ -45,7 +45,7 @@ def check_runs(rows: FleetRows) -> Iterator[Problem]:
 
 
 def is_tolerated_failure(row: ReplicaRow, rows: FleetRows) -> bool:
-    """Return whether a replica is a function that failed once or twice, but worked recently."""
+    """Return whether a replica is a function whose few failures follow a recent success."""
     deployment = rows.ledger.deployments.get(row.deployment)
     if not (deployment and row.job and 0 < row.job.failures <= FUNCTION_FAILURES_TOLERATED):
         return False

@@ -1,4 +1,4 @@
-"""Copies that a workload with ``leader`` lacks. `deployments` reports a site without a leader."""
+"""Checks that ``leader`` workloads have enough copies; `deployments` reports a missing leader."""
 
 from collections.abc import Iterator, Sequence
 
@@ -29,7 +29,7 @@ def site_groups(rows: FleetRows) -> Iterator[Sequence[ReplicaRow]]:
 
 
 def check_copies(rows: FleetRows) -> Iterator[Problem]:
-    """Yield the devices whose replica could not take over, and the sites with too few voters."""
+    """Yield problems for ``leader`` standbys that cannot take over, and for too few voters."""
     for group in site_groups(rows):
         state = leadership.read_leadership(group)
         yield from _check_voters(rows, state)
@@ -58,7 +58,7 @@ def _check_voters(rows: FleetRows, state: Leadership) -> Iterator[Problem]:
 
 
 def outage_advice(rows: FleetRows, state: Leadership, replicas: Sequence[ReplicaRow]) -> str:
-    """Return what helps a site that has no ready leader."""
+    """Return the advice for a site whose ``leader`` workload has no ready leader."""
     deployment = state.workload.partition("/")[0]
     if not state.waits_for:
         return f"edgectl ps {deployment}"

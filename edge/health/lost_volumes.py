@@ -1,4 +1,4 @@
-"""Volumes that were lost together with a revoked device."""
+"""Checks for volumes that were lost together with a revoked device."""
 
 from collections.abc import Iterator
 

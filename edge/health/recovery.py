@@ -38,9 +38,9 @@ def is_interrupted(rows: FleetRows, row: ReplicaRow) -> bool:
 
 
 def recovery_time(rows: FleetRows, row: ReplicaRow) -> float:
-    """Return the seconds from an interruption to the replica's next step; 0 if it needs a person.
+    """Return the seconds that an interrupted replica may need to recover by itself.
 
-    The time grows once the replica is starting.
+    Return 0 if it needs an operator. The time grows once the replica is starting.
     """
     own_wait = _wait(rows, row)
     if own_wait > WAIT_MAX or not _can_recover(rows, row):
@@ -73,7 +73,7 @@ def failover_delay(rows: FleetRows, row: ReplicaRow) -> float:
 
 
 def is_original_lost(rows: FleetRows, row: ReplicaRow) -> bool:
-    """Return whether a connected standby confirms that an offline replica's data is out of reach.
+    """Return whether a connected standby confirms that an offline replica's primary is gone.
 
     After a power cut, neighbours have never seen the device, so they do not report it dead.
     """
@@ -102,7 +102,7 @@ def _is_on_sick_device(rows: FleetRows, row: ReplicaRow) -> bool:
 
 
 def _wait(rows: FleetRows, row: ReplicaRow) -> float:
-    """Return the longest of the waits before a takeover, which all run at the same time."""
+    """Return the seconds before a takeover: the longer of the lease and ``failover_after``."""
     deployment = rows.ledger.deployments[row.deployment]
     spec = deployment.workloads_by_name.get(row.workload)
     if spec is None:
@@ -116,7 +116,10 @@ def _wait(rows: FleetRows, row: ReplicaRow) -> float:
 
 
 def _can_recover(rows: FleetRows, row: ReplicaRow) -> bool:
-    """Return False if the replica lacks a quorum, or cannot leave its failed device."""
+    """Return whether a replica can recover without an operator.
+
+    It cannot if it lacks a quorum, or cannot leave its failed device.
+    """
     deployment = rows.ledger.deployments[row.deployment]
     spec = deployment.workloads_by_name.get(row.workload)
     device = rows.devices.get(row.node)
@@ -138,7 +141,7 @@ def _can_recover(rows: FleetRows, row: ReplicaRow) -> bool:
 
 
 def _may_have_quorum(rows: FleetRows, site: str) -> bool:
-    """An offline voter counts, because it may still be booting."""
+    """Return whether a site may still reach a quorum; offline voters may just be booting."""
     document = rows.ledger.voters.get(site)
     voters = document.voters if document else ()
     possible = {e.id for e in rows.devices_by_site.get(site, ()) if e.state not in GONE_STATES}

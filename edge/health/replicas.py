@@ -101,7 +101,7 @@ def _check_healthy(row: ReplicaRow, now: float) -> Iterator[Problem]:
 
 
 def check_conditions(rows: FleetRows) -> Iterator[Problem]:
-    """Yield incomplete log forwarding, incomplete changes to ``strict``, and downgraded devices."""
+    """Yield problems for failed log forwarding, unfinished ``strict`` edits, and downgrades."""
     downgraded = defaultdict(set)
     for row in (each for each in rows.replicas if each.conditions):
         if cause := conditions.find_value(row, conditions.LOG_FORWARDING, "problem"):

@@ -52,7 +52,7 @@ def check_progress(rows: FleetRows) -> Iterator[Problem]:
 
 
 def check_verification(rows: FleetRows) -> Iterator[Problem]:
-    """Yield the replicas that have failed in a revision which their deploy could not test."""
+    """Yield a problem for each replica that failed when an untested revision first ran."""
     for row in rows.current_replicas:
         if row.wanted and conditions.unverified_code(row) == "failed":
             yield Problem(

@@ -172,7 +172,7 @@ class FleetRows(Struct, frozen=True, kw_only=True, dict=True):
 
     @cached_property
     def awaited_replacements(self) -> Mapping[str, str]:
-        """Return the sites without any device, each with the name of one that is being replaced."""
+        """Return, for each site without a device, the name that awaits a replacement device."""
         ledger = self.ledger
         if not ledger.counts_uses:  # only the hub sees every use
             return {}
@@ -185,7 +185,7 @@ class FleetRows(Struct, frozen=True, kw_only=True, dict=True):
         }
 
     def _has_newer_device(self, name: str, issued_at: float) -> bool:
-        """Return whether a later token has replaced the device, which leaves this one unused."""
+        """Return whether a join token issued at or after a time has replaced a device."""
         ledger = self.ledger
         later = (e for e in ledger.vouchers.values() if e.issued_at >= issued_at)
         return any(each.replaces == name and ledger.uses.get(each.id) for each in later)
@@ -222,13 +222,13 @@ class FleetRows(Struct, frozen=True, kw_only=True, dict=True):
         return groups
 
     def connected_devices(self, site: str) -> list[NodeRow]:
-        """Leave out the devices whose failure the broker has yet to notice."""
+        """Return a site's connected devices, without those that neighbours report as dead."""
         devices = self.devices_by_site.get(site, ())
         return [e for e in devices if e.reporting and e.state not in {"dead", "offline"}]
 
     @cached_property
     def _stops(self) -> Mapping[str, Mapping[str, SiteStop]]:
-        """The ledger sorts all stops on each access, which is too slow for every replica."""
+        """Return the site stop orders, cached because the ledger sorts them on each access."""
         return self.ledger.stops
 
     def has_site_stop(self, row: ReplicaRow) -> bool:

@@ -112,7 +112,7 @@ def check_silence(rows: FleetRows) -> Iterator[Problem]:
 
 
 def format_heading(sites: Iterable[str], rules: Iterable[str]) -> str:
-    """Return the start of a sensor alert, which must survive in a truncated email subject."""
+    """Return the sites and rules that begin a sensor alert, so a cut email subject has them."""
     parts = (join_truncated(sorted(set(names) - {""})) for names in (sites, rules))
     return ": ".join(filter(None, parts))
 

@@ -1,4 +1,4 @@
-"""Sites that are unreachable, too large for failover, or without a quorum or redundancy."""
+"""Checks for sites that are unreachable, too large for failover, or lack a quorum or redundancy."""
 
 from collections.abc import Iterator, Sequence
 
@@ -43,7 +43,7 @@ def check_sizes(rows: FleetRows) -> Iterator[Problem]:
 
 
 def check_old_members(rows: FleetRows) -> Iterator[Problem]:
-    """Yield the sites whose failover plan omits replicas or secrets, as after a downgrade."""
+    """Yield a problem for each site whose failover plan omits entries for an old device's sake."""
     old: dict[str, list[str]] = {}
     for device in rows.devices.values():
         if 0 < device.schema < schemas.SITE_SCHEMA and device.approved and not device.trouble:
@@ -136,7 +136,7 @@ def _check_quorum(
 
 
 def check_redundancy(rows: FleetRows) -> Iterator[Problem]:
-    """Yield the devices that are down or sick, and that leases or replicated data depend on.
+    """Yield a problem for each down or sick device that leases or replicated data depend on.
 
     The device's own problem already needs attention, so these only add the consequence.
     """
@@ -181,7 +181,7 @@ def check_redundancy(rows: FleetRows) -> Iterator[Problem]:
 
 
 def _lacks_standby(rows: FleetRows, sick: NodeRow, deployment: str) -> bool:
-    """Return whether too few working devices have some data that a sick device has too."""
+    """Return whether data on a sick device has too few copies on working devices."""
     working = [each for each in rows.connected_devices(sick.site) if not each.sickness]
     for unit in (each for each in sick.data or () if deployment_of(each.slots[0]) == deployment):
         slot = unit.slots[0]
@@ -193,7 +193,10 @@ def _lacks_standby(rows: FleetRows, sick: NodeRow, deployment: str) -> bool:
 
 
 def _is_needed_for_takeover(rows: FleetRows, down: NodeRow) -> bool:
-    """Return whether one more failure would leave replicated data with under half of its site."""
+    """Return whether one more failure would leave too few of a site's devices for a takeover.
+
+    A takeover of replicated data needs at least half of them.
+    """
     site = rows.devices_by_site[down.site]
     running = [each for each in site if each.state not in DOWN_STATES and each is not down]
     is_marginal = len(running) > 1 and 2 * (len(running) - 1) < len(site)

@@ -96,7 +96,10 @@ def check_diverged(rows: FleetRows) -> Iterator[Problem]:
 
 
 def _volumes_without_tails(device: NodeRow) -> Iterator[VolumeStatus]:
-    """Yield a device's volumes that are no tails. One that cannot ask Podman does not mark them."""
+    """Yield a device's volumes, except those with the writes that a failover lost (tails).
+
+    A device that cannot reach Podman does not mark them, so its list of tails is checked too.
+    """
     tails = {(e.deployment, volume) for e in device.tails for volume in (e.volume, *e.others)}
     for stored in device.volumes or ():
         if stored.divergence != "tail" and (stored.deployment, stored.volume) not in tails:
@@ -104,7 +107,10 @@ def _volumes_without_tails(device: NodeRow) -> Iterator[VolumeStatus]:
 
 
 def _tails(rows: FleetRows, device: NodeRow) -> Iterator[Problem]:
-    """Yield a device's newest tails. Each notifies once, and is over when a copy is current."""
+    """Yield a problem for each set of writes that a failover left on a device (a tail).
+
+    Each notifies once, and is over when a copy is current.
+    """
     for tail in device.tails:
         if (deployment := rows.effective.get(tail.deployment)) is None:
             continue
@@ -148,7 +154,7 @@ def _lacks_current_copy(rows: FleetRows, site: str, deployment: str, volume: str
 
 
 def _stale_originals(rows: FleetRows) -> Iterator[Problem]:
-    """Yield the originals that started without a device whose last report has later writes."""
+    """Yield a problem for each primary that runs while an offline device has later writes."""
     for site, devices in rows.devices_by_site.items():
         reports = [(device, status) for device in devices for status in device.data or ()]
         for device, status in reports:
@@ -223,7 +229,7 @@ def check_replication(rows: FleetRows) -> Iterator[Problem]:
 
 
 def _failed_local_copies(rows: FleetRows) -> Iterator[Problem]:
-    """Yield the units without standbys whose own device cannot keep restore points."""
+    """Yield a problem for each volume without standbys whose restore points are failing."""
     for device in rows.devices.values():
         for status in (e for e in device.data or () if e.has_local_copy and e.is_behind):
             slot = status.slots[0]

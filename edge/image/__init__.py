@@ -1,4 +1,4 @@
-"""Build, configure, flash and test bootable device images, and build Debian packages.
+"""Build, configure, flash and test firmware images, and build Debian packages.
 
 A recipe (a folder in ``firmware-images/``) is built into a kernel, a boot loader and a root file
 system (`ImageParts`). These and the configuration partition (called the card) are assembled into a

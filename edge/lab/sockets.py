@@ -234,7 +234,7 @@ def _launch(lab: LabLayout, listener: PodmanListener) -> int:
 
 
 def _daemon_variables(machine: LabMachine) -> dict[str, str]:
-    """Read the file that ``EnvironmentFile`` names in the drop-in for ``podman.service``."""
+    """Return the environment variables that the daemon has written for Podman's service."""
     try:
         lines = (machine.run / "node" / PODMAN_ENVIRONMENT_FILE).read_text().splitlines()
     except OSError:

@@ -122,7 +122,7 @@ def read_draft(workload: TomlTable) -> BackupDraft | None:
 
 
 def _parse_repository(value: object) -> str:
-    """Errors do not quote the address, because it may contain a password."""
+    """Validate a backup repository's address. Errors do not quote it, as it may have a password."""
     text = scalars.parse_text(value)
     plain = substitution.LABEL_PLACEHOLDER_PATTERN.sub("x", text)
     backend, _, location = plain.partition(":")
@@ -197,7 +197,7 @@ def _conflicts(backup: Backup, table: TomlTable) -> Iterator[ManifestError]:
 
 
 def check_repositories(workloads: Sequence[Workload], top: Place, *, is_together: bool) -> None:
-    """Raise `ManifestError` unless each unit has one repository, which is the same after a move."""
+    """Raise `ManifestError` if a backup repository is shared, or would change after a move."""
     owners: dict[str, str] = {}
     for workload in workloads:
         if workload.backup is None:

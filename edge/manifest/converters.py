@@ -302,7 +302,7 @@ def parse_secret_variable(value: object) -> str:
 
 
 def parse_env_value(value: object) -> str:
-    """Return an environment variable's value; `as_written` turns a number into text first."""
+    """Return an environment variable's value, which must be text; see `as_written` for numbers."""
     if isinstance(value, (bool, int, float)):
         advice = f'environment values must be strings, write "{quote_value(value)}"'
         raise invalid_value_error(value, advice)

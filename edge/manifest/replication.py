@@ -95,7 +95,10 @@ def _workload_kind_errors(
 def _job_errors(
     owner: Workload, unit: Sequence[Workload], workloads: Sequence[Workload], top: Place
 ) -> Iterator[ManifestError]:
-    """Refuse a unit without a service, unless it is one scheduled job that is only backed up."""
+    """Yield an error if only jobs use the replicated volumes.
+
+    A single scheduled job is allowed if it has only ``backup``.
+    """
     if not all(each.run for each in unit):
         return
     others = volumes.all_named_volumes(each for each in workloads if each is not owner)
@@ -113,7 +116,10 @@ def _job_errors(
 def _host_folder_errors(
     owner: Workload, unit: Sequence[Workload], top: Place
 ) -> Iterator[ManifestError]:
-    """Yield an error for each writable host folder, unless only backups would lack it."""
+    """Yield an error for each writable host folder, which cannot be replicated or backed up.
+
+    A folder in ``backup.exclude`` is allowed if there are no standbys.
+    """
     _, verb = _key_and_verb(owner)
     has_standbys = any(each.replicate and each.replicate.copies for each in unit)
     excluded = {entry for each in unit for entry in each.excluded_from_backup}

@@ -38,7 +38,7 @@ Templates = Mapping[KeyPath, str]
 
 
 def with_defaults(table: TomlTable, values: Mapping[str, ValueTable]) -> TomlTable:
-    """Return a workload's table with the default values in its limits and hours."""
+    """Return a workload's table with defaults filled into the placeholders of per-site settings."""
     return _fill_in_defaults(table, dict(_find_templates(table, _workload_paths(table))), values)
 
 
@@ -56,7 +56,7 @@ def _fill_in_defaults(
 
 
 def with_templates(draft: Draft, table: TomlTable, values: Mapping[str, ValueTable]) -> Draft:
-    """Add the templates and their values to a workload that was read from `with_defaults`."""
+    """Return a draft with its per-site settings' templates and values, checked for each site."""
     templates = dict(_find_templates(table, _workload_paths(table)))
     if not templates:
         return draft
@@ -96,7 +96,7 @@ def _check_sites(
     values: Mapping[str, ValueTable],
     read: Callable[[TomlTable], None],
 ) -> dict[str, ValueTable]:
-    """Return the values that the templates use; raise if ``read`` rejects those of a site."""
+    """Validate the templates with each site's values, and return the values that they use."""
     used = {key: values[key] for key in substitution.referenced_labels(templates.values())}
     if len(used) > PLACEHOLDERS_MAX:
         keys = ", ".join(sorted({f"`{path[0]}`" for path in templates}))
@@ -168,7 +168,7 @@ def _check_site(
     site: str,
     read: Callable[[TomlTable], None],
 ) -> None:
-    """Raise, at the site's values, if they make a setting invalid."""
+    """Raise `ManifestError` if one site's placeholder values make a setting invalid."""
     filled = _fill_in(table, templates, substitution.site_texts(values, site))
     try:
         read(filled)

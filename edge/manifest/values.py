@@ -178,7 +178,7 @@ def unused_value_warnings(
 
 
 def find_literal_placeholders(value: object, place: Place) -> Iterator[tuple[str, ManifestError]]:
-    """Yield the key of each placeholder that no device replaces, with a warning at its place."""
+    """Yield each ``@{key}`` in a setting that has no placeholders, with a warning about it."""
     if place.path[:1] == ("workload",) and place.path[2:] in TEMPLATE_PATHS:
         return
     if place.path == WINDOW_PATH or (*place.path[2:3], *place.path[4:]) in SITE_SETTING_KEYS:
@@ -199,9 +199,9 @@ def find_literal_placeholders(value: object, place: Place) -> Iterator[tuple[str
 
 
 def with_placeholder_warnings(parsed: Manifest) -> Manifest:
-    """Turn the literal placeholders whose key the manifest knows into notices.
+    """Return a manifest with a warning for each unreplaced ``@{key}`` whose key it defines.
 
-    The others may be a program's own syntax, unless the fleet has such a label.
+    Other such texts may be a program's own syntax, unless the fleet has such a label.
     """
     known = {SITE_LABEL, NODE_LABEL, *parsed.values}
     for workload in (each.template for each in parsed.workloads):

@@ -1,4 +1,4 @@
-"""What devices report about their backups, and what the hub sends to a replacement."""
+"""The backup status that devices report, and the hub's permits to restore a backup."""
 
 from typing import Annotated
 
@@ -29,7 +29,7 @@ class BackupRecord(Value, frozen=True):
 
 
 class BackupStatus(Value, frozen=True):
-    """The backups of some volumes that are stored as one unit, as their device reports them."""
+    """The backup status of a set of volumes that are saved together, as a device reports it."""
 
     slot: Short
     """The replica whose workload has the `backup` table."""
@@ -44,10 +44,10 @@ class BackupStatus(Value, frozen=True):
 
 
 class RestorePermit(Value, frozen=True):
-    """The hub's statement that no device in the fleet has a unit's volumes.
+    """The hub's permit to restore a set of volumes, given when no device in the fleet has them.
 
-    Only with it does a device restore them or create them empty. It is part of the assignment, so
-    it cannot arrive later than the replicas.
+    Only with a permit does a device restore the volumes or create them empty. It is part of the
+    assignment, so it cannot arrive later than the replicas.
     """
 
     slot: Short

@@ -38,7 +38,7 @@ HandoverState = Literal["released", "completed", "cancelled", "accepted", "faile
 
 
 class Handover(Value, frozen=True):
-    """One device's record of a unit's handover."""
+    """One device's record of a planned move of replicas and their data to another device."""
 
     slots: Annotated[tuple[Short, ...], Meta(max_length=MAX_UNIT_REPLICAS)]
     source: Short
@@ -61,7 +61,7 @@ class RunAttempts(Value, frozen=True):
 
 
 class ReleasedJob(Value, frozen=True):
-    """The runs of a job that a drain has taken from a device."""
+    """The run attempts of a job that a drain has moved off a device."""
 
     slot: Short
     runs: Annotated[tuple[RunAttempts, ...], Meta(max_length=COUNTED_RUNS_MAX)]

@@ -42,7 +42,7 @@ class Replicate(Value, frozen=True):
 
     @property
     def lag_limit(self) -> float:
-        """Return the age from which a copy is behind. A sync takes time too."""
+        """Return the age in seconds from which a copy counts as lagging, allowing for one sync."""
         return max(self.max_lag, 1.5 * self.every)
 
 
@@ -68,7 +68,7 @@ class TailStatus(Value, frozen=True):
 
 
 class EpochStatus(Value, frozen=True):
-    """A hash of an epoch in some data's history, and the last of its syncs that the data has."""
+    """One period (epoch) of a replicated volume's history: its hash, and its last sync here."""
 
     epoch: Counter
     sync: Counter = 0

@@ -347,7 +347,7 @@ class Run(Value, frozen=True):
     """As in `Hours`."""
 
     def __hash__(self) -> int:
-        """Leave out `templates`, which cannot be hashed."""
+        """Hash the fields except `templates`, which cannot be hashed."""
         return hash((self.at, self.zone, self.topic, self.http))
 
     @property
@@ -391,7 +391,7 @@ class ValueTable(Value, frozen=True, gc=True, dict=True):
         return next((patterns[e] for e in sorted(patterns) if matches_site((e,), site)), None)
 
     def only_for_sites(self, sites: Iterable[str]) -> "ValueTable":
-        """Return the table without patterns, and without the overrides of other sites."""
+        """Return the table with overrides for only these sites, and its patterns resolved."""
         texts = {site: text for site in sites if (text := self.for_site(site)) is not None}
         return structs.replace(self, site=texts, site_patterns={})
 
@@ -418,7 +418,7 @@ BACKUP_KEEP_MAX = 3650 * 86_400.0
 
 
 class Backup(Value, frozen=True):
-    """Uploads a unit's volumes to a restic repository, from a helper container.
+    """The settings for backing up volumes to a restic repository from a helper container.
 
     The fields from ``env`` to ``value_tables`` are as in `Workload`, but apply to that container.
     """
@@ -452,7 +452,7 @@ HELD_PROGRAMS_MAX = 8
 
 
 class HeldProgram(Value, frozen=True):
-    """What a workload keeps running at the sites of `edgectl rollout hold`.
+    """The image and settings that a workload keeps at sites under `edgectl rollout hold`.
 
     Every field after `sites` replaces the `Workload` field of that name. Devices accept only the
     newest revision and its rollback target, so each new revision carries this copy.
@@ -662,11 +662,11 @@ class Workload(Value, frozen=True):
     leader: Annotated[Leader | None, Since(14), KEEPS_CONTAINER] = None
 
     def held_program(self, site: str) -> HeldProgram | None:
-        """Return the program on which a site is held, or None if it follows the revisions."""
+        """Return the image and settings on which a site is held; None if it is not held."""
         return next((each for each in self.held if site in each.sites), None)
 
     def with_program(self, program: HeldProgram | None) -> "Workload":
-        """Return the workload without holds, and with a held program instead of its own."""
+        """Return the workload without holds, and with the image and settings of ``program``."""
         fields = {name: getattr(program, name) for name in PROGRAM_FIELDS} if program else {}
         return structs.replace(self, held=(), **fields)
 
@@ -689,10 +689,11 @@ class Workload(Value, frozen=True):
 
     @property
     def replication(self) -> Replicate | None:
-        """Return the replication settings in effect; ``backup`` alone means no standbys.
+        """Return the replication settings in effect, or None if the workload has none.
 
-        So does ``leader`` with a named volume, because the program makes its own copies.
-        A workload that has any stays with its data, and gets restore points.
+        ``backup`` alone means replication without standbys. So does ``leader`` with a named volume,
+        because the program makes its own copies. A workload with any such settings stays with its
+        data, and gets restore points.
         """
         has_copies = self.leader and any(not e.source.startswith("/") for e in self.volumes)
         return self.replicate or (WITHOUT_STANDBYS if self.backup or has_copies else None)
@@ -733,14 +734,14 @@ class Workload(Value, frozen=True):
 
     @property
     def all_secrets(self) -> dict[str, str]:
-        """Return the ``per``, or "", of each secret that the container or its backups need."""
+        """Map each secret that the container or its backups need to its ``per`` setting, or ""."""
         own: dict[str, str] = {name: self.secrets_per.get(name, "") for name in self.secrets}
         helper = self.backup_helper
         return own | helper.all_secrets if helper else own
 
     @property
     def all_calls(self) -> tuple[str, ...]:
-        """Return `calls` with those of the backup helper, which connects under the same name."""
+        """Return the services that the workload or its backup container may connect to."""
         return (*self.calls, *self.backup.calls) if self.backup else self.calls
 
     @property
@@ -751,13 +752,13 @@ class Workload(Value, frozen=True):
 
     @property
     def named_images(self) -> tuple[Image, ...]:
-        """Return the images that have or had a name in the manifest, unlike those of folders."""
+        """Return the images that a manifest names, including held ones, but no folder images."""
         held = (image for each in self.held for image in self.with_program(each).program_images)
         return (*self.program_images, *self.backup_images, *held)
 
     @property
     def backup_images(self) -> tuple[Image, ...]:
-        """Return restic's image, if any. The workload's container never waits for it."""
+        """Return the backup container's image, if any. The workload starts without it."""
         return (self.backup.image,) if self.backup else ()
 
     @property

@@ -250,9 +250,9 @@ class MqttConnection:
             self._perform(lambda: self._client.ack(received.packet, received.qos))
 
     async def disconnect(self) -> None:
-        """Send DISCONNECT, which has the broker publish the last will, and close.
+        """Send a DISCONNECT that makes the broker publish the last will, and close.
 
-        That includes a client that is about to reconnect, because it may fail before it does.
+        A client that is about to reconnect does so too, because it may fail before it is back.
         """
         if self.ended.done():
             return
@@ -294,7 +294,7 @@ class MqttConnection:
         self._received_at = now
 
     def _fatal_silence(self) -> float:
-        """Return `Disconnected.idle_for`."""
+        """Return the connection's idle time, if a proxy may have closed it for that; else 0."""
         if self._settings.proxy is None or not self._is_answered:
             return 0.0
         silence = min(self._loop.time() - self._received_at, self._settings.keepalive)

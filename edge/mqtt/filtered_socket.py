@@ -45,7 +45,7 @@ class FilteredSocket(ReadSizeLimitedSocket):
         return content
 
     def send(self, content: bytes | bytearray, /) -> int:
-        """Leave a closed connection for `fill` to find, after the broker's last messages."""
+        """Send bytes, ignoring a closed connection so that `fill` first reads what is left."""
         try:
             return super().send(content)
         except (ConnectionError, ssl.SSLEOFError, ssl.SSLZeroReturnError):

@@ -44,10 +44,11 @@ class FloodFilter:
         on_overload: Callable[[], None] = lambda: None,
         on_oversize: Callable[[str], None] = lambda _: None,
     ) -> None:
-        """``on_flood`` gets a topic that exceeds its budget, at most once in a period.
+        """Set the size limit and the callbacks.
 
-        ``on_overload`` is called for each QoS 1 message beyond the budget, and ``on_oversize``
-        with the topic of each message above ``packet_max``.
+        ``on_flood`` gets a topic that exceeds its budget, at most once in a period. ``on_overload``
+        is called for each QoS 1 message beyond the budget. ``on_oversize`` gets the topic of each
+        message above ``packet_max``.
         """
         self.is_limiting = False
         """Whether the current period has excess messages, so that `feed` must be called again."""
@@ -129,7 +130,7 @@ class FloodFilter:
         raise ValueError(f"a packet exceeds the limit of {self._packet_max} bytes")
 
     def _discard_message(self, header: int, data: bytes, body: int) -> bytes | None:
-        """Return what replaces a large message, or None until its topic and ID have arrived.
+        """Return the bytes that replace an oversized message; None until its topic and ID arrive.
 
         At QoS 1 that is a message on `DISCARDED_TOPIC`, which needs only an acknowledgement. Its
         zero byte is the empty list of properties in MQTT 5, and the payload in MQTT 3.1.1.

@@ -149,7 +149,10 @@ class _Fleet(msgspec.Struct, frozen=True, kw_only=True):
         return max(nodes, key=lambda name: (nodes[name], name), default=None)
 
     def returns_to_data(self, slot: Slot, group: _Group) -> bool:
-        """Return whether an edit lets a single replica use volumes that it has left elsewhere."""
+        """Return whether a replica should move back to the device on which it left its volumes.
+
+        This applies after a manifest edit, and only to a workload's single replica.
+        """
         ask = group.ask
         if not (ask.beside or ask.workload.volumes) or slot_kinds.is_per_device(ask.workload):
             return False

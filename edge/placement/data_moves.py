@@ -49,7 +49,7 @@ def drain_moves_data(
 
 
 def is_moved_by_device(node: NodeView, group: Collection[Workload]) -> bool:
-    """Return whether a drained device works, and moves co-located workloads' data itself."""
+    """Return whether a drained device is healthy and will move these workloads' data itself."""
     is_able = node.is_working and node.data is not None
     return is_able and drain_moves_data(node.scheduling, node.labels, group)
 

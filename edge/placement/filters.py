@@ -123,7 +123,10 @@ def reason(ask: Ask, node: NodeView, load: Load) -> str | None:
 
 
 def _changes_only_other_values(ask: Ask, node: NodeView) -> bool:
-    """Return whether a replica's workload differs only in what other devices run."""
+    """Return whether an update leaves a workload the same on this device.
+
+    Only the placeholder values or holds of other devices and sites may differ.
+    """
     if ask.was is None:
         return False
     has_values = ask.was.value_tables or ask.was.site_values
@@ -255,7 +258,10 @@ def _has_limits(ask: Ask, node: NodeView) -> str | None:
 
 
 def _has_hardware(ask: Ask, node: NodeView) -> str | None:
-    """A replica that belongs to its device stays while hardware that it had is unplugged."""
+    """Return why a device lacks the hardware that a workload needs, or None.
+
+    A per-device replica stays on its device while hardware that it already had is unplugged.
+    """
     workload = ask.workload
     if ask.was and ask.was.devices == workload.devices and slot_kinds.is_per_device(workload):
         return None

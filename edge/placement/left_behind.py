@@ -208,7 +208,10 @@ def _has_own_data(node: NodeView, slots: Sequence[str]) -> bool:
 def _unassigned_successor(
     volume: VolumeStatus, owners: Iterable[Workload], assigned: Collection[Slot]
 ) -> Slot:
-    """Return the renamed replica that waits for a volume, with its last user's number or site."""
+    """Return the unassigned replica that needs a volume after its workload was renamed, or "".
+
+    It has the same number or site as the replica that last used the volume.
+    """
     _, separator, suffix = parts_of(volume.slot)
     for workload in owners:
         slot = Slot(f"{volume.deployment}/{workload.name}{separator}{suffix}")
@@ -224,9 +227,10 @@ def _per_device_successor(
     replicas: Iterable[Sequence[Slot]],
     nodes: Mapping[NodeName, NodeView],
 ) -> Slot:
-    """Return the per-device replica that an edit of ``every`` has started without a volume.
+    """Return the per-device replica that replaced a volume's user after an edit of ``every``.
 
-    Only the first replica's volume counts, because the edit may have scaled the others down.
+    Return "" if there is none. Only the first replica's volume counts, because the edit may have
+    scaled the others down.
     """
     if not slot_kinds.is_first_replica(volume.slot):
         return Slot("")

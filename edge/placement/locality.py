@@ -161,9 +161,10 @@ class VolumeIndex:
         return next(known, None) or self._before_edit_of_every(slot, workload)
 
     def _before_edit_of_every(self, slot: Slot, workload: Workload) -> NodeName | None:
-        """Return the only device with volumes from before an edit of ``every``, if there is one.
+        """Return the device that has a replica's volumes from before an edit of ``every``.
 
-        They belong to the first replica, of the fleet or of that device's site.
+        Return None unless exactly one device has them. Such volumes go to the first replica of the
+        fleet, or of that device's site.
         """
         if not slot_kinds.is_first_replica(slot):
             return None
@@ -181,9 +182,10 @@ class VolumeIndex:
         return next((each.node for each in self._replicated(_members(ask, slot))), None)
 
     def stranded_data_location(self, ask: Ask, slot: Slot, device: NodeName) -> NodeName | None:
-        """Return the device with a replica's replicated data, if the site of ``device`` has none.
+        """Return the device with a replica's replicated data, if that is at another site.
 
-        Data does not move between sites, so the replica would wait on ``device`` for ever.
+        Return None if the site of ``device`` has the data. Data does not move between sites, so the
+        replica would otherwise wait on ``device`` for ever.
         """
         members = _members(ask, slot)
         if not (_replicated_volumes(members) and self._is_online(device)):
@@ -196,7 +198,7 @@ class VolumeIndex:
         return None if is_local else next(iter(names), None)
 
     def volume_location(self, slot: Slot, volume: str) -> NodeName | None:
-        """Return where a replica last used a named volume, perhaps under a former name."""
+        """Return the device on which a replica last used a volume, even under an old name."""
         deployment = deployment_of(slot)
         others = {*self._workloads.get(deployment, ())} - {workload_of(slot)}
         stored = self._versions.get((deployment, volume, parts_of(slot)[2]), ())

@@ -29,9 +29,10 @@ class FailoverSettings(Struct, frozen=True):
 def replica_settings(
     slot: str, recorded: Mapping[str, int], revisions: RevisionsByKey, newest: Deployment
 ) -> FailoverSettings | None:
-    """Return a replica's settings by the ``recorded`` revisions, or None if they do not say.
+    """Return the revision whose failover settings apply to a replica; None if it is unknown.
 
-    They are those of its unit, except that it needs a lease while its own revision is ``strict``.
+    ``recorded`` has each replica's revision. A replica uses the settings of its `together` group,
+    except that it needs a lease while its own revision is ``strict``.
     """
     unit = unit_revision(slot, recorded, revisions, newest)
     if unit is None:
@@ -56,7 +57,10 @@ def replica_settings(
 def _with_secrets_in_use(
     group: Deployment, slot: str, recorded: Mapping[str, int], revisions: RevisionsByKey
 ) -> Deployment:
-    """Give each member the secrets of its own revision, as its update may wait for a new one."""
+    """Return a group's revision in which each member has the secrets of the revision it runs.
+
+    A member's update may still be waiting for a new secret.
+    """
     _, separator, suffix = parts_of(slot)
     workloads = []
     for workload in group.workloads:
@@ -117,7 +121,7 @@ def is_superseded(version: int, newest: Deployment | None) -> bool:
 
 
 def oldest_accepted(newest: Deployment) -> int:
-    """Return the oldest revision that a device stores if its site's plan names it.
+    """Return the oldest revision that a device stores when its site's failover plan lists it.
 
     Storing one starts nothing: a takeover continues only a revision that a neighbour has recorded.
     """

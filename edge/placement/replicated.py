@@ -93,7 +93,7 @@ def _unit(deployment: Request, slot: str) -> Sequence[Workload]:
 
 
 def may_have_data(slot: str, node: str) -> bool:
-    """Return False for another device's per-device replica, whose volumes only share the names."""
+    """Return whether a device can have a replica's data; a per-device replica's is only on one."""
     return slot.partition("@")[2] in {"", node}
 
 
@@ -120,9 +120,10 @@ def describes(status: DataStatus, slot: str, names: Collection[str]) -> bool:
 def may_have_copy(
     data: Iterable[DataStatus], stored: Iterable[VolumeStatus], slot: str, names: Collection[str]
 ) -> bool:
-    """Return whether a device of the site may have a complete copy of a ``leader``'s volumes.
+    """Return whether a device may have a complete copy of a ``leader`` workload's volumes.
 
-    It reports no unit just after a boot, nor while it has no replica, so its volumes count then.
+    A device reports no replication status just after a boot, or while it has no replica. Its list
+    of stored volumes decides then.
     """
     if statuses := [each for each in data if describes(each, slot, names)]:
         return not all(each.is_blank for each in statuses)
@@ -224,7 +225,10 @@ def _describe_recovery(holders: Sequence[Holder], volume: str) -> Recovery:
 
 
 def _with_backup_remedy(recovery: Recovery, holders: Sequence[Holder]) -> Recovery:
-    """A device restores by itself only once all devices that had the data are revoked."""
+    """Return ``recovery`` with advice on how to restore the volumes from a backup.
+
+    A device restores by itself only once all devices that had the data are revoked.
+    """
     loss = "which leaves all later writes behind"
     if any(each.is_online for each in holders):
         remedy = f"choose a backup or restore point in `edgectl volumes` and promote it, {loss}"

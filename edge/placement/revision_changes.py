@@ -54,7 +54,11 @@ def is_unchanged_in_wave(old: Deployment, new: Deployment, name: str, wave: Wave
 
 
 def _wave_settings(workload: Workload, wave: Wave) -> Workload:
-    """Return a workload without holds, which are in no wave, or the values of other waves."""
+    """Return a workload's settings as they apply to one wave, for comparing revisions.
+
+    Holds are removed, because held sites are in no wave. So are the placeholder values of other
+    waves.
+    """
     own = _replica_settings(workload.with_program(None))
     if not wave.sites:
         return own
@@ -75,7 +79,7 @@ def _table_in_wave(table: ValueTable, wave: Wave) -> ValueTable:
 
 
 def _replica_settings(workload: Workload) -> Workload:
-    """Return a workload without the settings that only count, place, release or guard replicas."""
+    """Return a workload with the settings reset that do not change a running replica."""
     return replace(
         workload,
         replicas=0,
@@ -92,9 +96,10 @@ def _replica_settings(workload: Workload) -> Workload:
 def is_unaffected(
     old: Deployment, new: Deployment, name: str, device: LabelledDevice, local: Collection[str]
 ) -> bool:
-    """Return whether an update changes neither a replica, its group, nor what it needs locally.
+    """Return whether an update leaves a replica, its group and its local dependencies unchanged.
 
-    ``local`` has the workloads that run on the device. A run-once job runs again in each revision.
+    ``local`` has the workloads that run on the device. A run-once job is always affected, because
+    it runs again in each revision.
     """
     workloads = new.workloads_by_name
     if name not in workloads or dependencies.is_run_once_job(name, workloads):
@@ -108,9 +113,10 @@ def is_unaffected(
 
 
 def is_carried_over(old: Deployment, new: Deployment, device: LabelledDevice) -> bool:
-    """Return whether a hold or a stop has taken over a rollout, and changes nothing on a device.
+    """Return whether a revision only adds a hold or a stop to a rollout that is under way.
 
-    A replica that has passed the old revision is then unaffected, even if it is a run-once job.
+    It must change nothing that runs on the device. A replica that has passed the old revision's
+    health checks is then unaffected, even if it is a run-once job.
     """
     if not new.fallback or old.fallback != new.fallback:
         return False
@@ -126,7 +132,10 @@ def active_workloads(revision: Deployment) -> set[str]:
 
 
 def has_same_checks(old: Deployment, new: Deployment) -> bool:
-    """Return whether a pass of one revision's bake time is also a pass of the other's."""
+    """Return whether two revisions have the same rollout settings, apart from their schedule.
+
+    A replica that has passed the bake time of one has then passed that of the other.
+    """
     if old.rollout is None or new.rollout is None:
         return False
     return _without_schedule(old.rollout) == _without_schedule(new.rollout)

@@ -28,7 +28,7 @@ def is_first_replica(slot: str) -> bool:
 
 
 def is_id_of(slot: str, workload: Workload) -> bool:
-    """Return whether an ID has a workload's name, and the kind that its ``every`` gives."""
+    """Return whether a replica ID belongs to a workload, by its name and its ``every``."""
     return parts_of(slot)[:2] == (workload.name, replica_id_separator(workload))
 
 

@@ -83,7 +83,7 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         return self.reporting and not self.has_resigned
 
     def is_serving(self, slots: Iterable[str]) -> bool:
-        """Return whether the device is online, and has not given up all of these replicas."""
+        """Return whether the device is online and can still run any of these replicas."""
         return self.is_working or (self.reporting and any(e in self.kept_slots for e in slots))
 
     @property

@@ -119,12 +119,11 @@ class RegistryClient:
         check_peer: Callable[[str, int], None] | None = None,
         device_proxy: ProxySetting | None = None,
     ) -> None:
-        """Connections open on first use; ``environment`` selects the proxy.
+        """Store the settings; connections open on first use.
 
-        ``device_proxy`` applies if the environment names no proxy.
-
-        ``check_peer`` gets the address and port of each direct connection before any
-        request is sent, and raises to deny it.
+        ``environment`` selects the proxy, and ``device_proxy`` applies if it names none.
+        ``check_peer`` gets the address and port of each direct connection before any request is
+        sent, and raises to deny it.
         """
         self._check_peer = check_peer
         self.name = name

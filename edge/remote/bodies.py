@@ -109,7 +109,7 @@ class VolumeRequest(Value, frozen=True):
 
 
 class CheckRepositoryRequest(VolumeRequest, frozen=True):
-    """Test the backup repository of a volume's unit."""
+    """A request to test the backup repository that a volume is saved to."""
 
     secrets: Annotated[dict[Text, Counter], Meta(max_length=256)] = msgspec.field(
         default_factory=dict
@@ -251,7 +251,7 @@ class ListedPoint(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ListedBackup(msgspec.Struct, frozen=True, kw_only=True):
-    """A complete snapshot in a unit's repository."""
+    """A complete backup (a restic snapshot) that a device has found in its repository."""
 
     id: Short
     """The snapshot's ID in restic."""

@@ -35,7 +35,7 @@ class NetworkRequest(Value, frozen=True, kw_only=True):
 
 
 class NetworkProgress(msgspec.Struct, frozen=True, kw_only=True):
-    """The state of a trial."""
+    """The state of a trial of new network settings."""
 
     state: Literal["waiting", "trying", "connected", "kept", "reverted"]
     """After ``connected``, the device expects another ``network-check``."""

@@ -88,7 +88,7 @@ def verify_signed_command(
 
 
 def _is_signed_by_support_key(context: VerificationInput) -> bool:
-    """A key that is also a current operator's has that operator's permissions."""
+    """Return whether a command is signed by a support key that is not also an operator's key."""
     ledger = context.ledger
     keys = (ledger.restricted_keys.get(each) for each in context.signers)
     is_operator = authority.are_current_operators(ledger, context.signers)

@@ -32,7 +32,7 @@ def clash(workload: Workload, rollout: Rollout) -> str:
 
 
 def rolls_back_start_first(old: Workload, new: Workload, rollout: Rollout) -> bool:
-    """Return whether ``old`` may start again beside ``new``, as they ran during the update."""
+    """Return whether a rollback may start the ``old`` container before ``new`` stops."""
     if old.run or new.run or old.replication or old.failover == "strict":
         return False
     return not (strategies.get_strategy(rollout.strategy).has_two_sets or clash(new, rollout))

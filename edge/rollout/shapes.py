@@ -45,10 +45,10 @@ class Limit(Value, frozen=True):
 
 
 class Window(Value, frozen=True):
-    """A maintenance window: the times at which a device may start an update."""
+    """An update window: the times at which a device may start an update."""
 
     opens: Short
-    """When the maintenance window opens, as a five-field cron expression."""
+    """When the update window opens, as a five-field cron expression."""
     lasts: Seconds
     zone: Short = "UTC"
     """The window's IANA time zone, such as ``Europe/Berlin``."""
@@ -65,7 +65,7 @@ class Window(Value, frozen=True):
     """The entries of ``[values]`` that `templates` use; `edge.rollout.windows.at_site` reads it."""
 
     def __hash__(self) -> int:
-        """Leave out the dictionaries, which cannot be hashed."""
+        """Hash the window without its dictionaries, which cannot be hashed."""
         return hash((self.opens, self.lasts, self.zone, self.spread))
 
 

@@ -58,12 +58,12 @@ def finder(deployment: str, rollout: Rollout) -> Callable[..., int]:
 
 
 def is_pair(wave: Wave) -> bool:
-    """Return whether a wave has two separate canaries, either of which opens the next wave."""
+    """Return whether a wave has two independent canaries, so that one pass starts the next wave."""
     return len(wave.nodes) == 2 and len(wave.sites) != 1  # noqa: PLR2004 - a pair
 
 
 def spread_key(rollout: Rollout, node: str, site: str) -> str:
-    """Return the name whose hash delays a device within the maintenance window."""
+    """Return the name whose hash delays a device within the update window."""
     return site if rollout.waves_by == "site" else node
 
 

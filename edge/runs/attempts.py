@@ -13,7 +13,10 @@ DIGITS_PER_RUN = 14
 
 
 def run_id(name: str) -> int:
-    """Return a run's revision or scheduled time; 0 for a run that never becomes due again."""
+    """Return the number that identifies a job run: its revision or its scheduled time.
+
+    Return 0 for a run that never becomes due again.
+    """
     suffix = name.partition("@")[2]
     is_revision = suffix.startswith("r") and suffix[1:].isdecimal()
     number = int(suffix[1:] if is_revision else schedule.parse_run_time(suffix))
@@ -21,7 +24,7 @@ def run_id(name: str) -> int:
 
 
 def merge(counts: Iterable[RunAttempts]) -> tuple[RunAttempts, ...]:
-    """Return the highest count of each run that may become due again.
+    """Merge attempt counts, keeping the highest for each job run that may become due again.
 
     These are the last scheduled run, and the likely targets of a rollback: the last revision that
     succeeded, and the newest revisions.

@@ -229,7 +229,7 @@ def split_site_needs(workload: Workload, workloads: Mapping[str, Workload]) -> W
 
 
 def _is_local(workload: Workload, needed: Workload) -> bool:
-    """Return whether a need is met on the dependant's own device. A leader can be on any."""
+    """Return whether a dependency must run on the workload's own device; a leader need not."""
     return is_colocated(workload, needed) and needed.leader is None
 
 

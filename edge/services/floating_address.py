@@ -62,12 +62,15 @@ def reported_status(features: Iterable[str]) -> AddressStatus | None:
 
 
 def encode_macs(macs: Iterable[bytes]) -> str:
-    """Return the feature by which a holder is recognised in another site's conflict."""
+    """Encode the MAC addresses that answer for a floating address, as a reported feature.
+
+    Another site that sees an address conflict recognises the device by them.
+    """
     return MACS_FEATURE_PREFIX + ",".join(each.hex(":") for each in macs)
 
 
 def reports_mac(features: Iterable[str], mac: str) -> bool:
-    """Return whether a device holds an address, and answers for it with this MAC address."""
+    """Return whether a device reports that it answers for a floating address with this MAC."""
     listed = (each for each in features if each.startswith(MACS_FEATURE_PREFIX))
     return any(mac in each.removeprefix(MACS_FEATURE_PREFIX).split(",") for each in listed)
 

@@ -22,7 +22,7 @@ def merge_revisions(
     running: Mapping[str, Collection[int]],
     present: Collection[str],
 ) -> Deployment:
-    """Return the newest revision, extended by what its older replicas need.
+    """Return the newest revision, with the ports and permissions that older replicas still need.
 
     ``running`` has each workload's revision numbers. ``present`` names the workloads that have a
     replica within reach; it only decides between equal names, so it may come from the hub.
@@ -72,7 +72,7 @@ def _accepted_callers(workload: Workload, newest: Deployment) -> tuple[str, ...]
 
 
 def _networks(definitions: Sequence[Workload], revisions: Iterable[Deployment]) -> tuple[str, ...]:
-    """Give each revision its own networks, so that a pair which all of them separate stays so."""
+    """Return a workload's networks, named per revision so that merging connects no new pair."""
     if not any(each.networks for each in definitions):
         return ()
     networks = set[str]()
@@ -86,7 +86,7 @@ def _networks(definitions: Sequence[Workload], revisions: Iterable[Deployment]) 
 def _without_shadowing(
     workloads: Sequence[Workload], present: Collection[str]
 ) -> tuple[Workload, ...]:
-    """Keep the workloads without a replica from taking the aliases of the others."""
+    """Return the workloads, without the names by which absent ones would shadow running ones."""
     taken = {alias for each in workloads if each.name in present for alias in each.aliases}
     result = []
     for workload in workloads:

@@ -25,7 +25,7 @@ Election = tuple[str, str]
 
 @dataclass(slots=True, kw_only=True, repr=False)
 class LeaderMonitor:
-    """Adds its violations to the oracle's."""
+    """Checks the leader election invariants, and adds any violations to the data oracle's."""
 
     oracle: DataOracle
     nodes: Mapping[str, SimDevice]
@@ -57,11 +57,11 @@ class LeaderMonitor:
         return next((each for each in programs if each.is_leading), None)
 
     def allow_loss(self, node: str) -> None:
-        """Let a device lead once without some writes, as after a promotion or a restore."""
+        """Allow a device to become leader once with missing writes, as after a promotion."""
         self._promoted.add(node)
 
     def on_disk_restored(self, node: str) -> None:
-        """Excuse a listed copy until it has caught up. It must still not lead."""
+        """Allow a restored disk's copy to lack writes until it catches up, but not to lead."""
         self._restored.add(node)
 
     def _commit(self, program: LeaderProgram, rows: Collection[int]) -> None:

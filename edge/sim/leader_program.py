@@ -26,7 +26,7 @@ RECONNECT_TIMEOUT = 4.0
 
 @dataclass(slots=True, kw_only=True, repr=False)
 class LeaderProgram:
-    """One run of the program. It ends with its container."""
+    """One run of a simulated program with leader election. It ends with its container."""
 
     device: SimDevice
     run: ContainerRun
@@ -76,7 +76,7 @@ class LeaderProgram:
         return self.device.environment.kernel.now
 
     def step(self) -> None:
-        """Act on the last answer, report to the daemon, and schedule the next step."""
+        """Act on the daemon's last role answer, report to it, and schedule the next step."""
         if not self.run.is_running:
             return
         self.device.environment.kernel.after(STEP_INTERVAL, self.step)
@@ -128,7 +128,7 @@ class LeaderProgram:
         self._fetched[copy.copy] = (len(copy.rows), self._now)
 
     def _find_leader(self, answer: RoleAnswer | None) -> "LeaderProgram | None":
-        """Return the program that the answer names, if it has promoted and can be reached."""
+        """Return the leader's program named in a role answer, if it leads and is reachable."""
         name = answer.leader.node if answer and answer.leader else ""
         leader = self.find_program(self.key, name)
         if leader is None or not (leader.is_leading and leader.files.copy):
@@ -179,7 +179,7 @@ class LeaderProgram:
         )
 
     def _wanted_copies(self, answer: RoleAnswer) -> frozenset[str]:
-        """Return the standbys that stream, and those that may be about to."""
+        """Return the standbys that the leader wants in sync: those streaming or about to."""
         running = {each.copy for each in answer.replicas}
         streaming = {k for k, (_, at) in self._fetched.items() if self._now < at + STREAM_TIMEOUT}
         if self._now < (self.promoted_at or 0.0) + RECONNECT_TIMEOUT:

@@ -72,7 +72,7 @@ class InvariantMonitor:
             seen[slot] = owner.term
 
     def _is_unleased(self, node: SimDevice, slot: str, terms: range) -> bool:
-        """Return whether a ``strict`` replica never ran in these terms, so that none counts."""
+        """Return whether a ``strict`` replica never ran with a lease in any of these terms."""
         runs = [each for each in node.environment.container_runs if each.slot == slot]
         revisions = (v for k, v in self.signed.items() if k[0] == deployment_of(slot))
         workloads = (w for each in revisions for w in each.workloads if w.name == workload_of(slot))

@@ -35,7 +35,7 @@ class Leadership(Struct, frozen=True, kw_only=True):
 
 
 def read_leadership(replicas: Sequence[ReplicaRow]) -> Leadership:
-    """Return the state of a workload, given its replicas at one site.
+    """Return a workload's leader election state, given its replicas at one site.
 
     A leader whose device cannot reach the hub is taken to be ready while a standby follows it.
     """

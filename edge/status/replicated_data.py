@@ -31,7 +31,7 @@ class DeviceData(Struct, frozen=True, kw_only=True):
     """The replicas that still work on a sick device."""
 
     def can_serve(self, status: DataStatus) -> bool:
-        """Return whether replicas can run on this device's version of some data."""
+        """Return whether this device can run replicas on its copy of some replicated data."""
         is_kept = any(slot in self.kept_slots for slot in status.slots)
         return self.is_reporting and (is_kept or not self.is_sick)
 
@@ -93,7 +93,7 @@ def find_replicated_units(
     places: Mapping[Slot, NodeName],
     previous: Mapping[str, Deployment],
 ) -> Iterator[ReplicatedUnit]:
-    """Yield the replicated units as their originals report them.
+    """Yield the state of each set of replicated volumes (unit), as its primary reports it.
 
     ``places`` maps each replica to its assigned device. After a failover, it shows that the failed
     device's last report is out of date. ``previous`` has the old revision of each unfinished
@@ -210,7 +210,7 @@ def _has_backup(deployments: Mapping[str, Deployment], slot: str) -> bool:
 
 
 def _sets_replicate(deployments: Mapping[str, Deployment], slot: str) -> bool:
-    """Return whether a replica is of the workload that stands for a unit with standbys."""
+    """Return whether a replica's workload is the one that sets ``replicate`` for its volumes."""
     deployment = deployments.get(deployment_of(slot))
     if deployment is None or not replicated.has_standbys(deployment, slot):
         return False

@@ -35,7 +35,7 @@ def diagnose_blocked_devices(rollout: RolloutRow) -> tuple[str, str]:
 
 
 def format_health(healthy: int, unverified: int, total: int) -> str:
-    """Count a deployment's replicas for people; ``healthy`` excludes the unverified ones."""
+    """Format a count such as ``2/3 replicas healthy``; ``healthy`` excludes unverified ones."""
     if unverified and not healthy:
         return f"{unverified}/{total} replicas not verified"
     text = f"{healthy}/{total} replicas healthy"
@@ -80,7 +80,7 @@ def has_empty_wave(newest: Deployment, status: RolloutRow | None) -> bool:
 
 
 def needs_other_waves(newest: Deployment, status: RolloutRow | None) -> bool:
-    """Return whether the current wave is empty, or waits only for devices that cannot test it."""
+    """Return whether a rollout's current wave is empty, or has no device left that can test it."""
     if has_empty_wave(newest, status):
         return True
     if not (newest.rollout and status):

@@ -36,7 +36,7 @@ def container_revision(status: ReplicaStatus) -> int:
 
 
 def find_running(row: ReplicaRow, kept: KeptRevisions) -> RunningRevision | None:
-    """Return what a replica runs. At a held site, that is the revision of the held program."""
+    """Return the revision, tags and note that a replica runs; at a held site, the held ones."""
     if not row.running_revision:
         return None
     revision = kept.get(row.running_revision)
@@ -50,7 +50,7 @@ def find_running(row: ReplicaRow, kept: KeptRevisions) -> RunningRevision | None
 
 
 def find_note(kept: KeptRevisions, number: int) -> str:
-    """Return the note that describes a revision's programs, or ""."""
+    """Return the note of a revision, or of an earlier one with the same programs, or ""."""
     noted = find_noted_revision(kept, number)
     return noted.note if noted else ""
 

@@ -1,4 +1,4 @@
-"""Explains what the ``collect`` entries of workloads make of one message."""
+"""Explains which readings the workloads' ``collect`` entries extract from one MQTT message."""
 
 from collections import Counter
 from collections.abc import Iterable, Iterator
@@ -31,7 +31,7 @@ class SampleReading(Struct, frozen=True, kw_only=True):
 
 
 class EntryNote(Struct, frozen=True, kw_only=True):
-    """Why an entry skips the message or a part of it."""
+    """The reason why a ``collect`` entry skips a message or a part of it."""
 
     workload: str
     entry: int
@@ -49,7 +49,10 @@ class DryRunResult(Struct, frozen=True):
 def run_rules(
     workloads: Iterable[Workload], topic: str, payload: bytes, now: float
 ) -> DryRunResult:
-    """Apply the entries for a topic. The other filters are listed only if nothing matches."""
+    """Apply the workloads' ``collect`` entries to one message; return the readings and notes.
+
+    The entries for other topics get a note only if nothing matches.
+    """
     result = DryRunResult([], [])
     other_filters = []
     for workload in workloads:
@@ -75,7 +78,7 @@ def run_rules(
 def _apply_entry(
     workload: Workload, entry: Collect, topic: str, payload: bytes, now: float
 ) -> Iterator[CollectedValue | str]:
-    """Yield the readings, and the reasons for what gives none."""
+    """Yield the readings of one ``collect`` entry, and a reason for each part that gives none."""
     limit = collect_rules.packet_max(e for e in workload.collect if e.topic == entry.topic)
     if not payload or len(payload) + len(topic.encode()) + PACKET_HEADER_BYTES > limit:
         yield f"the message is {f'larger than {limit // KIB} KiB' if payload else 'empty'}"

@@ -56,7 +56,10 @@ def name_from_topic(topic_filter: str, topic: str) -> str:
 
 
 def to_sensor_name(name: str) -> str:
-    """Shorten a name, keeping both ends for the patterns of rules. A checksum keeps it distinct."""
+    """Return a valid sensor name, shortened if needed to its two ends and a checksum.
+
+    The ends still match the patterns of rules, and the checksum keeps the name distinct.
+    """
     if is_sensor_name(name):
         return name
     start = name[:NAME_END_LENGTH]
@@ -73,7 +76,7 @@ def decode_payload(payload: bytes) -> object:
 
 
 def _decode_leniently(payload: bytes) -> object:
-    """Accept what firmware sends: plain text, NaN, a C string's NUL, a byte order mark, Latin-1."""
+    """Decode a sloppy payload: plain text, NaN, a trailing NUL, a byte order mark or Latin-1."""
     payload = payload.removeprefix(codecs.BOM_UTF8).rstrip(b"\0 \r\n")
     try:
         text = payload.decode()
@@ -89,12 +92,12 @@ def _decode_leniently(payload: bytes) -> object:
 
 
 def find_field(document: object, path: str) -> object:
-    """Follow a dotted path, or return `ABSENT`."""
+    """Return the value at a dotted path in a JSON document, or `ABSENT`."""
     return document if path == WHOLE_PAYLOAD else _find_nested(document, path)
 
 
 def _find_nested(document: object, path: str) -> object:
-    """The last key may contain dots, like Tasmota's ``PM2.5``."""
+    """Follow a dotted path. Its last key may itself contain dots, like Tasmota's ``PM2.5``."""
     if isinstance(document, dict) and path in document:
         return document[path]
     key, _, rest = path.partition(".")
@@ -110,7 +113,10 @@ def _find_nested(document: object, path: str) -> object:
 
 
 def find_items(document: object, path: str) -> Iterator[tuple[ItemKeys, object]]:
-    """Yield what a path with ``*`` leads to. A dead end yields `ABSENT`, so that it is counted."""
+    """Yield the keys and value of each item that a path with ``*`` selects in a document.
+
+    A path that leads nowhere yields `ABSENT`, so that it is counted.
+    """
     before, wildcard, after = path.partition("*")
     parent = find_field(document, before.removesuffix(".") or WHOLE_PAYLOAD)
     if not wildcard or parent is ABSENT or parent in ([], {}):

@@ -48,7 +48,7 @@ class ReceiptTime(NamedTuple):
 
 
 class CollectedValue(NamedTuple):
-    """A reading, before it belongs to a source."""
+    """One reading extracted from a message, before it is assigned to a metric source."""
 
     sensor: str
     metric: str
@@ -64,7 +64,7 @@ class CollectedValue(NamedTuple):
 
 
 class CollectFault(NamedTuple):
-    """Why a part of a message gives no reading, or one without its own time."""
+    """Why a part of a message gave no reading, or gave one without its own timestamp."""
 
     kind: FaultKind
     reason: str
@@ -116,7 +116,10 @@ def in_time_order(values: list[CollectedValue], now: float) -> list[CollectedVal
 def describe_stale_sensors(
     values: list[CollectedValue], now: float, stale_after: float
 ) -> Iterator[str]:
-    """A sensor with the wrong time zone would otherwise stop raising alerts unnoticed."""
+    """Yield a warning for each sensor whose readings are all older than ``stale_after``.
+
+    A sensor with the wrong time zone would otherwise stop raising alerts unnoticed.
+    """
     current = {e.sensor for e in values if e.at is None or now - e.at <= stale_after}
     for sensor in sorted({each.sensor for each in values} - current):
         yield f"the reading of {sensor} is older than `stale_after`, so it starts no alert"
@@ -175,7 +178,7 @@ def _read_fields(
 
 
 def _name_sensor(entry: Collect, item: _Item) -> str:
-    """Raises LookupError with the path that has no name."""
+    """Return an item's sensor name; raise LookupError with the path of a missing part."""
     parts: list[object] = []
     if not entry.sensor:  # with `time`, a list is one sensor's history
         parts = [item.topic_name, *(e for e in item.keys if isinstance(e, str) or not entry.time)]

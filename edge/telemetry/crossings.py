@@ -20,7 +20,10 @@ def merge(first: Crossings, second: Crossings) -> Crossings:
 
 
 def update(stored: Crossings, received: Crossings) -> Crossings:
-    """Replace the period that ``received`` covers, which the device may have pruned since."""
+    """Return the stored limit crossings, with the period that ``received`` covers replaced.
+
+    The device may have pruned that period since it first sent it.
+    """
     kept = dict(stored)
     for condition, new in received.items():
         old = stored.get(condition, ())
@@ -42,7 +45,7 @@ def newest_time(crossings: Crossings) -> float:
 
 
 def _prune(crossings: Iterable[Crossing]) -> list[Crossing]:
-    """Drop repeated states, and the shortest excursions between the first and the last."""
+    """Limit a list of crossings: drop repeated states, then the shortest inner excursions."""
     ordered = sorted(crossings, key=lambda each: each[0])
     kept: list[Crossing] = []
     for _, repeats in groupby(ordered, lambda each: each[1]):

@@ -217,7 +217,7 @@ class ExcursionTracker(Struct):
 
 
 def matches_sensor(pattern: str, sensor: str) -> bool:
-    """Like `matches_pattern`, but padding and the encoding of accents need not agree."""
+    """Return whether a sensor name matches a pattern, ignoring padding and accent encoding."""
     if matches_pattern(pattern, sensor):
         return True
     return matches_pattern(normalise_sensor_name(pattern), normalise_sensor_name(sensor))

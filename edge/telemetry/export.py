@@ -31,7 +31,7 @@ def point_record(row: SeriesRow, point: PointRow | SeriesPoint) -> dict[str, str
 
 
 def total_record(row: SeriesRow, total: TotalRow) -> dict[str, str | float | None]:
-    """Return the exported fields of an hour or day, with its times in its own zone."""
+    """Return the exported fields of an hourly or daily total, with times in its own zone."""
     start = _format_local_time(total.start, total.zone)
     end = _format_local_time(total.end, total.zone)
     series = (row.site, row.source, row.sensor, row.metric)
@@ -48,7 +48,7 @@ def format_csv(lines: Iterable[Iterable[str | float | None]]) -> str:
 
 
 def require_zone(name: str) -> tzinfo:
-    """Load a zone, or raise `ConfigError`: in UTC, a day could get the wrong date."""
+    """Load a time zone, or raise `ConfigError`; falling back to UTC could give wrong dates."""
     zone = load_zone(name)
     if zone is None:
         raise ConfigError(f"unknown time zone {name[:64]!r}; install or update tzdata")

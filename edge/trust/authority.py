@@ -106,7 +106,7 @@ def verified_restricted_key(
 def are_restricted_keys_authorised(ledger: Ledger) -> bool:
     """Return whether a current root key signed the stored list of restricted keys.
 
-    A rotation signs the genuine list again, so a list that a thief planted earlier ends with it.
+    A key rotation signs the genuine list again, so it invalidates a list signed with a stolen key.
     """
     return meets_signature_threshold(ledger.roots[-1], ledger.restricted_keys_signers)
 

@@ -54,18 +54,18 @@ def seen(report: Report, deployment: str, version: int) -> Seen | None:
 
 
 def is_proof(status: ReplicaStatus) -> bool:
-    """Return whether a replica has passed with settings that its revision changes."""
+    """Return whether a replica passed its health checks, and its revision changed it."""
     return status.proved and not conditions.unchanged_code(status)
 
 
 def abstention(report: Report, deployment: str, version: int) -> str:
-    """Return the code with which a device abstains from testing a revision, or ""."""
+    """Return the code for why a device has nothing to test in a revision (it abstains), or ""."""
     own = (e for e in report.replicas if (e.deployment, e.version) == (deployment, version))
     return widest(map(replica_abstention, own))
 
 
 def replica_abstention(status: ReplicaStatus) -> str:
-    """Return what one replica's status contributes to `abstention`."""
+    """Return the code for why one replica cannot test its revision, or ""; see `abstention`."""
     code = widest([conditions.unchanged_code(status)])
     if conditions.find(status, conditions.HARDWARE):
         return code or UNCHANGED_DEVICE
@@ -73,7 +73,7 @@ def replica_abstention(status: ReplicaStatus) -> str:
 
 
 def widest(codes: Iterable[str]) -> str:
-    """Return the abstention code that says the most; "" if there is none."""
+    """Return the strongest of the codes for having nothing to test; "" if there is none."""
     known = (each for each in codes if each in ABSTENTION_CODES)
     return max(known, key=ABSTENTION_CODES.index, default="")
 
@@ -107,7 +107,7 @@ def is_enough(
 
 
 def _has_nothing_to_test(deployment: str, rollout: Rollout, wave: int, codes: list[str]) -> bool:
-    """Return whether the abstentions of the previous wave show that nothing in it changes.
+    """Return whether the previous wave's reports show that the revision changes nothing there.
 
     Those devices took the revision only after they had verified that their own wave was open.
     """
@@ -121,7 +121,7 @@ def _has_nothing_to_test(deployment: str, rollout: Rollout, wave: int, codes: li
 def pick_abstentions(
     deployment: str, rollout: Rollout, wave: int, abstentions: Abstentions
 ) -> list[str]:
-    """Choose the abstaining devices whose reports the hub forwards to a device in a wave."""
+    """Choose the devices with nothing to test whose reports the hub forwards to a later wave."""
     counts_from = _counting(deployment, rollout, wave)
     counted = sorted(node for node in abstentions if counts_from(node) >= 0)
     counted.sort(key=lambda node: -ABSTENTION_CODES.index(abstentions[node]))

@@ -50,14 +50,15 @@ def authorising_keys(revision: Deployment, signers: frozenset[str]) -> frozenset
 
 
 def mount_target(workload: str, path: str) -> str:
-    """Return the name under which a workload's mounted image is granted and released."""
+    """Return the name by which a deploy key's grant or release refers to a mounted image."""
     return f"{workload}:{path}"
 
 
 def release_targets(workloads: Iterable[Workload]) -> Iterator[Workload]:
-    """Yield each workload, and each mounted image as a workload with its own name and deploy keys.
+    """Yield everything whose image a deploy key can change: workloads and their mounted images.
 
-    The rules of releases then apply to both alike, and a grant for one never covers the other.
+    Each mounted image is yielded as a workload with its own name and deploy keys. The rules of
+    releases then apply to both alike, and a grant for one never covers the other.
     """
     for workload in workloads:
         yield workload
@@ -66,7 +67,7 @@ def release_targets(workloads: Iterable[Workload]) -> Iterator[Workload]:
 
 
 def target_images(workloads: Iterable[Workload]) -> dict[str, Image]:
-    """Return the image of each release target, by its name."""
+    """Return the image of each workload and image mount, by its `release_targets` name."""
     return {each.name: each.image for each in release_targets(workloads)}
 
 
@@ -76,7 +77,7 @@ def names_key(revision: Deployment, name: str) -> bool:
 
 
 def with_target_images(workload: Workload, images: Mapping[str, Image]) -> Workload:
-    """Return a workload with other images, which are given by release target."""
+    """Return a workload with its images replaced; ``images`` uses `release_targets` names."""
     targets = ((path, mount_target(workload.name, path)) for path in workload.image_mounts)
     mounted = {path: images[name] for path, name in targets if name in images}
     own = images.get(workload.name, workload.image)
@@ -84,7 +85,7 @@ def with_target_images(workload: Workload, images: Mapping[str, Image]) -> Workl
 
 
 def with_images(revision: Deployment, images: Mapping[str, Image]) -> Deployment:
-    """Return a revision with other images, which are given by release target."""
+    """Return a revision with its images replaced; ``images`` uses `release_targets` names."""
     workloads = (with_target_images(each, images) for each in revision.workloads)
     return replace(revision, workloads=tuple(workloads))
 

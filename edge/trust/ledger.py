@@ -202,7 +202,7 @@ class Ledger:
 
     @property
     def stops(self) -> dict[str, dict[str, SiteStop]]:
-        """Return deployment → site → its stop, for the sites at which something is stopped."""
+        """Return the signed stop orders in effect, by deployment and then by site."""
         stops: dict[str, dict[str, SiteStop]] = {}
         for _, stop in sorted(self.newest(SiteStop).items()):
             if stop.workloads and stop.name in self.deployments:
@@ -215,7 +215,7 @@ class Ledger:
         return self.newest(Upgrade).get("")
 
     def quiet(self, now: float) -> Mapping[str, float]:
-        """Return the sites in a maintenance window, each with its end time."""
+        """Return the sites under maintenance, each with its end time."""
         windows = self.newest(Maintenance)
         return {site: each.until for site, each in windows.items() if each.is_in_force(now)}
 

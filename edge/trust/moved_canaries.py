@@ -15,7 +15,10 @@ from edge.trust import evidence
 
 
 def canaries_by_site(deployment: Deployment, sites: Mapping[str, str]) -> dict[str, str]:
-    """Return the device that a moved replica reports for at each site; ``sites`` is by device."""
+    """Return, for each site, the canary device in whose place a moved replica may report.
+
+    ``sites`` maps each device to its site.
+    """
     rollout = deployment.rollout
     if rollout is None or not rollout.waves[1:]:
         return {}
@@ -27,7 +30,7 @@ def canaries_by_site(deployment: Deployment, sites: Mapping[str, str]) -> dict[s
 
 
 def reports_itself(deployment: Deployment, node: str, canary: str) -> bool:
-    """Return whether a wave names both devices, so that one report must not count for the two."""
+    """Return whether a device is in the same wave as ``canary``, and so cannot report for it."""
     waves = deployment.rollout.waves if deployment.rollout else ()
     return any(node in each.nodes and canary in each.nodes for each in waves)
 

@@ -95,7 +95,7 @@ def verify_lease_quorum(context: VerificationInput) -> Refused | None:
 
 
 def verify_site_document(context: VerificationInput) -> Refused | None:
-    """Verify a maintenance window or site settings: the signer needs access to the site."""
+    """Verify a site's maintenance or settings: the signer needs access to the site."""
     document = cast("Maintenance | SiteSettings | SiteNetwork", context.document)
     reach = _devices_check(document.scope, (document.site, {}))
     return authority.authorise_document(
@@ -145,7 +145,7 @@ def verify_deployment_deletion(context: VerificationInput) -> Refused | None:
 
 
 def verify_rollout_command(context: VerificationInput) -> Refused | None:
-    """Verify a rollout command or a site's stop: it needs the permissions of the deployment."""
+    """Verify a rollout command or a site's stop order; the signer must own the deployment."""
     document = cast("Control | SiteStop", context.document)
     owns = _owns(context, f"deployment/{document.name}", document.scope)
     return authority.authorise_document(context, owns, _ownership_problem(document.stream))

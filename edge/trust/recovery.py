@@ -13,7 +13,7 @@ ROOT_ID_LENGTH = 8  # characters of the root key; enough to tell 16 keys apart
 
 
 def entry_name(root: str) -> str:
-    """Return the name of the operator entry that belongs to a spare root key."""
+    """Return the name of the operator entry that stands for a recovery file's root key."""
     return NAME_PREFIX + root[:ROOT_ID_LENGTH]
 
 
@@ -26,7 +26,7 @@ def is_entry_name(name: str) -> bool:
 
 
 def entries(trust: Trust) -> tuple[Operator, ...]:
-    """Return the entries of recovery files; there are two while one replaces the other."""
+    """Return the operator entries of recovery files; there are two during a replacement."""
     return tuple(each for each in trust.operators if is_entry_name(each.name))
 
 

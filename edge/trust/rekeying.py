@@ -1,4 +1,4 @@
-"""Finds the hub keys and CAs that `edge-hub rekey` has retired, which may be in a thief's hands.
+"""Finds the hub keys and CAs that `edge-hub rekey` has retired, and that may have been stolen.
 
 That command marks the serial number of its CA. The mark is therefore in the fleet's signed key
 lists, where it survives the loss of the hub's database, and every release can read those lists.
@@ -14,7 +14,7 @@ REKEYED_SERIAL_PREFIX = b"rekeyed-hub"
 
 
 def count_retired_lists(chain: Sequence[Trust]) -> int:
-    """Return how many key lists, oldest first, precede the adoption of the last rekeyed hub."""
+    """Return how many of the fleet's key lists are older than the last `edge-hub rekey`."""
     cas = [hubkeys.ca_certificate(each.ca).strip() for each in chain]
     return max((cas.index(ca) for ca in set(cas) if _is_rekeyed(ca)), default=0)
 

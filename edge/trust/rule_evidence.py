@@ -1,4 +1,4 @@
-"""Gates each rollout wave on the reports of the devices that run a workload in ``fail_on``.
+"""Starts a rollout wave only after the workloads in ``fail_on`` have passed in an earlier one.
 
 `edge.trust.evidence` accepts a report in which any replica has passed, so a site's database could
 vouch for its camera's model. So the workload itself must also have passed, on half of the wave's
@@ -24,7 +24,7 @@ HOSTS_MAX = 2 * PROOFS_MAX
 
 
 class WorkloadPass(NamedTuple):
-    """A workload has passed its bake time on a device, which counts for a wave."""
+    """The record that a workload stayed healthy for its bake time on one device of a wave."""
 
     workload: str
     node: str
@@ -33,7 +33,7 @@ class WorkloadPass(NamedTuple):
 
 
 class Hosts(NamedTuple):
-    """The devices of one wave on which a workload is expected."""
+    """The number of devices in one rollout wave that are expected to run a workload."""
 
     wave: int
     size: int
@@ -41,14 +41,17 @@ class Hosts(NamedTuple):
     """Whether the revision is known to change the workload on them."""
 
     def includes(self, wave: int, *, is_unchanged: bool) -> bool:
-        """Return whether the pass of a replica in a wave counts for these devices."""
+        """Return whether a replica that passed its checks in ``wave`` is one of these."""
         return wave == self.wave and not (is_unchanged and self.are_changed)
 
 
 def find_passes(
     report: Report, deployment: Deployment, sites: Mapping[str, str]
 ) -> Iterator[WorkloadPass]:
-    """Yield the workloads in ``fail_on`` that have passed on a device; ``sites`` is by device."""
+    """Yield the ``fail_on`` workloads that have passed their checks in a device's report.
+
+    ``sites`` maps each device to its site.
+    """
     rollout = deployment.rollout
     revision = (deployment.name, deployment.version)
     if rollout is None or any((e.deployment, e.version) == revision for e in report.failures):
@@ -71,7 +74,7 @@ def find_passes(
 
 
 def _needs_no_test(status: ReplicaStatus) -> bool:
-    """Return whether a replica has passed, or is unchanged and only lacks its hardware."""
+    """Return whether a replica passed its checks, or is unchanged and lacks its hardware."""
     kinds = {each.kind for each in status.conditions}
     return conditions.has_passed(status) or kinds >= {conditions.UNCHANGED, conditions.HARDWARE}
 
@@ -82,7 +85,10 @@ def _watched_workloads(deployment: Deployment) -> set[str]:
 
 
 def expected_hosts(deployment: Deployment, wave: int) -> dict[str, Hosts]:
-    """Return the workloads that a revision may change in a wave; none without ``fail_on``."""
+    """Return the expected devices of each workload that a revision may change in a wave.
+
+    The result is empty if the rollout has no ``fail_on``.
+    """
     if deployment.rollout is None or not deployment.rollout.fail_on:
         return {}
     signed = deployment.rollout.waves[wave]
@@ -95,14 +101,17 @@ def expected_hosts(deployment: Deployment, wave: int) -> dict[str, Hosts]:
 
 
 def needed(deployment: Deployment, wave: int) -> dict[str, Hosts]:
-    """Return each watched workload's hosts in the last wave before ``wave`` that tests it."""
+    """Return the devices on which each ``fail_on`` workload must pass before ``wave`` starts.
+
+    They are those of the last earlier wave that tests the workload.
+    """
     watched = _watched_workloads(deployment)
     earlier = (expected_hosts(deployment, index) for index in range(wave))
     return {name: hosts for each in earlier for name, hosts in each.items() if name in watched}
 
 
 def untested_workloads(needs: Mapping[str, Hosts], passes: Collection[WorkloadPass]) -> list[str]:
-    """Return the workloads of `needed` that have passed on too few devices."""
+    """Return the workloads that have passed their checks on under half of the needed devices."""
     untested = []
     for name, hosts in sorted(needs.items()):
         own = (each for each in passes if each.workload == name)

@@ -77,8 +77,9 @@ def open_secret(
 ) -> bytes:
     """Decrypt and verify a secret; raise `TrustError` if it is invalid or for another key.
 
-    ``authors`` limits who may have signed the plaintext. That does not name its scope, so a scoped
-    operator could otherwise sign another scope's ciphertext, and have it shared with their own.
+    ``authors`` limits who may have signed the plaintext. The plaintext does not name its scope.
+    Without the limit, a scoped operator could sign another scope's ciphertext, and have it shared
+    with their own scope.
     """
     if secret.is_removed:
         raise _unusable(secret, "not-sealed-to-us", "it was removed")

@@ -14,7 +14,7 @@ def is_shared(site: HubSite) -> bool:
 
 
 def routes(hubs: Sequence[HubSite], *, has_proxy: bool) -> tuple[HubSite, ...]:
-    """Return the hub's main entry and that of its shared port, in the order to try them.
+    """Return the hub's main address and its shared-port address, in the order to try them.
 
     The shared port comes first for a client with an HTTP proxy, and in a fleet whose main URL has
     that port. Other clients begin with the main entry, which their firewall is known to allow.

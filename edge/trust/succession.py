@@ -34,9 +34,10 @@ DeviceVersions = Iterable[tuple[str, Iterable[tuple[str, int]]]]
 def lapsed_documents(
     ledger: Ledger, now: float, others: Iterable[Tombstone | Voucher] = ()
 ) -> dict[str, list[CountersignedDocument]]:
-    """Return the documents in use that need a countersignature, by the lapsed operator's name.
+    """Return the documents in use whose signer was removed or has expired, by the signer's name.
 
-    Of a fleet's deletions and unused join tokens, only those in ``others`` are checked.
+    They need a current operator's countersignature. Of a fleet's deletions and unused join tokens,
+    only those in ``others`` are checked.
     """
 
     @cache  # thousands of devices share a few signers
@@ -142,7 +143,7 @@ def adopt_token(data: bytes, signer: Signer) -> bytes:
 
 
 def is_adoption(data: bytes) -> bool:
-    """Return whether a join token's envelope comes from `adopt_token`."""
+    """Return whether a join token was signed again by `adopt_token`, to admit devices again."""
     sealed = envelope.decode(data)
     intent = structs.replace(sealed, payload_type=ADOPTION_TYPE)
     return envelope.signers(intent) == envelope.signers(sealed)
@@ -157,7 +158,7 @@ def unspent_tokens(ledger: Ledger, now: float) -> Iterator[Voucher]:
 
 
 def adoptable_tokens(ledger: Ledger, now: float) -> Iterator[Voucher]:
-    """Yield the join tokens that would admit devices if their only signer had not lapsed."""
+    """Yield the join tokens that are unusable only because their signer is removed or expired."""
     for token in unspent_tokens(ledger, now):
         signers = ledger.signed.get(token.stream, frozenset())
         if len(signers) == 1 and lapsed_operator(ledger, signers, now):
@@ -165,7 +166,7 @@ def adoptable_tokens(ledger: Ledger, now: float) -> Iterator[Voucher]:
 
 
 def closed_tokens(ledger: Ledger, operator: str, now: float) -> Iterator[Voucher]:
-    """Yield the countersigned join tokens that only this operator's signature keeps closed."""
+    """Yield the countersigned join tokens that this former operator's signature still blocks."""
     for token in unspent_tokens(ledger, now):
         signers = ledger.signed.get(token.stream, frozenset())
         if len(signers) > 1 and _lapsed_names(ledger, signers, now) == [operator]:
@@ -189,7 +190,7 @@ def is_valid_as_new(
 def accept_countersignature(
     verdict: Known, stored: bytes, ledger: Ledger, now: float | None
 ) -> Accepted | Known:
-    """Treat a known join token or secret as new if its signatures make it verifiable again.
+    """Accept a known join token or secret again, if new signatures make it valid once more.
 
     ``stored`` is the envelope that it would replace; a document that stays known is returned with
     that one. ``now`` is None on replay.

@@ -259,7 +259,7 @@ def rename_no_replace(
 
 
 def _rename_on_fat(temporary: Path, path: Path) -> None:
-    """Sync the file before its folder: on FAT, only that points the entry to the new content."""
+    """Rename a file on FAT and sync it, since only that points its entry to the new content."""
     temporary.replace(path)
     sync_file(path)
 

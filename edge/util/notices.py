@@ -1,4 +1,4 @@
-"""Marks the warnings among a manifest's notices, whose released type is a tuple of strings."""
+"""The type that marks a manifest's notice as a warning; the public API has only strings."""
 
 
 class WarningLine(str):

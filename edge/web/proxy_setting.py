@@ -48,10 +48,9 @@ class ProxySetting(Struct, frozen=True, kw_only=True):
         return not proxies.is_listed(host, port, (*ALWAYS_DIRECT, *self.no_proxy))
 
     def except_neighbour(self, url: str, hub_urls: Iterable[str]) -> "ProxySetting":
-        """Return the setting for a URL that may lead to the hub through a neighbour.
+        """Return the setting with ``url`` exempt from the proxy, if it points to a neighbour.
 
-        An IP address that no hub has belongs to a neighbour or was found by mDNS. It becomes an
-        exception.
+        An IP address that no hub has belongs to a neighbour or was found by mDNS.
         """
         host = urlsplit(url).hostname or ""
         try:

@@ -104,7 +104,10 @@ def _request(proxy: ProxySetting, host: str, port: int) -> bytes:
 
 
 def _append_byte(response: bytearray, byte: bytes) -> bool:
-    """Return whether more of the response must be read. What follows it belongs to the server."""
+    """Append a byte to the proxy's response, and return whether its headers continue.
+
+    The bytes after them belong to the server.
+    """
     response += byte
     return bool(byte) and len(response) < HEADERS_BYTES_MAX and not response.endswith(HEADERS_END)
 

@@ -1,1 +1,1 @@
-"""The contents of a device image: Debian, Tutti's files, Python and the SBOM."""
+"""The contents of a firmware image: Debian, Tutti's files, Python and the SBOM."""

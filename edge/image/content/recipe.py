@@ -108,7 +108,7 @@ def _validate(table: dict[str, Any]) -> str:
 
 
 def find_warnings(recipe: ImageRecipe, build_options: BuildOptions) -> Iterator[str]:
-    """Yield the recipe's own warning, and the reasons why a failed boot would not roll back."""
+    """Yield a recipe's warnings, including any reason why a failed boot would not roll back."""
     if recipe.warning:
         yield recipe.warning
     hook = recipe.common / "hooks/essential"

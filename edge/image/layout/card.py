@@ -1,4 +1,4 @@
-"""The configuration partition of a device image, labelled TUTTI and called the card.
+"""The configuration partition of a firmware image, labelled TUTTI and called the card.
 
 It holds the join file, network settings and a README. The join file is a secret. It is validated
 here with the device's own parser, before it is copied to a thousand SD cards.

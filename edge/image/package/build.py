@@ -75,7 +75,7 @@ def main() -> None:
 
 
 def add_release_files(folder: Path, key: str | None) -> None:
-    """Complete a folder that has the packages. Only with a key does it become a repository."""
+    """Add the other release files to a folder of packages; a key makes it an apt repository."""
     for name in CONTAINER_FILES:
         shutil.copyfile(SOURCE_ROOT / "hub" / "container" / name, folder / name)
     dependency_list.write_dependency_list(folder)

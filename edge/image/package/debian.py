@@ -142,7 +142,10 @@ def render_control(package: DebianPackage, version: str, architecture: str, kibi
 
 
 def render_downgrade_check(proxy_schema: int) -> FileSpec:
-    """Return the script that refuses older releases than ``proxy_schema`` while a proxy is set."""
+    """Return the apt hook that refuses a downgrade to a release without proxy support.
+
+    It applies only while a proxy is set. ``proxy_schema`` is the first schema with that support.
+    """
     text = DOWNGRADE_CHECK.format(proxy_file=PROXY_FILE, field=SCHEMA_FIELD, schema=proxy_schema)
     return FileSpec(path=APT_HOOK_SCRIPT, text=text, mode=0o755)
 

@@ -53,7 +53,7 @@ add rule ip inspection output tcp dport != {REGISTRY_PORT} redirect to :{INSPECT
 
 
 class ProxyFault(StrEnum):
-    """A way in which a proxy hinders its clients. It has at most one at a time."""
+    """A fault that the lab's proxy can simulate. It has at most one at a time."""
 
     REFUSED_LOGIN = "refused-login"
     REFUSED_CONNECT = "refused-connect"

@@ -19,7 +19,7 @@ HASH_BYTES = 3
 
 
 class RevisionOutline(Struct, frozen=True, array_like=True):
-    """The little that must be known of a replica's revision to recognise a rename."""
+    """A summary of a replica's revision, with just enough to recognise a renamed workload."""
 
     workloads: Annotated[bytes, Meta(max_length=64 * HASH_BYTES)]
     """The hashes of each workload's name and kind of replica ID."""
@@ -32,7 +32,7 @@ class RevisionOutline(Struct, frozen=True, array_like=True):
 
 
 def outline_revision(revision: Deployment, workload: Workload) -> RevisionOutline:
-    """Return the outline for the replicas of one of a revision's workloads."""
+    """Return the summary of a revision that is used to recognise a rename of ``workload``."""
     hashes = (_hash_workload(e.name, replica_id_separator(e)) for e in revision.workloads)
     return RevisionOutline(b"".join(hashes), is_job=workload.run is not None)
 
@@ -40,7 +40,7 @@ def outline_revision(revision: Deployment, workload: Workload) -> RevisionOutlin
 def exclude_each_other(
     first: tuple[str, RevisionOutline], second: tuple[str, RevisionOutline]
 ) -> bool:
-    """Return whether one of two ``strict`` replicas at a site is the other's successor.
+    """Return whether two ``strict`` replicas at a site may be one program under two names.
 
     A rename pairs the replicas by their numbers. After a change of ``every``, any two are a pair.
     """

@@ -58,7 +58,7 @@ class DaemonContext:
     """Returns the fraction of packets that the network loses now."""
 
     def recall_time(self, simulated: float) -> float | None:
-        """Return a stored time in seconds since boot, or None while the clock is not trusted.
+        """Convert a stored simulated time to seconds since boot; None if the clock is unusable.
 
         As in the replication service, only the wall clock dates what happened before the boot.
         """

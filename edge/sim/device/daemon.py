@@ -128,7 +128,7 @@ class SimDaemon:
         self.thread.after(HOUSEKEEPING_INTERVAL, self._housekeeping)
 
     async def _watch_podman(self) -> None:
-        """Report a Podman that fails after a failed listing, as `HostChecks` does."""
+        """Check Podman after each failed container listing, and report it, as `HostChecks` does."""
         while True:
             if self.agent.sickness.podman_problem:
                 await asyncio.sleep(PODMAN_RECHECK_INTERVAL)

@@ -249,7 +249,7 @@ class SimJournal(Journal):
     def __init__(
         self, on_event: Callable[[Event], None], write: Callable[[], None] = lambda: None
     ) -> None:
-        """``write`` stands for the append to the log's file, and may raise `StoreError`."""
+        """Create the log. ``write`` simulates its file, and may raise `StoreError`."""
         super().__init__(path=FAKE_PATH, events=deque(maxlen=MAX_EVENTS))
         self.on_event = on_event
         self._write = write

@@ -93,7 +93,7 @@ class SimMesh:
         self._submit(lambda mesh, now: mesh.withdraw(key, now))
 
     def withdraw_deferred(self) -> None:
-        """Withdraw the entries from before the restart that were not announced again."""
+        """Withdraw the gossip entries from before a restart that were not announced again."""
         self._submit(lambda mesh, now: mesh.withdraw_deferred(now))
 
     def send_message(self, device: str, body: bytes) -> None:

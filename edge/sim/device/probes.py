@@ -19,7 +19,7 @@ TUNNEL_PORT = 8446
 
 
 class SimDiskProber(DiskProber, kw_only=True):
-    """Probes the only disk. Like the real thread, it does not depend on the main thread."""
+    """Probes the simulated disk, independently of the main thread as the real prober does."""
 
     context: DaemonContext
     mesh: SimMesh
@@ -43,7 +43,7 @@ class SimDiskProber(DiskProber, kw_only=True):
 
 
 class SimNetworkMonitor(NetworkMonitor, kw_only=True):
-    """Checks only the tunnels."""
+    """A network monitor that checks only the simulated tunnels."""
 
     probe: Callable[[str], bool]
 

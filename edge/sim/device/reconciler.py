@@ -70,7 +70,7 @@ class SimReconciler:
         return self._run_pass(desired)
 
     async def _observe(self) -> None:
-        """List the containers. A Podman that fails is asked only when the real loop asks it."""
+        """List the containers. A failing Podman is asked only as often as the real loop asks."""
         sickness = self.runtime.sickness
         if not (self.wakeup.needs_observation or sickness.has_podman):
             return

@@ -46,7 +46,7 @@ class SimTransfer:
 
     @property
     def is_stalled(self) -> bool:
-        """Return whether the disk of one end hangs, and nothing has closed the connection."""
+        """Return whether the transfer is open, but blocked by a hung disk at either end."""
         ends = (self.sender, self.receiver)
         is_open = not self.is_cancelled and all(each.is_alive() for each in ends)
         return is_open and any(each.context.sickness.is_disk_hung for each in ends)
@@ -103,7 +103,7 @@ class SimDriver(OptionalService):
             perform()
 
     def _needs_podman(self, unit: Unit, order: Order) -> bool:
-        """Return whether an order needs more than the real service's cached listing."""
+        """Return whether a replication order must call Podman, and cannot use cached data."""
         if isinstance(order, SendOrder | orders.CheckOrder):
             containers = self.context.containers.created.values()
             return not any(each.slot in unit.slots for each in containers)

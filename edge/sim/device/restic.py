@@ -30,7 +30,7 @@ RETRY_INTERVAL = 5
 
 @dataclass(slots=True, kw_only=True)
 class SimBackupServer:
-    """A device reaches it through its site's uplink."""
+    """A simulated backup server, which a device reaches through its site's uplink."""
 
     is_up: bool = True
     repositories: dict[str, dict[str, BackupSnapshot]] = field(default_factory=dict)
@@ -41,7 +41,7 @@ class SimBackupServer:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SimResticHost:
-    """One daemon's `ResticHost`. Its helpers end with the daemon."""
+    """The simulated `ResticHost` of one daemon. Its restic containers end with the daemon."""
 
     agent: Agent
     server: SimBackupServer
@@ -117,7 +117,7 @@ class SimRestic:
         return snapshot_id
 
     async def restore(self, snapshot: BackupSnapshot, folder: str) -> None:
-        """An interrupted restore leaves files that only look complete."""
+        """Restore a snapshot. If interrupted, it leaves files that only look complete."""
         copy = self._contents[snapshot.id]
         damaged = dict.fromkeys(copy.files, SimFiles(is_corrupt=True))
         with self._transferring("restore"):
@@ -155,7 +155,7 @@ class SimRestic:
     async def _request(
         self, seconds: tuple[float, float] = QUERY_SECONDS, within: int = QUERY_TIMEOUT
     ) -> None:
-        """Take some time, and then retry until the server answers."""
+        """Simulate one request to the backup server: wait, then retry until it answers."""
         await asyncio.sleep(self._host.rng.uniform(*seconds))
         error = BackupError("unreachable", "the server does not answer")
         for attempt in range(within // RETRY_INTERVAL):

@@ -1,4 +1,4 @@
-"""Verification rules for the compatible copies of deployments.
+"""Verification rules for the copies of deployments that are signed for older devices.
 
 `edge.documents.older_releases.compatible` defines the copies.
 """
