@@ -16,6 +16,7 @@ from edge.ctl.options import DefaultCommandGroup
 from edge.ctl.upgrade import upgrade_file
 from hub import settings
 from hub.alerts.notifications import receivers
+from tests.support import manual
 
 ROOT = Path(__file__).parent.parent
 MANUAL = set(ROOT.glob("docs/**/*.md")) - set(ROOT.glob("docs/adr/*.md"))
@@ -31,6 +32,9 @@ OURS = ("edgectl", "edge-hub", "edge-node")
 BEFORE = {"sudo", "./dev"}
 WHOLE = 'name = "web"\n[workload.web]\nimage = "registry.example/web:1"\n'
 """The lines that complete an example of a single table."""
+KNOWN_ISSUES = (ROOT / "docs/reference/known-issues.md").read_text()
+ISSUE_ENTRY = re.compile(r"^### ([^\n]*)(.*?)(?=^#|\Z)", re.MULTILINE | re.DOTALL)
+ISSUE_PART = re.compile(r"^\*\*([\w ]+):\*\* ", re.MULTILINE)
 
 
 def blocks(*languages: str) -> Iterator[tuple[str, str]]:
@@ -121,3 +125,24 @@ def options_of_edgectl(words: list[str]) -> set[str]:
         assert found is not None, word
         command = found
     return known | {name for each in command.params for name in each.opts}
+
+
+@pytest.mark.parametrize("entry", ISSUE_ENTRY.finditer(KNOWN_ISSUES), ids=lambda each: each[1])
+def test_each_known_issue_has_a_symptom_a_cause_and_a_command(entry: re.Match[str]) -> None:
+    """`test_each_documented_command_and_option_exists` checks the command itself."""
+    before, *parts = ISSUE_PART.split(entry[2])
+    assert not before.strip()
+    assert parts[::2] == ["Symptom", "Cause", "What to do"]
+    assert INLINE.search(parts[-1])
+
+
+def test_each_known_issue_has_a_heading() -> None:
+    entries = ISSUE_ENTRY.findall(KNOWN_ISSUES)
+    _, _, groups = ISSUE_ENTRY.sub("", KNOWN_ISSUES).partition("\n## ")
+    assert entries
+    assert not any(text.strip() for text in manual.sections(f"## {groups}").values())
+
+
+def test_the_known_issues_begin_with_the_dangerous_ones() -> None:
+    groups = re.findall(r"^## (.*)", KNOWN_ISSUES, re.MULTILINE)
+    assert groups[:3] == ["Can lose data", "Can run two copies", "Can expose a secret"]
