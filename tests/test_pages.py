@@ -127,7 +127,7 @@ def options_of_edgectl(words: list[str]) -> set[str]:
     return known | {name for each in command.params for name in each.opts}
 
 
-@pytest.mark.parametrize("entry", ISSUE_ENTRY.finditer(KNOWN_ISSUES), ids=lambda each: each[1])
+@pytest.mark.parametrize("entry", [*ISSUE_ENTRY.finditer(KNOWN_ISSUES)], ids=lambda each: each[1])
 def test_each_known_issue_has_a_symptom_a_cause_and_a_command(entry: re.Match[str]) -> None:
     """`test_each_documented_command_and_option_exists` checks the command itself."""
     before, *parts = ISSUE_PART.split(entry[2])
