@@ -61,7 +61,7 @@ def waiting_replicas(
 
 
 def has_data(replica: MovableReplica, with_image_volumes: Container[Slot]) -> bool:
-    """Return whether a replica, or one that runs beside it, keeps data on its device."""
+    """Return whether a replica, or a member of its ``together`` group, has data on the device."""
     return any(
         slot in with_image_volumes
         or volumes.named_volumes(ask.workload)

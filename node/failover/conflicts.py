@@ -29,7 +29,7 @@ stays. All devices compute the same answer from the same claims, without negotia
 
 - ``keep_original``: the owner before the takeover;
 - ``keep_taker``: the highest term;
-- ``keep_longest``: the copy with the longest uninterrupted run. A partition then restarts nothing
+- ``keep_longest``: the copy with the longest uninterrupted run. A split then restarts nothing
   that never stopped, and a rebooted device yields to its replacement. For replicated data, the
   side of the split that clients could reach comes first (`node.replication.rules.sides`).
 """
@@ -182,7 +182,10 @@ class ConflictResolver(Struct, kw_only=True):
         return [FailoverEvent(kind="moved", subject=slot, text=text)]
 
     def _drop_unleased_term(self, slot: Slot, owner: str, holding: list[OwnershipClaim]) -> None:
-        """Lower a ``strict`` replica's recorded term to the one in which its owner runs it."""
+        """Lower a ``strict`` replica's recorded term (takeover count) to the one its owner claims.
+
+        This drops a higher term that never won a lease.
+        """
         claim = next((each for each in holding if each.device == owner), None)
         if claim and self.snapshot.movable[slot].is_strict and self._is_reachable(owner):
             term = max(claim.term, self.snapshot.hub_term(slot))
@@ -190,10 +193,10 @@ class ConflictResolver(Struct, kw_only=True):
                 self.ownership.follow_lease(slot, owner, term)
 
     def _follow_replacement(self, slot: Slot, owner: str, holding: list[OwnershipClaim]) -> None:
-        """Accept the planned device in place of a revoked owner, once it runs the replica.
+        """Record the device in the hub's plan as a replica's owner, if the old owner was revoked.
 
-        The hub counts terms by device name, so a replacement with the same name gets no higher
-        term.
+        That device must already run the replica. The hub counts terms by device name, so a
+        replacement with the same name gets no higher term.
         """
         inputs = self.snapshot
         if not owner or owner in inputs.nodes or owner in inputs.listed:
@@ -205,11 +208,11 @@ class ConflictResolver(Struct, kw_only=True):
     def _follow_lease_holder(
         self, slot: Slot, holding: list[OwnershipClaim]
     ) -> list[FailoverEvent]:
-        """Accept the device that runs a ``strict`` replica, if the recorded owner has no lease.
+        """Record the device that runs a ``strict`` replica as owner, if the old one has no lease.
 
-        The recorded owner may have lost the race for its term, or this device has given a takeover
-        up. A claim in a lower term may be outdated, so it also needs this device's current vote.
-        It never overrides the failover plan, because the hub may be moving the replica.
+        The recorded owner may have lost the race for its term, or this device may have given up a
+        takeover. A claim in a lower term may be outdated, so it also needs this device's current
+        vote. It never overrides the failover plan, because the hub may be moving the replica.
         """
         owner = self.ownership.owners.get(slot)
         reachable = [each for each in holding if self._is_reachable(each.device)]
@@ -232,7 +235,7 @@ class ConflictResolver(Struct, kw_only=True):
     def _follow_only_claimant(
         self, slot: Slot, holding: list[OwnershipClaim]
     ) -> list[FailoverEvent]:
-        """Accept the only device that runs a replica, although its term is no higher.
+        """Record the only device that runs a replica as its owner, even without a higher term.
 
         This happens if the recorded owner gave the replica up, or died, before that device saw its
         claim. Both must have been in their state for a while, so that their gossip is current.
@@ -300,10 +303,11 @@ class ConflictResolver(Struct, kw_only=True):
         return self._yield(slot, other, why)
 
     def _yield_to_lease_holder(self, slot: Slot, claim: OwnershipClaim) -> list[FailoverEvent]:
-        """Give up a ``strict`` replica without a lease, if a peer runs it in a newer term.
+        """Give up a ``strict`` replica that has no lease here, because a neighbour runs it.
 
-        Terms for which this device got no lease do not count. They do while it claims the replica
-        itself, because both devices might yield.
+        The neighbour's term must be newer than the last one for which this device got a lease.
+        While this device claims the replica too, terms without a lease also count, or both devices
+        might yield.
         """
         is_excluded = not self.excluded.isdisjoint(self.snapshot.lease_group(slot).members)
         is_claimed = is_excluded or self.snapshot.local_state(slot).is_running
@@ -318,7 +322,10 @@ class ConflictResolver(Struct, kw_only=True):
         return [FailoverEvent(kind="yielded", subject=slot, text=text)]
 
     def _awaits_data_claims(self, rivals: list[OwnershipClaim]) -> bool:
-        """Return whether a rival's claim to replicated data in use here may still be on its way."""
+        """Return whether to wait for more claims from a neighbour that has just reconnected.
+
+        They matter while a replica runs here on replicated data, which may have lost the split.
+        """
         peers = (self.snapshot.view.peers[each.device] for each in rivals)
         return any(self.now - peer.since < CLAIMS_WAIT for peer in peers) and any(
             replica.is_replicated
@@ -329,7 +336,7 @@ class ConflictResolver(Struct, kw_only=True):
         )
 
     def _runs_losing_data(self) -> bool:
-        """Return whether a replica still runs here on replicated data that has lost a split.
+        """Return whether a replica still runs here on data that loses to the other side of a split.
 
         The replica's callers on this device are connected to it. If they got their traffic back
         now, the replica would acknowledge new writes that end up in a diverged volume.
@@ -387,7 +394,7 @@ class ConflictResolver(Struct, kw_only=True):
         return choose_surviving_owner(policy, (mine, *others), original).device
 
     def _has_replaced_sick(self, claim: OwnershipClaim) -> bool:
-        """Return whether a peer runs a replica because this device was sick."""
+        """Return whether a claim is from a neighbour that took over while this device was sick."""
         peer = self.snapshot.view.peers[claim.device]
         return claim.state == "running" and self.snapshot.own_verdict.yields_to(peer)
 
@@ -499,9 +506,10 @@ def record_claimed_revisions(ownership: OwnershipTable, claimed: ClaimsByReplica
 def without_resigned(
     snapshot: FailoverInput, ownership: OwnershipTable, claimed: ClaimsByReplica
 ) -> ClaimsByReplica:
-    """Drop the claims of devices that have resigned, except those that reveal a higher term.
+    """Return the claims without those of sick devices that have given the replica up.
 
-    A device whose event loop is blocked cannot withdraw its claims.
+    A device whose event loop is blocked cannot withdraw its claims. A claim that reveals a higher
+    term is kept.
     """
     if not snapshot.verdicts:
         return claimed

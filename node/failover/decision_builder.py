@@ -91,7 +91,7 @@ class FailoverDecisionBuilder(Struct, kw_only=True):
         )
 
     def _moved_away(self, ownership: ReplicaOwnership) -> frozenset[Slot]:
-        """Return the replicas that a neighbour owns, but that the agent still has as its own."""
+        """Return the replicas that are still assigned here, although a neighbour now owns them."""
         return frozenset(map(Slot, ownership.others.intersection(self.agent.assigned)))
 
     def _other_runs(self, owned: Iterable[Slot]) -> dict[str, OtherRuns]:

@@ -61,12 +61,12 @@ class SavedDowntime(Struct, frozen=True):
 
     @property
     def is_for_call(self) -> bool:
-        """Return whether the downtime belongs to an operator's call, which a restart ends."""
+        """Return whether an operator's remote call began the downtime; a daemon restart ends it."""
         return self.purpose not in {"", "upgrade"}
 
 
 class DowntimeTimers(Struct, frozen=True):
-    """The notices' countdowns. They survive a daemon restart, but start again after a reboot."""
+    """The expiry times of announced downtimes. They survive a daemon restart, but not a reboot."""
 
     deadlines: dict[str, tuple[int, float]] = {}
     """Device ID → its notice's ID, and when that expires in seconds since boot."""
@@ -154,7 +154,7 @@ class DowntimeTracker(Struct, kw_only=True):
         return now < deadline - notice.seconds + notice.grace
 
     def apply(self, inputs: FailoverInput, ownership: OwnershipTable, now: float) -> FailoverInput:
-        """Add to the failover input the replicas that wait for a device or are handed over."""
+        """Return the failover input, plus the replicas that a downtime holds back or hands over."""
         volumes = {device: notice.image_volumes for device, notice in self.active.items()}
         held = handover.held_replicas(inputs, ownership, volumes)
         in_grace = {device for device in volumes if self._is_in_grace(device, now)}

@@ -82,7 +82,7 @@ class DowntimeExchange:
         return frozenset(self._agent.assigned.keys() - (set(owned) - self.inputs.held))
 
     def has_handover_ended(self, stuck: frozenset[Slot] = frozenset()) -> bool:
-        """Return whether this device is leaving, and no neighbour will take its last replicas.
+        """Return whether this device is shutting down, and has no more replicas to hand over.
 
         ``stuck`` are the replicas whose data cannot move.
         """

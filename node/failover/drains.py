@@ -79,9 +79,10 @@ class DrainedReplicas:
         self.gossip.publish({_key(slot, e.revision): e.term.to_bytes(8) for slot, e in entries})
 
     def superseded(self, view: MeshView) -> Iterator[str]:
-        """Yield the local replicas that the hub moved in a drain of this or a later owner.
+        """Yield the local replicas that the hub moved away when it drained this or a later owner.
 
-        Claims settle a move within the site, unless the replica has no failover.
+        A replica that fails over within the site is left out, because ownership claims settle that
+        move.
         """
         agent = self.agent
         places = agent.assigned.values()
@@ -120,5 +121,8 @@ class DrainedReplicas:
 
 
 def _key(slot: str, revision: int) -> str:
-    """Return the gossip key. It has the revision, because a recreated deployment reuses terms."""
+    """Return the gossip key for a drained replica.
+
+    It includes the revision, because a recreated deployment reuses terms (takeover counts).
+    """
     return f"drained:{replica_hash(slot):x}:{revision}"

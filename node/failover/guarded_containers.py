@@ -1,4 +1,4 @@
-"""Keeps the lease guard's files in step with the leases of this device's ``strict`` replicas."""
+"""Writes the lease deadlines of local ``strict`` replicas for the watchdog that enforces them."""
 
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -22,7 +22,7 @@ LEASE_FILE_MIN_CHANGE_SECONDS = 0.2
 
 
 class GuardedContainers(Struct):
-    """The containers that the guard kills when their leases expire."""
+    """The containers that the lease guard, a watchdog process, kills when their leases expire."""
 
     agent: Agent
     guard: LeaseGuard
@@ -44,7 +44,10 @@ class GuardedContainers(Struct):
             self._entries[slot] = (guarded.pidfile, guarded.container, guarded.deadline)
 
     async def add(self, slot: Slot, container: str, inspect: InspectContainerCallback) -> None:
-        """Wait until the guard watches a container; raise `RuntimeFailure` if it does not."""
+        """Register a container with the lease guard, and wait until the guard confirms it.
+
+        Raise `RuntimeFailure` if the guard does not run, or the lease has expired.
+        """
         self.require_lease(slot)
         self.guard.ensure_running(self.clock())
         identity, pidfile = await inspect(container)
@@ -71,7 +74,7 @@ class GuardedContainers(Struct):
         return bool(killed)
 
     def update(self, outcome: FailoverOutcome) -> bool:
-        """Write the files of renewed leases, and delete those of ended ones; return success."""
+        """Write or delete the guard's file for each changed lease; return whether that worked."""
         try:
             self._update_files(outcome)
         except StoreError as error:

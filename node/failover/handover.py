@@ -72,7 +72,7 @@ def offers(
 
 
 def respread_offers(inputs: FailoverInput, ownership: OwnershipTable, me: str) -> frozenset[Slot]:
-    """Return the taken-over replicas to offer, so that their workload is spread more evenly."""
+    """Return the taken-over replicas to offer to neighbours, to spread a workload more evenly."""
     counts = Counter((spread_group(slot), e.device) for slot, e in ownership.owners.items())
     return _one_per_workload(
         slot

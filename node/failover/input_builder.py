@@ -33,7 +33,7 @@ class FailoverInputBuilder(Struct, kw_only=True):
     process_started_at: Callable[[int], float | None]
 
     def build(self, view: MeshView, *, is_leaving: bool) -> FailoverInput:
-        """Return the input, with the constraints of sick devices and of stopped replicas."""
+        """Return the failover input, with the limits for sick devices and stopped replicas."""
         ownership = self.failover.ownership
         inputs = self._observe(view, is_leaving=is_leaving)
         with_volumes = self.power_cuts.with_image_volumes

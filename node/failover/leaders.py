@@ -1,4 +1,4 @@
-"""Runs the elections of a device's replicas in the failover loop, and follows those of its site."""
+"""Runs the leader elections of local replicas in the failover loop, and tracks the site's."""
 
 import asyncio
 from collections.abc import Callable, Iterable, Mapping
@@ -77,7 +77,7 @@ class Process(Struct, frozen=True, kw_only=True):
 
 
 class SavedReplica(Struct, frozen=True, kw_only=True):
-    """What a replica needs after a restart of the daemon."""
+    """The election state of a replica that is saved, to resume after a daemon restart."""
 
     lease_name: Slot
     lease: float
@@ -107,10 +107,10 @@ class _Candidate(Struct, kw_only=True):
 
 
 class LeaderCoordinator:
-    """Connects the elections to the agent, the gossip, the lease guard and the programs."""
+    """Runs the local replicas' leader elections, and gives each program its role."""
 
     def __init__(self, loop: LoopParts) -> None:
-        """Resume the leaderships of the previous daemon."""
+        """Restore the elections, so that local leaders keep leading after a daemon restart."""
         self.states: Mapping[str, LeaderState] = {}
         """By ``deployment/workload``."""
         self.on_step: Callable[[], None] = lambda: None
@@ -137,8 +137,9 @@ class LeaderCoordinator:
     def decide(
         self, inputs: FailoverInput, data: DataDecision, now: float, *, is_saved: bool
     ) -> None:
-        """Step the elections. The loop then sends the lease requests, after it has saved.
+        """Run one step of each local replica's leader election.
 
+        The failover loop sends the resulting lease requests after it has saved its state.
         ``is_saved`` is whether its last attempt to save has worked.
         """
         self._claims = self._read_claims(inputs)
@@ -166,7 +167,7 @@ class LeaderCoordinator:
         self._save(now)
 
     def update_states(self, now: float) -> None:
-        """Update `states`, the conditions and the answers to the programs."""
+        """Update each workload's leader state and the replicas' conditions; call `on_step`."""
         for slot, candidate in self._candidates.items():
             claim = candidate.election.claim(now)
             self._claims.setdefault(_workload_key(slot), {})[self._leasing.me] = claim
@@ -190,23 +191,23 @@ class LeaderCoordinator:
         self.on_step()
 
     def announce(self) -> None:
-        """Gossip this device's claims. Call this after a released lease has been sent."""
+        """Gossip the local replicas' election claims. Call it after sending any lease release."""
         me = self._leasing.me
         own = {key: each[me] for key, each in self._claims.items() if me in each}
         entries = {LEADER_GOSSIP_PREFIX + key: messages.encode_claim(e) for key, e in own.items()}
         self._gossip.publish(entries)
 
     def maintain(self, now: float) -> bool:
-        """Pass renewed leases on to the guard; return False if the elections must be stepped."""
+        """Pass renewed leases to the lease guard; return False if the elections need a step."""
         is_settled = all(each.election.is_settled for each in self._candidates.values())
         return is_settled and self.update_guard(now)
 
     def update_guard(self, now: float) -> bool:
-        """Give the guard the leaders' deadlines; return whether that worked."""
+        """Give the lease guard the local leaders' lease deadlines; return whether that worked."""
         return all([self._guard(slot, each, now) for slot, each in self._candidates.items()])  # noqa: C419 - for every replica
 
     def record_start(self, slot: Slot, container: str, pidfile: Path) -> None:
-        """Make a replica a standby before its container starts; raise `StoreError` on failure."""
+        """Record that a container starts, as a standby; raise `StoreError` if that is not saved."""
         now = self._loop.clock()
         candidate = self._candidate(slot)
         candidate.election.end()
@@ -228,7 +229,7 @@ class LeaderCoordinator:
         return candidate is not None and candidate.election.role == "stopping"
 
     def report(self, slot: Slot, report: Report) -> None:
-        """Take a program's report."""
+        """Record the report that a replica's program has sent about its readiness and its data."""
         candidate = self._candidates.get(slot)
         if candidate is None or candidate.process is None:
             return
@@ -252,7 +253,10 @@ class LeaderCoordinator:
             self._loop.wakeup.set()
 
     def answer(self, slot: Slot, *, is_for_report: bool = True) -> RoleAnswer:
-        """Return the socket's answer. A request without a report may be a health check."""
+        """Return the role that the leader socket reports to a replica's program.
+
+        ``is_for_report`` is False for a request without a report, which may be a health check.
+        """
         candidate = self._candidates.get(slot)
         if candidate is None:
             return RoleAnswer(node=self._agent.device.name)
@@ -304,10 +308,10 @@ class LeaderCoordinator:
         return claims
 
     def _is_current(self, claim: LeaderClaim, peer: Peer, verdict: Verdict, key: str) -> bool:
-        """Return whether a neighbour's claim still counts.
+        """Return whether a neighbour's claim in a leader election is still valid.
 
-        A device that is leaving or sick may be unable to withdraw it, so a voter believes that
-        device's leadership only for as long as its own promise lasts.
+        A device that is shutting down or sick may be unable to withdraw its claim. A voter
+        therefore trusts it only until the lease that the voter granted expires.
         """
         voter = self._leasing.voter
         is_sick_leader = bool(verdict.cause) and claim.role != "standby"
@@ -379,7 +383,7 @@ class LeaderCoordinator:
         )
 
     def _has_quorum(self, inputs: FailoverInput) -> bool:
-        """Return whether enough voters can save a successor's term. Otherwise none could lead."""
+        """Return whether a majority of the voters can write to disk, as an election requires."""
         verdicts = {each: inputs.verdict(each) for each in inputs.view.alive_devices}
         verdicts[self._leasing.me] = inputs.own_verdict
         able = {device for device, each in verdicts.items() if sickness.can_save(each.cause)}
@@ -387,7 +391,7 @@ class LeaderCoordinator:
         return len(voters & able) >= quorum_size(len(voters))
 
     def _is_guard_missing(self, slot: Slot, candidate: _Candidate, now: float) -> bool:
-        """Return whether a replica has the lease, but waits in vain for the guard."""
+        """Return whether a replica has the lease, but the guard has not confirmed it in time."""
         since = candidate.unseen_since
         if candidate.election.leadership or since is None or now < since + WAIT_TIMEOUT:
             return False
@@ -438,7 +442,7 @@ class LeaderCoordinator:
                 yield process.started_at + SILENT_PROGRAM_DELAY
 
     def _save(self, now: float) -> None:
-        """Save the replicas. A leader stops if that fails, as the next daemon would be misled."""
+        """Save the election state. If that fails, stop the leaders: a restart would misread it."""
         try:
             self._write_file()
         except StoreError as error:
@@ -472,7 +476,11 @@ def _lasting_part(report: Report) -> Report:
 def _effective_report(
     process: Process | None, site: Site, now: float, *, is_healthy: bool
 ) -> Report | None:
-    """Return a program's report, or that of a plain hot standby if it has no use for copies."""
+    """Return the program's report for the election, or a default one in its place.
+
+    Without volumes, only ``ready`` counts, and it defaults to True. A healthy program that has not
+    reported for `SILENT_PROGRAM_DELAY` gets an empty report.
+    """
     if process is None:
         return None
     if not site.has_volumes:

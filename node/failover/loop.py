@@ -359,13 +359,13 @@ class FailoverLoop:
         self._roster = roster
 
     def _answer_messages(self, now: float) -> list[OutgoingLeaseMessage]:
-        """Handle the neighbours' messages; return what to send once the votes are saved."""
+        """Handle the neighbours' lease messages; return the replies to send after saving."""
         replies = [*self._unsent, *self._process_inbox(now)]
         self._unsent.clear()
         return replies
 
     def _report_neighbours(self, view: MeshView, now: float) -> None:
-        """Emit the events about neighbours and killed containers, and request any due report."""
+        """Emit events about neighbours and killed containers; request a status report if due."""
         observed = self.agent.observed
         recovered = self._peer_events.replica_recovered_events(self.outcome.owned, observed, now)
         if events := (*self._peer_events.peer_state_change_events(view), *recovered):
@@ -408,7 +408,7 @@ class FailoverLoop:
         return self._moving.step(inputs, self.failover.ownership, stored)
 
     def _elect_leaders(self, inputs: FailoverInput, now: float) -> None:
-        """Decide which leases the workloads with ``leader`` want, if the site has any."""
+        """Run one step of the leader elections, if the site has a workload with ``leader``."""
         keys = (key for entries in inputs.view.gossip.values() for key in entries)
         if (
             self.leaders
@@ -590,7 +590,7 @@ class FailoverLoop:
 
     @property
     def failure_timeout(self) -> float:
-        """Return the operator's seconds of silence before a device counts as dead, or 0."""
+        """Return the configured seconds of silence before a device counts as dead; 0 if unset."""
         return self._roster.failure_timeout
 
     @property

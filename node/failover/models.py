@@ -107,7 +107,7 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
         return self.lease_groups.get(slot) or LeaseGroup(required=(slot,), running=running)
 
     def hub_term(self, slot: Slot) -> int:
-        """Return a replica's highest term in the hub's documents."""
+        """Return a replica's highest term (takeover count) in the hub's assignment or plan."""
         return max(self.assigned.get(slot, 0), self.planned.get(slot, ("", 0))[1])
 
     def is_releasing(self, slot: Slot) -> bool:
@@ -125,14 +125,15 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
         return peer.name if peer else device
 
     def verdict(self, device: str) -> Verdict:
-        """Return whether a neighbour can do its work."""
+        """Return a neighbour's own verdict on its health: whether it is sick, and why."""
         return self.verdicts.get(device, HEALTHY)
 
     def has_resigned(self, slot: Slot) -> bool:
-        """Return whether this device wants to be treated as dead for one of its replicas.
+        """Return whether this device gives up a replica because of a local fault.
 
-        A ``strict`` replica is given up only by a sick device. Podman's report of a fault is not
-        enough, because that takeover costs a whole lease.
+        Neighbours then treat it as dead for that replica. A ``strict`` replica is given up only by
+        a sick device. Podman's report of a fault is not enough, because that takeover costs a whole
+        lease.
         """
         verdict = self.own_verdict
         local = self.local_state(slot)
@@ -146,9 +147,9 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
         return is_available and verdict.gives_up(is_working=local.is_healthy)
 
     def has_peer_resigned(self, device: str, slot: Slot) -> bool:
-        """Return whether a sick neighbour counts as dead for a replica.
+        """Return whether a sick neighbour has given up a replica, so that others may take it over.
 
-        This needs nothing from its event loop, which may be blocked.
+        This needs nothing from the neighbour's event loop, which may be blocked.
         """
         verdict = self.verdict(device)
         return bool(verdict.cause) and verdict.gives_up(
@@ -157,7 +158,7 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
         )
 
     def may_work_on_sick_peer(self, device: str, slot: Slot) -> bool:
-        """Return whether a neighbour is sick, but online, and has last called a replica healthy."""
+        """Return whether a sick but reachable neighbour last reported a replica as healthy."""
         if not self.verdict(device).cause or not self.view.peers[device].is_reachable:
             return False
         claim = read_claim(self.view, device, slot)

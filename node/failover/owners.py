@@ -85,7 +85,7 @@ class OwnershipTable(Struct):
         )
 
     def restore_from(self, before: "OwnershipTable", slots: Iterable[Slot]) -> None:
-        """Give these replicas the owners and terms that they have in an earlier copy."""
+        """Reset these replicas' owners and terms to those in ``before``, an earlier table."""
         for slot in slots:
             self._reset_conflict(slot)
             del self.owners[slot]
@@ -104,12 +104,12 @@ class OwnershipTable(Struct):
         return unowned | self.owners
 
     def keep_dormant_terms(self, movable: Container[Slot], exists: Callable[[Slot], bool]) -> None:
-        """Remember the terms of replicas that no longer fail over, before they are pruned."""
+        """Save in `dormant` the terms (takeover counts) of replicas that no longer fail over."""
         ended = {slot: each.term for slot, each in self.owners.items() if slot not in movable}
         self.dormant = {slot: term for slot, term in (self.dormant | ended).items() if exists(slot)}
 
     def restore_dormant_terms(self) -> None:
-        """Raise the term of each replica that fails over again to at least its `dormant` term."""
+        """Restore the saved terms (takeover counts) of replicas whose failover is on again."""
         for slot in self.dormant.keys() & self.owners.keys():
             self.raise_term(slot, max(self.current_term(slot), self.dormant.pop(slot)))
 
@@ -180,16 +180,16 @@ class OwnershipTable(Struct):
         return term
 
     def outbid_denial(self, slot: Slot, denied_term: int) -> None:
-        """Raise the term of a local ``strict`` replica above the one that a voter has named."""
+        """Raise a local ``strict`` replica's term above the term in a voter's lease denial."""
         self.confirmed.setdefault(slot, self.current_term(slot))
         self.raise_term(slot, denied_term + 1)
 
     def confirmed_term(self, slot: Slot) -> int:
-        """Return a replica's term, without the raises for which this device got no lease."""
+        """Return a replica's term, ignoring increases for which this device never got a lease."""
         return self.confirmed.get(slot, self.current_term(slot))
 
     def release(self, slot: Slot) -> None:
-        """Leave a local replica without an owner.
+        """Record that a local replica has no owner any more.
 
         A term that never won a lease is dropped, because it would hide the lease holder's claim.
         """

@@ -42,7 +42,7 @@ RESUMING_FILE = StateFile("site-resuming.json", tuple[str, ...], on_damage="igno
 
 
 class ReadinessEntry(Struct, frozen=True, array_like=True):
-    """One device's gossip about one need, which is an entry of a workload's ``needs``."""
+    """One device's gossip about one dependency, which is an entry of a workload's ``needs``."""
 
     has_replica: bool = False
     oldest: Counter = 0
@@ -66,7 +66,7 @@ class _SiteNeed(Struct, frozen=True):
 
     @property
     def job_dependants(self) -> list[str]:
-        """Return the workloads that have the need, if it is for a job."""
+        """Return the workloads that depend on this job; none if the dependency is a service."""
         workloads = self.deployment.workloads if self.is_job else ()
         return [e.name for e in workloads if self.dependency in dependencies.direct_dependencies(e)]
 
@@ -212,7 +212,7 @@ class ReadinessExchange:
         return is_leading and not leader_updates.is_catching_up(slot, states)
 
     def _is_frozen_in_move(self, version: int, newest: Deployment) -> bool:
-        """Return whether only a failed Podman keeps a replica from a revision that moves others.
+        """Return whether a replica missed a revision that only moves replicas, as Podman failed.
 
         Such a revision changes no program, so a moved dependant need not wait for a restore point.
         """

@@ -61,7 +61,7 @@ class PendingRestart(Struct, kw_only=True):
     """When this device's vote for a neighbour's lease was last too short to cover the restart."""
 
     def can_exit(self, leasing: LeaseManager, view: MeshView, now: float) -> bool:
-        """Return whether the leases are extended, or waiting longer is of no use.
+        """Return whether the daemon may exit now: the leases are extended, or the wait timed out.
 
         If a neighbour is restarting, this device first waits for it. An extension may need that
         neighbour's vote, and its new daemon must learn that this device is alive.

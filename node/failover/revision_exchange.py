@@ -1,4 +1,4 @@
-"""Connects `node.failover.revision_records` to the disk and the mesh."""
+"""Saves and gossips which revision each replica runs (`node.failover.revision_records`)."""
 
 from collections.abc import Mapping
 from contextlib import suppress
@@ -67,7 +67,7 @@ class RevisionExchange(Struct):
         self._saved = self.records
 
     def step(self, view: MeshView, now: float) -> None:
-        """Update, save and announce the records."""
+        """Update, save and gossip the records of which revision each replica runs."""
         agent = self.agent
         owners = self.failover.ownership.owner_device_ids()
         is_starting = now < self.failover.started_at + MISSED_UPDATE_WAIT
@@ -83,7 +83,10 @@ class RevisionExchange(Struct):
                 self._save()
 
     def refused_takeovers(self, movable: Mapping[Slot, MovableReplica]) -> dict[str, str]:
-        """Return the ``strict`` replicas whose owners run them without a lease, with the reason."""
+        """Return the ``strict`` replicas not to take over, as an update ended their failover.
+
+        Their owners run them without a lease. The values are the reasons to report.
+        """
         return {
             member: f"revision {self.pinned[slot]} has switched its failover off"
             for slot, replica in movable.items()
@@ -92,19 +95,19 @@ class RevisionExchange(Struct):
         }
 
     def admitted(self) -> dict[str, int]:
-        """Return the value of `ReplicaOwnership.admitted`."""
+        """Return the revision that each new replica may start until its owner announces one."""
         return {slot: each.revision for slot, each in self.records.items() if not each.term}
 
     def previous(self) -> dict[str, int]:
-        """Return the value of `ReplicaOwnership.previous`."""
+        """Return the revision to roll each replica back to, if the site skipped the usual one."""
         return {slot: each.previous for slot, each in self.records.items() if each.previous}
 
     def passed(self) -> dict[str, int]:
-        """Return the value of `ReplicaOwnership.passed`."""
+        """Return the revision at which each replica has passed the ``fail_on`` alert rules."""
         return {slot: each.passed for slot, each in self.records.items() if each.passed}
 
     def rolled_back(self) -> frozenset[tuple[str, int]]:
-        """Return the value of `ReplicaOwnership.rolled_back`."""
+        """Return the deployment and number of each revision that an owner has rolled back."""
         records = self.records.items()
         return frozenset((deployment_of(slot), e.failed) for slot, e in records if e.failed)
 
@@ -210,7 +213,10 @@ class RevisionExchange(Struct):
     def _owners_record(
         self, view: MeshView, heard: Mapping[str, RecordsByHash], entry: PlanSlot
     ) -> RevisionRecord | None:
-        """Return the owner's record, or derive it from its claim if it is late or did not fit."""
+        """Return the revision record that a replica's owner has announced, or None.
+
+        If the record is late or did not fit into the gossip, derive it from the owner's claim.
+        """
         owner = self.failover.ownership.owner_device_id(Slot(entry.slot)) or entry.device
         record = heard.get(owner, {}).get(replica_hash(entry.slot))
         if record and record.term:
@@ -221,7 +227,7 @@ class RevisionExchange(Struct):
         return None
 
     def _has_missed(self, place: ReplicaPlace, newest: RevisionRecord) -> bool:
-        """Return whether a later owner has updated a local replica that has yet to start again."""
+        """Return whether a stopped local replica was updated while another device owned it."""
         stored = self.records.get(place.slot)
         is_alive = any(e.slot == place.slot and e.is_alive for e in self.agent.observed.containers)
         is_later = stored is not None and newest.term > stored.term

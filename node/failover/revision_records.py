@@ -21,7 +21,7 @@ The operator's orders do not wait for a failed owner: a rollback lifts that limi
 without a rollout replaces all earlier revisions at once.
 
 A device that was off or downgraded may have missed an update. A record therefore becomes invalid if
-the site's plan changes to another revision while the owner is silent.
+the failover plan changes to another revision while the owner is silent.
 `node.rollout.older_releases.inferred_revisions` replaces a missing record, and all records at a
 site that has a device with an older release.
 """
@@ -47,12 +47,12 @@ REQUIRED_FIELDS = 4
 
 
 class RevisionRecord(Struct, frozen=True, order=True, array_like=True):
-    """The revision of one replica."""
+    """Records which revision one replica runs, as announced by its owner in ``term``."""
 
     term: Counter
     revision: Counter
     planned: Counter = 0
-    """The revision in the site's plan when the owner last announced this record."""
+    """The revision in the failover plan when the owner last announced this record."""
     failed: Counter = 0
     """The deployment's last revision that an owner had to roll back."""
     pinned: Counter = 0
@@ -63,7 +63,7 @@ class RevisionRecord(Struct, frozen=True, order=True, array_like=True):
     """The revision that a rollback returns to, if the site has skipped the rollback target."""
 
     def matches(self, entry: PlanSlot) -> bool:
-        """Return whether the site's plan shows no update that this record may have missed."""
+        """Return whether the record is still valid: the failover plan shows no later update."""
         return self.term > entry.term or entry.version in {self.revision, self.planned}
 
 
@@ -72,7 +72,7 @@ RecordsByHash = dict[Annotated[int, Meta(ge=0)], RevisionRecord]
 
 
 def newest_record(records: Iterable[RevisionRecord], entry: PlanSlot) -> RevisionRecord | None:
-    """Return the record that applies while the owner announces none."""
+    """Return the newest plausible record, for use while the replica's owner announces none."""
     plausible = (each for each in records if each.term <= entry.term + VERSION_JUMP_MAX)
     return max((each for each in plausible if each.matches(entry)), default=None)
 
@@ -80,7 +80,7 @@ def newest_record(records: Iterable[RevisionRecord], entry: PlanSlot) -> Revisio
 def rolled_back_record(
     records: Iterable[RevisionRecord], entry: PlanSlot, newest: Deployment | None
 ) -> RevisionRecord | None:
-    """Return the record of a replica that a rollback has moved to an owner that is still silent.
+    """Return a record for a replica that a rollback has moved, until its new owner announces one.
 
     The rollback target may require other devices than the revision that has failed.
     """
@@ -93,12 +93,12 @@ def rolled_back_record(
 
 
 def confirmed(record: RevisionRecord, entry: PlanSlot) -> RevisionRecord:
-    """Return an owner's record in the form to store."""
+    """Return an owner's record for storing, with the revision that the failover plan has now."""
     return replace(record, planned=0 if entry.version == record.revision else entry.version)
 
 
 def encode_gossip(records: Mapping[str, RevisionRecord]) -> dict[str, bytes]:
-    """Return gossip entries with as many of the records as fit, in their order."""
+    """Return gossip entries with as many revision records as fit, in the given order."""
     chunks: list[dict[int, tuple[int, ...]]] = []
     for slot, record in records.items():
         fields = msgspec.structs.astuple(record)
@@ -113,7 +113,7 @@ def encode_gossip(records: Mapping[str, RevisionRecord]) -> dict[str, bytes]:
 
 
 def decode_gossip(entries: Mapping[str, bytes]) -> RecordsByHash:
-    """Return the records that one device announces; skip malformed entries."""
+    """Return the revision records in one device's gossip; skip malformed entries."""
     records: RecordsByHash = {}
     for body in filter(None, map(entries.get, GOSSIP_KEYS)):
         records |= decoding.try_decode(body, RecordsByHash, codec=decoding.MSGPACK) or {}

@@ -133,7 +133,7 @@ class FailoverService:
         self.report_due.set()
 
     def check_sickness(self, now: float) -> None:
-        """Evaluate this device's symptoms, and gossip a new verdict. It runs in the mesh thread."""
+        """Decide whether this device is sick, and gossip any change. It runs in the mesh thread."""
         monitor = self.agent.sickness
         if monitor.loop_ran_at == inf:  # the failover loop has not begun
             return

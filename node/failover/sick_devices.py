@@ -26,7 +26,7 @@ KILL_DELAY = 3.0
 
 
 class VerdictExchange(Struct, kw_only=True):
-    """The failover loop's part in the gossip. The mesh thread gossips the cause of a sickness."""
+    """Exchanges the devices' health verdicts. The mesh thread gossips why this device is sick."""
 
     agent: Agent
     gossip: GossipPublisher
@@ -34,7 +34,10 @@ class VerdictExchange(Struct, kw_only=True):
     """The verdicts of the neighbours that are not healthy, by device ID."""
 
     def step(self, view: MeshView, now: float) -> bool:
-        """Gossip this device's trouble and read the neighbours'; return whether a cause changed."""
+        """Gossip this device's fault and read its neighbours' health verdicts.
+
+        Return whether the cause of any neighbour's sickness has changed.
+        """
         self.agent.sickness.loop_ran_at = now
         trouble = self.agent.sickness.verdict.trouble
         if trouble or self.gossip.entries:
@@ -47,8 +50,9 @@ class VerdictExchange(Struct, kw_only=True):
     def constrain(
         self, inputs: FailoverInput, owners: Mapping[Slot, str], image_volumes: Container[Slot]
     ) -> FailoverInput:
-        """Keep a replica that may work on a sick device from moving to where it cannot work.
+        """Return the failover input with the limits on takeovers from a sick device.
 
+        A replica that may still work there must not move to a device where it cannot work.
         ``image_volumes`` are the replicas that keep data at their image's `VOLUME` paths.
         """
         if not (self.verdicts or inputs.own_verdict.cause):
@@ -68,7 +72,7 @@ class VerdictExchange(Struct, kw_only=True):
         return replace(inputs, with_only_copy=frozenset(with_only_copy), refused=refused)
 
     def _find_obstacle(self, verdict: Verdict, slot: Slot) -> str:
-        """Return why this device must not take a replica that may work on a sick one, or ""."""
+        """Return why this device must not take a working replica from a sick neighbour, or ""."""
         if verdict.sick_since > -inf:  # a fault that they share ends at different probes
             return "it has only just recovered itself"
         if not self.agent.could_start_replicas([slot]):
@@ -83,7 +87,7 @@ def _causes(verdicts: Mapping[str, Verdict]) -> dict[str, str]:
 def with_troubles(
     nodes: Mapping[str, NodeView], verdicts: Mapping[str, Verdict]
 ) -> Mapping[str, NodeView]:
-    """Return the site's devices with their troubles, so that no takeover picks one of those."""
+    """Return the site's devices with their reported faults, so that takeovers avoid them."""
     if not any(each.trouble for each in verdicts.values()):
         return nodes
     return {
@@ -93,7 +97,7 @@ def with_troubles(
 
 
 class ContainerFence(Struct, kw_only=True):
-    """Has the lease guard kill the containers that a sick device cannot stop through Podman."""
+    """Makes the lease guard kill the containers that a sick device cannot stop through Podman."""
 
     guard: LeaseGuard
     find_conmons: Callable[[], Iterable[Conmon]]
@@ -103,9 +107,9 @@ class ContainerFence(Struct, kw_only=True):
     """The names of the fenced containers, by ID."""
 
     def update(self, verdict: Verdict, given_up: Collection[str], now: float) -> None:
-        """Fence the containers of the ``given_up`` replicas, and no others.
+        """Set a kill deadline (a fence) for the containers of the ``given_up`` replicas only.
 
-        A fence outlasts the kill, because Podman's restart policy may revive the container.
+        The fence stays after the kill, because Podman's restart policy may revive the container.
         """
         is_needed = given_up and not verdict.can_stop_containers
         if not (is_needed or self._names) and self._deadlines == {}:

@@ -189,16 +189,16 @@ class FailoverStateMachine:
                 self.ownership.since.setdefault(slot, NEVER_TIMESTAMP)
 
     def _prune_timers(self, inputs: FailoverInput) -> None:
-        """Forget removed replicas, which would be overdue at once if a revision added them back."""
+        """Drop the timers of removed replicas, or they would be overdue at once if re-added."""
         for timers in (self._unclaimed_since, self._reclaimed_since):
             for slot in timers.keys() - inputs.movable.keys():
                 del timers[slot]
 
     def _accept_arrivals(self, inputs: FailoverInput, claimed: ClaimsByReplica, now: float) -> None:
-        """Take each replica that the hub moved here, once its owner stops claiming it.
+        """Take over each replica that the hub moved here, once its owner stops claiming it.
 
-        The hub's term may be too low for that, because a takeover that did not get the lease leaves
-        a term here that the hub never learns of. So does one that an update removes at once.
+        The hub's term may be too low to make this device the owner. A takeover that got no lease,
+        or that an update removed at once, leaves a term here that the hub never learns of.
         """
         before = inputs.assigned if self._assigned is None else self._assigned
         self._assigned = inputs.assigned
@@ -218,7 +218,7 @@ class FailoverStateMachine:
                 self.ownership.take_over(slot, self.me, now)
 
     def _outbid_dead_owners(self, inputs: FailoverInput) -> None:
-        """Raise a takeover's term if the hub has given the same term to a dead device.
+        """Raise a taken-over replica's term if the hub has given the same term to a dead device.
 
         The hub adopts only a higher term, and that device makes no claim that would raise it.
         """
@@ -285,7 +285,7 @@ class FailoverStateMachine:
         return events + resolver.resolve()
 
     def _confirm_terms(self, inputs: FailoverInput, now: float) -> None:
-        """Confirm the term of each local replica that has its lease, or needs none."""
+        """Mark the term of each local replica as final once it has its lease, or needs none."""
         held = self.leasing.held_leases(now).keys()
         unleased = {
             e for e in self._strict_slots(inputs) if not inputs.lease_group(e).is_leased(held)
@@ -296,10 +296,11 @@ class FailoverStateMachine:
     def _runs_rest_of_group(
         self, inputs: FailoverInput, slot: Slot, missing: list[Slot], device: str
     ) -> bool:
-        """Return whether a new group's planned owner runs a member whose lease is missing here.
+        """Return whether ``device`` is a new group's planned owner, and runs part of the group.
 
-        Each device would otherwise keep its own lease, and wait for the other one for ever. The
-        plan does not count if this device has since taken over from that owner, which then yields.
+        That part must be one of the ``missing`` members, whose leases this device lacks. Each
+        device would otherwise keep its own lease, and wait for the other one for ever. The plan
+        does not count if this device has since taken over from that owner, which then yields.
         """
         peer_claims = (self._claim_of(inputs, each, device) for each in missing)
         planned, term = inputs.planned.get(slot, ("", 0))
@@ -522,7 +523,7 @@ class FailoverStateMachine:
         return is_gone or is_drained_owner or is_given_up
 
     def _can_relieve(self, inputs: FailoverInput, slot: Slot, owner: str) -> bool:
-        """Return whether a replica's owner has resigned, and a successor could get the lease.
+        """Return whether a sick owner has given up a replica, and a successor could get the lease.
 
         Otherwise the owner of a ``strict`` replica would stop it for nothing.
         """

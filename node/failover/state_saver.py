@@ -1,4 +1,4 @@
-"""Restores the state machine from its files, and saves it before its outcome is acted on."""
+"""Loads the failover state from disk, and saves it before any decision takes effect."""
 
 from collections.abc import Callable
 
@@ -26,7 +26,7 @@ class FailoverStateSaver:
         clock: Callable[[], float],
         drop_unsent_messages: Callable[[], None],
     ) -> None:
-        """Prepare to save; ``drop_unsent_messages`` is called when votes had to be taken back."""
+        """Load the saved state. ``drop_unsent_messages`` is called if votes must be undone."""
         self.agent = agent
         self.store = store
         self.clock = clock
@@ -46,7 +46,7 @@ class FailoverStateSaver:
         return self._unsaved is None
 
     def prune_votes(self, inputs: FailoverInput, site_config: SiteConfig, now: float) -> None:
-        """Forget deleted replicas, and the notes on copies that no holder updates any more."""
+        """Drop the votes for deleted replicas, and the copy notes that no lease holder updates."""
         voter = self.failover.voter
         voter.prune_deleted_replicas(self.agent.ledger.deleted_at, now)
         for slot in [*map(Slot, voter.copy_notes)]:
@@ -71,7 +71,7 @@ class FailoverStateSaver:
     def save_decision(
         self, outcome: FailoverOutcome, previous: FailoverOutcome, before: OwnershipTable
     ) -> FailoverOutcome:
-        """Save the state behind an outcome, and return the part of it that may be acted on.
+        """Save the failover state; return the part of the outcome that is safe to act on.
 
         ``previous`` and ``before`` are the outcome and the owners from before this iteration.
         """
@@ -115,7 +115,7 @@ class FailoverStateSaver:
         try:
             return self.store.read()
         except StoreError as error:
-            # The site plan and the neighbours' claims will restore the terms.
+            # The failover plan and the neighbours' claims will restore the terms.
             self.agent.emit_event("damaged", STATE_FILE.name, str(error))
             return None
 

@@ -77,13 +77,13 @@ class FailoverStore:
             self.is_uninformed = is_uninformed
 
     def write_survey_end(self, voter: Voter) -> None:
-        """Save `SURVEY_FILE` if this device is a voter; raise `StoreError` if that fails."""
+        """Save when this voter's lease survey ends; raise `StoreError` if that fails."""
         if voter.me in voter.voters and voter.survey.ends_at != self.survey_ends_at:
             self.run.save(SURVEY_FILE, voter.survey.ends_at)
             self.survey_ends_at = voter.survey.ends_at
 
     def write_copy_notes(self, notes: Mapping[str, CopyNote]) -> None:
-        """Save the voter's notes on copies. If that fails, remove the outdated ones instead."""
+        """Save the voter's notes on which copies are current; on failure, delete the old file."""
         notes = {slot: each for slot, each in notes.items() if not each.in_sync}
         if notes == self.copy_notes:
             return
@@ -113,7 +113,7 @@ class FailoverStore:
             self.leader_notes = lists
 
     def unsaved_lists(self, notes: Mapping[str, CopyNote]) -> list[str]:
-        """Return the leases whose in-sync list has unsaved changes other than its position."""
+        """Return the leases whose list of in-sync copies is unsaved, apart from its position."""
         return [
             slot
             for slot, each in notes.items()

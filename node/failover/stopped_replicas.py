@@ -1,4 +1,4 @@
-"""Keeps a stopped replica with its unreplicated data, whatever happens to its device.
+"""Keeps a stopped replica with unreplicated data from failing over, even if its device fails.
 
 A takeover would restore no service, and the replica would later start empty. Once the operator
 starts the site, the replica fails over as usual if its device is still down.

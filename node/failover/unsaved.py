@@ -1,4 +1,4 @@
-"""Limits a failover decision to what is safe although it could not be saved.
+"""Limits a failover decision that could not be saved to the part that is still safe.
 
 A device that cannot write still follows other devices' takeovers, so that it routes to them, and
 still renews the leases that it has voted for. It gains no replica and no term, and casts no new
@@ -18,7 +18,7 @@ from node.lease.protocol import LeaseQuery, LeaseReport
 
 
 def revert_gains(ownership: OwnershipTable, before: OwnershipTable, me: str) -> set[Slot]:
-    """Undo each change of ``ownership`` in favour of this device, and return those replicas."""
+    """Undo the ownership that this device has gained since ``before``; return those replicas."""
     gained = {
         slot
         for slot, owner in ownership.owners.items()
@@ -29,7 +29,7 @@ def revert_gains(ownership: OwnershipTable, before: OwnershipTable, me: str) -> 
 
 
 def unsaved_votes(saved: SavedFailoverState, current: SavedFailoverState) -> set[Slot]:
-    """Return the replicas for which the voter has promised something that is not on the disk."""
+    """Return the replicas whose lease votes on this device are not yet on the disk."""
     return {
         Slot(slot)
         for slot, promise in current.promised.items()
@@ -57,7 +57,10 @@ def limit_outcome(
     unsaved: Container[str],
     me: str,
 ) -> FailoverOutcome:
-    """Return the new outcome without the reverted gains, and without leases on unsaved votes."""
+    """Return the part of a new outcome that is safe although it could not be saved.
+
+    It omits the takeovers that were undone, and the leases that depend on unsaved votes.
+    """
     kept = (slot for slot in new.owned if ownership.owner_device_id(slot) == me)
     owned = {slot: ownership.current_term(slot) for slot in kept}
     reverted = {slot for slot, term in new.owned.items() if owned.get(slot) != term}

@@ -20,7 +20,7 @@ from node.desired.site_decision import FailoverDecision
 def find_takeovers(
     agent: Agent, site_config: SiteConfig, owned: Iterable[Slot], view: MeshView
 ) -> Iterator[str]:
-    """Yield the takeovers that cannot start here, once the former owner is back."""
+    """Yield the taken-over replicas that cannot start here, once their former owner is back."""
     for slot in sorted(owned):
         device, _ = site_config.planned.get(slot, ("", 0))
         if device not in view.alive_devices or slot in agent.hub_assigned_replica_ids():
@@ -51,7 +51,7 @@ def is_unstartable(
 
 
 def _has_lost_port(replica: Replica, replicas: Sequence[Replica], observed: ObservedState) -> bool:
-    """Return whether a replica waits for a host port that another one keeps here.
+    """Return whether a replica waits for a host port that another local replica will keep.
 
     A replica at an older revision of the same deployment gives its port up in the update.
     A replica whose update adds the port waits with its old container still running.

@@ -38,7 +38,7 @@ class CurrentCopy(Struct, frozen=True, array_like=True):
 
 
 class CopyList(Struct, frozen=True, array_like=True):
-    """What a primary knows about its copies."""
+    """A primary's list of the standbys whose copies are current."""
 
     max_lag: Seconds = 0.0
     current: Annotated[tuple[CurrentCopy, ...], Meta(max_length=MAX_COPIES)] = ()
@@ -68,7 +68,7 @@ class InSyncList(Struct, frozen=True, array_like=True):
 
 
 class CopyNote(Struct, frozen=True, array_like=True):
-    """A `CopyList` or an `InSyncList`, as the voters store it."""
+    """A lease holder's list of current copies, in the form that the voters store."""
 
     term: Counter = 0
     serial: Counter = 0
@@ -87,7 +87,10 @@ NO_COPY_NOTE = CopyNote()
 
 
 def note_to_keep(stored: CopyNote | None, received: CopyNote | None) -> CopyNote | None:
-    """Return the note that a voter stores after it has granted a request."""
+    """Return the newer of a voter's stored note and that of a lease request that it granted.
+
+    If the request has no note, return None, so that the voter drops its own.
+    """
     if received is None:
         return None
     if stored and stored.in_sync and received.in_sync and stored.order == received.order:
@@ -96,7 +99,7 @@ def note_to_keep(stored: CopyNote | None, received: CopyNote | None) -> CopyNote
 
 
 def next_note(own: CopyNote, wanted: CopyNote, returned: Collection[CopyNote]) -> CopyNote:
-    """Return the note to send with a holder's lease requests.
+    """Return the list of current copies to send to the voters with the next lease request.
 
     That is ``own``, its present note, unless the content has changed or a voter has another note
     whose serial number is at least as high. ``wanted`` is the current content, without a serial
@@ -110,7 +113,7 @@ def next_note(own: CopyNote, wanted: CopyNote, returned: Collection[CopyNote]) -
 
 
 def recorded_copies(returned: Collection[CopyNote], quorum: int, voters: int) -> CopyList | None:
-    """Return the last holder's list of copies, or None if the voters' notes do not prove it.
+    """Return the last lease holder's list of current copies, or None if it is uncertain.
 
     ``returned`` has the notes from one round of requests, and ``voters`` is the version of the list
     of voters.

@@ -22,7 +22,7 @@ SUFFICIENT_FRACTION = 0.8
 
 
 def lease_length(grace: float) -> float:
-    """Return the lease length that keeps a container alive for ``grace`` seconds unrenewed."""
+    """Return the lease length that keeps a container alive ``grace`` seconds without renewal."""
     return grace + protocol.KILL_BEFORE_EXPIRY_SECONDS
 
 
@@ -41,9 +41,9 @@ class ExtensionRound(Struct, kw_only=True):
     granted: set[str] = field(default_factory=set)
 
     def is_current(self, holder: LeaseHolder | None, voter: Voter, now: float) -> bool:
-        """Return whether this round's grants still count.
+        """Return whether the grants collected for this lease extension are still valid.
 
-        They do not once the lease has expired, because they may have been released.
+        They are not once the lease has expired, because they may have been released.
         """
         return (
             holder is self.holder

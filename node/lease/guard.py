@@ -81,7 +81,7 @@ class LeaseGuard:
         files.remove(self._path(slot))
 
     def set_fences(self, deadlines: Mapping[str, float]) -> None:
-        """Have exactly these containers killed at their deadlines, by ID; raise `StoreError`."""
+        """Replace the set of containers to kill: container ID → deadline. Raise `StoreError`."""
         names = {Slot(FENCE_PREFIX + container): container for container in deadlines}
         for path in self.folder.glob(f"{FENCE_PREFIX}*{LEASE_SUFFIX}"):
             if _slot(path) not in names:
@@ -96,7 +96,7 @@ class LeaseGuard:
         return {slot: lease for slot, lease in read.items() if lease is not None}
 
     def take_kills(self) -> list[Slot]:
-        """Return the replicas that the watchdog has killed for their lease since the last call."""
+        """Return the replicas that the watchdog killed for an expired lease since the last call."""
         killed = []
         with suppress(OSError):  # the folder is created with the first lease
             for name in sorted(os.listdir(self.folder)):  # noqa: PTH208 - cheaper, and called often

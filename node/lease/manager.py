@@ -117,7 +117,7 @@ class LeaseManager(Struct, kw_only=True):
         return [*messages, *self.renew(now)]
 
     def excluded_replicas(self) -> set[Slot]:
-        """Return the replicas whose lease was denied because of a predecessor or successor."""
+        """Return the replicas that were denied a lease because their old or new name has one."""
         return {slot for slot, holder in self.holders.items() if holder.excluded_by}
 
     def _wake_successors(self, released: str, now: float) -> None:
@@ -126,7 +126,7 @@ class LeaseManager(Struct, kw_only=True):
                 holder.next_round_at = min(holder.next_round_at, now + RELEASE_PROPAGATION_DELAY)
 
     def renew(self, now: float) -> list[OutgoingLeaseMessage]:
-        """Return the requests that are due for the wanted leases, and the voter's queries."""
+        """Return the lease requests that are due, and the queries of the voter's lease survey."""
         self._renewed_at = now
         self._drop_ended_extensions(now)
         messages = self._query_devices(now)
@@ -178,7 +178,7 @@ class LeaseManager(Struct, kw_only=True):
             holder.start_new_voting_round()
 
     def recorded_copies(self, slot: Slot, now: float) -> CopyList | None:
-        """Return the quorum's list of current copies; None without the lease, or without proof."""
+        """Return the voters' list of current copies; None without the lease or a reliable list."""
         holder = self.holders.get(slot)
         if holder is None or holder.valid_lease(now) is None:
             return None

@@ -168,7 +168,7 @@ LeaseMessage = LeaseRequest | LeaseGranted | LeaseDenied | LeaseReleased | Lease
 
 
 def encode(message: LeaseMessage) -> bytes:
-    """Encode a lease message. Only a leader's note has the field that 0.5.0 lacks."""
+    """Encode a lease message. Omit ``in_sync``, which 0.5.0 lacks, unless a leader set it."""
     if isinstance(message, LeaseRequest | LeaseGranted):
         note = message.copy_note
         if note and not note.in_sync:
@@ -245,7 +245,10 @@ class Voter(Struct, kw_only=True):
     def restore_votes(
         self, promises: Mapping[str, LeaseVote] | None, survey_ends_at: float | None, now: float
     ) -> None:
-        """Restore the votes and the survey after a daemon restart; both are None after a boot."""
+        """Restore the saved votes after a daemon restart. After a boot, there are none.
+
+        The voter then pauses its voting, and asks all devices how long their leases last.
+        """
         if promises is None:
             self.suspend_voting(now)
             self.start_survey(now)
@@ -268,7 +271,7 @@ class Voter(Struct, kw_only=True):
         self.abstains_since = max(self.abstains_since, now)
 
     def set_manifest_lease(self, length: float, now: float) -> None:
-        """Record the longest lease that any revision sets, and forget longer ones that ended."""
+        """Record the longest lease length in any revision; forget longer leases that have ended."""
         self.manifest_lease = max(self.manifest_lease, length)
         self.longest_lease = max(self.longest_lease, length)
         abstains_until = self.abstains_since + self.longest_lease
@@ -276,7 +279,7 @@ class Voter(Struct, kw_only=True):
             self.longest_lease = self.manifest_lease
 
     def record_lease_length(self, length: float, now: float) -> None:
-        """Record the length of a lease that begins now, so that any abstention outlasts it."""
+        """Record the length of a lease that begins now, so that any pause in voting outlasts it."""
         self.peak_lease = max(self.peak_lease, length)
         if length > self.manifest_lease:
             self.longer_leases_until = max(self.longer_leases_until, now + length)
@@ -313,7 +316,7 @@ class Voter(Struct, kw_only=True):
         self.voters = members
 
     def _survey_after_joining(self, now: float) -> None:
-        """Start a survey on learning of the list of voters after the one that added this device.
+        """Start a lease survey if the previous list of voters was the first to include this device.
 
         Until that newer list was signed, voters that received the previous list late could extend a
         lease without this device's vote.
@@ -376,7 +379,7 @@ class Voter(Struct, kw_only=True):
         return min(max(0.0, self._abstains_until(message) - now), LEASE_MAX)
 
     def _abstains_until(self, message: LeaseRequest) -> float:
-        """Return when this voter stops abstaining from a request.
+        """Return the time until which this voter refuses to vote on a lease request.
 
         The requested length counts too, because a damaged or restored disk may have lost the length
         of the leases in force.
@@ -713,7 +716,7 @@ class LeaseHolder(Struct, kw_only=True):
                 self.round_to_release = current
 
     def _collect_notes(self, current: _Round, voters: frozenset[str]) -> None:
-        """Keep the newest job run that the voters returned.
+        """Keep the newest record of a job's run that the voters returned with their grants.
 
         This device's own record counts only once a majority has it.
         """

@@ -15,7 +15,7 @@ QUERY_INTERVAL = 0.5
 
 
 class LeaseSurvey(Struct, kw_only=True):
-    """One voter's queries and their answers."""
+    """A voter's poll of the site's devices on how long their leases last, and the answers."""
 
     ends_at: float = 0.0
     """When every unknown lease has ended, even that of a device that never answers."""

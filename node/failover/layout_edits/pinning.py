@@ -43,7 +43,7 @@ from node.rollout.layout_edits import pinned_rollback
 
 
 class PinnedReplicas(Struct):
-    """The terms, claims and start delays of replicas whose failover an update has switched off."""
+    """Tracks *pinned* replicas: those for which an update has switched failover off."""
 
     agent: Agent
     failover: FailoverStateMachine
@@ -55,11 +55,11 @@ class PinnedReplicas(Struct):
     _pinned_at: dict[Slot, float] = {}
 
     def keep_terms(self, movable: Container[Slot]) -> None:
-        """Keep the terms of the replicas that no longer fail over; call it before failover runs."""
+        """Remember the terms of replicas that no longer fail over. Call it before failover runs."""
         self.failover.ownership.keep_dormant_terms(movable, self._is_term_needed)
 
     def step(self, inputs: FailoverInput, now: float) -> None:
-        """Update `waits` and `wake_at`."""
+        """Find the replicas that must wait for a ``strict`` container elsewhere to stop."""
         ledger = self.agent.ledger
         dormant = self.failover.ownership.dormant
         leased = self.failover.leasing.held_leases(now)  # so no neighbour has taken over
@@ -118,7 +118,7 @@ class PinnedReplicas(Struct):
                     yield slot, f"waiting for {peer.name}, which is taking it over"
 
     def stopping_claims(self, leased: Container[Slot]) -> dict[Slot, OwnershipClaim]:
-        """Return claims to the ``strict`` containers that are stopping for a pinned replica."""
+        """Return claims for the local ``strict`` containers that stop because failover is off."""
         if not site_features.has_transitions(self.agent.ledger.plan):
             return {}
         me = self.failover.me
@@ -183,7 +183,7 @@ class PinnedReplicas(Struct):
         yield from self._pinned_by_rollback(view)
 
     def _pinned_by_rollback(self, view: MeshView) -> Iterator[Slot]:
-        """Yield the unassigned replicas that a neighbour has rolled back to ``none``."""
+        """Yield the local replicas that belong to a neighbour after a rollback to ``none``."""
         unassigned = self.agent.assigned.keys() - self.agent.hub_assigned_replica_ids().keys()
         for slot in map(Slot, sorted(unassigned)):
             claims = (read_claim(view, device, slot) for device in view.alive_devices)
@@ -208,7 +208,7 @@ class PinnedReplicas(Struct):
         return slot in self.agent.assigned or self.site_config.has_fixed_replica(slot)
 
     def _strict_holders(self, view: MeshView, slot: Slot, version: int) -> Iterator[str]:
-        """Yield the neighbours that run an older revision, unless it is known to have no lease."""
+        """Yield the neighbours that run the replica at an older revision that may be ``strict``."""
         for peer in view.peers.values():
             claim = read_claim(view, peer.device, slot) if peer.is_reachable else None
             if claim and claim.is_running_or_starting and claim.version < version:

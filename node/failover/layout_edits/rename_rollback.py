@@ -1,6 +1,6 @@
 """Decides when a device without an uplink rolls a failed rename back by itself.
 
-`node.rollout.layout_edits.rename_rollback` finds the old name. The site's plan does not list it, so
+`node.rollout.layout_edits.rename_rollback` finds the old name. The failover plan omits it, so
 voters grant its lease only after the successor's owner has announced the failure in its revision
 record. They still order the two leases (`node.lease.layout_edits.succession`).
 """
@@ -22,7 +22,7 @@ HUB_WAIT = 60.0
 
 
 class RenameRollback(Struct):
-    """Tracks the local successors that have made way for their predecessors."""
+    """Tracks the renamed local replicas that have failed, and were replaced by their old names."""
 
     agent: Agent
     reverted: frozenset[Slot] | None = None
@@ -36,7 +36,7 @@ class RenameRollback(Struct):
         return min(self._switch_at.values(), default=None)
 
     def step(self, leased: Container[str], now: float) -> None:
-        """Update `reverted` and `terms`."""
+        """Decide which failed renames are rolled back here, and update `reverted` and `terms`."""
         agent = self.agent
         restorable = {}
         if agent.rollouts.bake.state.bad:
@@ -65,7 +65,7 @@ class RenameRollback(Struct):
         self._switch_at = switch_at
 
     def admitted_predecessors(self, records: Mapping[str, RevisionRecord]) -> frozenset[str]:
-        """Return the replicas to which this voter grants leases although the plan omits them."""
+        """Return the old names of failed renames, which may get leases though not in the plan."""
         failed = [slot for slot, each in records.items() if each.failed == each.revision]
         if not failed:
             return frozenset()
@@ -78,7 +78,10 @@ class RenameRollback(Struct):
         )
 
     def _needs_rollback(self, slot: str) -> bool:
-        """Return whether only the site can replace a failed replica, and no retry has succeeded."""
+        """Return whether this device must roll a failed rename back by itself.
+
+        It must if it has no uplink to the hub, and no retry of the replica has succeeded.
+        """
         agent = self.agent
         if agent.has_uplink or not site_features.has_transitions(agent.ledger.plan):
             return False

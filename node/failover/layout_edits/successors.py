@@ -27,7 +27,7 @@ from node.lease.manager import LeaseManager
 
 
 class SuccessorTracker(Struct):
-    """Follows the successors of this device's ``strict`` replicas."""
+    """Tracks the replicas that replace local ``strict`` replicas, for example after a rename."""
 
     agent: Agent
     leasing: LeaseManager
@@ -42,7 +42,10 @@ class SuccessorTracker(Struct):
     _serving: frozenset[str] = frozenset()
 
     def step(self, movable: Mapping[Slot, MovableReplica], on_change: Callable[[], None]) -> None:
-        """Update the lease manager, and call back if `serving_predecessors` has changed."""
+        """Give the lease manager the current state of renamed replicas and their predecessors.
+
+        Call ``on_change`` if `serving_predecessors` has changed.
+        """
         agent = self.agent
         self._record_revisions(movable)
         self.leasing.voter.is_plan_ahead = agent.rollouts.is_ahead
@@ -69,7 +72,7 @@ class SuccessorTracker(Struct):
             on_change()
 
     def serving_predecessors(self) -> frozenset[str]:
-        """Return the removed services whose containers must be left running for now."""
+        """Return the removed ``strict`` services that must run until a successor is ready."""
         agent = self.agent
         serving = set()
         running = {each.slot for each in agent.observed.containers if each.is_running}
@@ -87,7 +90,7 @@ class SuccessorTracker(Struct):
         return frozenset(serving)
 
     def kept_offline(self) -> dict[Slot, int]:
-        """Return the terms of the ``strict`` replicas that an offline rollout keeps or restores.
+        """Return the terms of old ``strict`` replicas that a rollout without the hub still runs.
 
         Neither the assignment nor the plan lists them, but they need an owner to get a lease.
         """
@@ -130,14 +133,14 @@ class SuccessorTracker(Struct):
                 yield Slot(other.slot)
 
     def _is_skipped(self, planned: PlanSlot) -> bool:
-        """Return whether a planned local replica never starts, as a newer revision came first."""
+        """Return whether a planned local replica will never start: its revision is superseded."""
         ledger = self.agent.ledger
         if planned.device != ledger.me or planned.slot in self.agent.assigned:
             return False
         return is_superseded(planned.version, ledger.deployments.get(deployment_of(planned.slot)))
 
     def _is_stopped(self, replica: PlanSlot | ReplicaPlace) -> bool:
-        """Return whether a stop or a deletion has arrived that the plan does not show yet."""
+        """Return whether an operator has stopped or deleted a replica that the plan still lists."""
         name = deployment_of(replica.slot)
         place = ReplicaPlace(
             slot=replica.slot,
@@ -150,7 +153,7 @@ class SuccessorTracker(Struct):
         return is_deleted or self.agent.receiver.pending_stops.is_stopped(place)
 
     def _is_any_ready(self, slot: Slot, successors: list[Slot]) -> bool:
-        """Return whether any of a replica's successors is ready for the replica to stop.
+        """Return whether a replica may stop, because one of the replicas that replace it is ready.
 
         The claim ``starting`` is ambiguous: a successor makes it while it pulls its image, and
         again once it has the lease.
@@ -163,7 +166,7 @@ class SuccessorTracker(Struct):
         return is_claimed or any(map(self._is_prepared, successors))
 
     def _is_prepared(self, slot: Slot) -> bool:
-        """Return whether a successor has its image, or is stopped because of its data.
+        """Return whether a successor is ready to start: it has its image, or waits for its data.
 
         In the second case, it pulls nothing until its predecessor is gone.
         """
@@ -172,18 +175,17 @@ class SuccessorTracker(Struct):
         return is_paused or agent.has_image_for_replica(slot)
 
     def _is_unused(self, slot: Slot) -> bool:
-        """Return whether a replica needs no lease, as after it has left its group.
+        """Return whether a replica is neither assigned nor planned, and so needs no lease.
 
         This must not depend on holding one, or the lease would be requested and released in turn.
         """
         return slot not in self.agent.assigned and slot not in self.agent.device_status().planned
 
     def _withheld_successors(self) -> Iterator[Slot]:
-        """Yield the successors that an offline bundle places although their rollout forbids it.
+        """Yield the renamed replicas from an offline bundle that must not start yet.
 
-        `node.rollout.offline` keeps a predecessor until its wave and its maintenance window are
-        open, and restores it in a rollback. There is no hub that would remove the successor
-        meanwhile.
+        `node.rollout.offline` keeps a predecessor until its wave and its update window are open,
+        and restores it in a rollback. There is no hub that would remove the successor meanwhile.
         """
         agent = self.agent
         if not agent.rollouts.is_ahead:

@@ -1,4 +1,4 @@
-"""Everything that the failover loop does for layout edits, in the order of its phases."""
+"""The failover loop's steps for updates that rename or regroup replicas, or change failover."""
 
 from collections.abc import Callable, Container, Mapping
 
@@ -28,7 +28,7 @@ class LayoutEditTracker:
         view: Callable[[], MeshView],
         clock: Callable[[], float],
     ) -> None:
-        """Create the three parts, and let the agent ask which predecessors must keep running."""
+        """Create the trackers, and let the agent ask which old replicas must keep running."""
         failover = revisions.failover
         self._voter = failover.voter
         self._revisions = revisions
@@ -53,18 +53,22 @@ class LayoutEditTracker:
         return self._pinned.obsolete_takeovers(view, outcome, local_state)
 
     def follow_failed_renames(self, leased: Container[str], now: float) -> None:
-        """Restore the old name of a failed rename, and let this voter grant it a lease."""
+        """Roll a failed rename back to the old name, and allow that name to get a lease."""
         self._renames.step(leased, now)
         self._voter.restored = self._renames.admitted_predecessors(self._revisions.records)
 
     def unlisted_replicas(self) -> dict[Slot, int]:
-        """Return the terms of the predecessors that run here, although no document lists them."""
+        """Return the terms of the replicas that run here under an old name that no plan lists."""
         return self._successors.kept_offline()
 
     def prepare_decision(
         self, movable: Mapping[Slot, MovableReplica], on_desired_change: Callable[[], None]
     ) -> None:
-        """Keep the terms of pinned replicas, and order each successor after its predecessor."""
+        """Prepare a failover step for updates that switch failover off or rename a replica.
+
+        This keeps the terms of replicas without failover, and makes each renamed replica wait for
+        the one that it replaces.
+        """
         self._pinned.keep_terms(movable)
         self._successors.step(movable, on_desired_change)
 
@@ -75,7 +79,7 @@ class LayoutEditTracker:
     def amend_decision(
         self, decision: FailoverDecision, outcome: FailoverOutcome
     ) -> FailoverDecision:
-        """Return a decision with the replicas that an edit delays, stops or hands over."""
+        """Return the decision, plus the replicas that a layout edit delays, stops or hands over."""
         replaced = self._successors.replaced
         duplicates = self._pinned.duplicates(self._view(), outcome.leases)
         ownership = replace(

@@ -42,6 +42,6 @@ class Succession(Struct, frozen=True, kw_only=True):
 def find_excluding_replica(
     slot: str, outline: RevisionOutline, promised: Mapping[str, RevisionOutline | None]
 ) -> str:
-    """Return the replica whose promised lease rules out a new promise for ``slot``, or ""."""
+    """Return the predecessor or successor of ``slot`` that was promised a lease, or ""."""
     others = ((other, each) for other, each in promised.items() if each)
     return min((e[0] for e in others if exclude_each_other((slot, outline), e)), default="")
