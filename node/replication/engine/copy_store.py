@@ -67,7 +67,7 @@ class Growth(NamedTuple):
 
 
 class TreeChecksum(msgspec.Struct, frozen=True):
-    """The extra field that the snapshot file has besides those of `Snapshot`."""
+    """The checksum of a copy's files, which its snapshot file stores beside the `Snapshot`."""
 
     tree_checksum: int | None = None
 
@@ -153,7 +153,7 @@ class CopyStore:
             self.set_snapshot(None)
 
     def seal(self) -> None:
-        """Accept a copy that another program has written into the folder, or raise."""
+        """Check a copy that a restore has written and flush it to disk; raise if it is invalid."""
         entries = [*self.folder.iterdir(), *self.data.glob("*")]
         if any(each.is_symlink() for each in entries) or self.is_interrupted():
             raise StoreError("cannot use the backup: it is not a copy of volumes")

@@ -17,7 +17,7 @@ from node.replication.engine.operations import Attributes, Shape
 
 
 class VolumesDigest(Struct, frozen=True, array_like=True):
-    """Identifies the state of a unit's volumes."""
+    """A digest that identifies the contents of a set of volumes."""
 
     file_times: int
     """A checksum of the files' sizes and times, which reveals most changes without reading."""
@@ -26,7 +26,7 @@ class VolumesDigest(Struct, frozen=True, array_like=True):
 
 
 def digest_index(index: CopyIndex) -> VolumesDigest:
-    """Return the digest of the state that an index describes."""
+    """Return the digest of the volumes, computed from the sender's index of their files."""
     contents = hashlib.sha256()
     file_times = 0
     for path, encoded, attributes in index.sorted_entries():
@@ -42,12 +42,12 @@ def digest_index(index: CopyIndex) -> VolumesDigest:
 
 
 def read_file_times(folders: Iterable[str]) -> int:
-    """Return `VolumesDigest.file_times` for the volumes in these folders."""
+    """Return the checksum of the sizes and times of all files in these volume folders."""
     return sum(_time_checksum(each.st_size, each.st_mtime_ns) for each in _files(folders))
 
 
 def read_last_write_time(folders: Iterable[str]) -> float:
-    """Return the wall time of the last write. A program may set a modification time ahead."""
+    """Return the wall time of the last write to these folders, ignoring times set ahead."""
     return max((min(each.st_mtime, each.st_ctime) for each in _files(folders)), default=0.0)
 
 

@@ -16,7 +16,7 @@ FOLDER_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
 
 
 def remove_files(job: RemoveFilesJob) -> JobResult:
-    """Return the number of matches, and the first of them in alphabetical order."""
+    """Delete the files that match a job's pattern; return their count and the first paths."""
     listed: list[str] = []
     count = 0
     for parent, entry, path in _find(None, job.folder, job.pattern.split("/"), ""):

@@ -27,7 +27,7 @@ POLL_INTERVAL = 0.001
 
 
 def find_controls(writers: Iterable[Writer]) -> list[Path]:
-    """Return the freezer files of the running containers. The paths stay valid after a restart."""
+    """Return the cgroup freezer files of the running containers; they outlast a restart."""
     controls = []
     for writer in writers:
         with suppress(FileNotFoundError, ProcessLookupError):
@@ -49,7 +49,10 @@ def _container_control(lines: Iterable[str], container: str) -> list[Path]:
 
 
 def pause_lock(notes: Path) -> AbstractContextManager[None]:
-    """Lock out other jobs' pauses, or a backup and a sync would resume each other's containers."""
+    """Return the lock for pausing containers, so that a sync and a backup never pause at once.
+
+    Otherwise one job would resume the other's containers.
+    """
     return files.lock_folder(notes)
 
 

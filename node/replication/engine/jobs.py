@@ -51,7 +51,7 @@ class SendJob(Struct, frozen=True, kw_only=True, tag=True):
 
 
 class ReceiveJob(Struct, frozen=True, kw_only=True, tag=True):
-    """Update this device's copy, which contains ``snapshot`` if the sender commits."""
+    """Receive a sync into this device's copy, which then has ``snapshot`` if it commits."""
 
     key: bytes
     snapshot: Snapshot
@@ -79,7 +79,7 @@ class CheckJob(Struct, frozen=True, kw_only=True, tag=True):
 
 
 class CompareJob(Struct, frozen=True, tag=True):
-    """Find out whether stopped volumes are still as in their marker's sync ``position``."""
+    """Check whether stopped volumes are unchanged since the sync at ``position``."""
 
     volumes: dict[str, str]
     marker: str
@@ -103,18 +103,18 @@ class PointsJob(Struct, frozen=True, tag=True):
 
 
 class PrepareJob(Struct, frozen=True, tag=True):
-    """Prepare a base for the copy's restore points, so that a takeover need not clone the copy.
+    """Prepare base files for a copy's restore points, so that a takeover need not clone the copy.
 
     It runs beside the copy's other jobs, and does nothing if an earlier one is still running.
     """
 
 
 class DropSparesJob(Struct, frozen=True, tag=True):
-    """Free the space that any `PrepareJob` has taken. No restore point is lost."""
+    """Delete the spare files that `PrepareJob` has made. No restore point is lost."""
 
 
 class CloneSizeJob(Struct, frozen=True, tag=True):
-    """Return the space that the copy's restore points still need for its promotion."""
+    """Return the disk space that a copy's restore points will need when the copy is promoted."""
 
 
 class ExportJob(Struct, frozen=True, tag=True):
@@ -198,7 +198,7 @@ class JobRequest(Struct, frozen=True, kw_only=True):
 
 
 class ProgressNotice(Struct, frozen=True, tag=True):
-    """The job has read or written files in the last `JobRequest.progress_interval`."""
+    """A heartbeat: the job has read or written files in the last `JobRequest.progress_interval`."""
 
 
 class PauseNotice(Struct, frozen=True, tag=True):

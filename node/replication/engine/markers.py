@@ -61,7 +61,10 @@ def record_sync(store: Path, job: SendJob, index: CopyIndex) -> None:
 
 
 def record_idle(store: Path, job: SendJob, index: CopyIndex, committed: Position | None) -> None:
-    """Refresh the marker's time, and add a digest if ``index`` still describes ``committed``."""
+    """Update a volume's sync marker after a sync that found no changes.
+
+    Refresh its time. Add a digest if ``index`` still describes the ``committed`` position.
+    """
     if (marker := _read_marker(store, job.marker)) is None:
         return
     if marker.digest is None and marker.position == committed:
@@ -72,7 +75,7 @@ def record_idle(store: Path, job: SendJob, index: CopyIndex, committed: Position
 
 
 def unsynced_seconds(store: Path, job: CompareJob) -> float:
-    """Return for how long, at least, the volumes were written after their last sync."""
+    """Return a lower bound on the seconds between the volumes' last sync and their last write."""
     marker = _read_marker(store, job.marker)
     if marker is None or not marker.synced_at:
         return 0.0
@@ -81,7 +84,7 @@ def unsynced_seconds(store: Path, job: CompareJob) -> float:
 
 
 def is_unchanged(store: Path, job: CompareJob, scan: SnapshotTaker) -> bool:
-    """Return whether stopped volumes are equal to a sync; ``scan`` has an empty index."""
+    """Return whether stopped volumes are unchanged since a sync. ``scan`` has an empty index."""
     marker = _read_marker(store, job.marker)
     if marker is None or marker.digest is None or marker.position != job.position:
         return False

@@ -71,7 +71,7 @@ class Write(_Operation, frozen=True, tag=1):
 
 
 class SetAttributes(_Operation, frozen=True, tag=2):
-    """Set an entry's attributes. It comes after other operations, which would change the time."""
+    """Set a file's attributes. This comes last, because other operations change its time."""
 
     attributes: Attributes
 
@@ -88,7 +88,7 @@ class Digests(_Operation, frozen=True, tag=4):
 
 
 class Cut(_Operation, frozen=True, tag=5):
-    """Only in restore points: the point needs at most ``size`` bytes of its base's entry."""
+    """In a restore point's delta: keep at most ``size`` bytes of the base's entry."""
 
     size: Offset
 

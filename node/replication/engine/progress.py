@@ -1,4 +1,4 @@
-"""Detects whether a job still reads or writes files, which tells a large sync from a hung one."""
+"""Detects whether a job still reads or writes files, to distinguish a long sync from a hung one."""
 
 import threading
 from collections.abc import Callable, Iterator

@@ -36,7 +36,7 @@ SETTLE_POLL_NS = 20_000_000
 
 
 class Settler:
-    """Waits until files have settled, so that a pause does not have to read them again.
+    """Waits until files have stopped changing, so that they need not be read again in the pause.
 
     Each pass reads up to ``allowed_bytes`` of files without waiting, because a database's log never
     settles.
@@ -232,7 +232,7 @@ class ScanPass:
 
 
 def _wait_for_next_tick() -> int:
-    """Return a time that separates the timestamps of all past file changes from later ones."""
+    """Wait for the kernel's next clock tick; return a time between past and future file changes."""
     now = time.time_ns()
     while 0 <= now - time.clock_gettime_ns(CLOCK_REALTIME_COARSE) < SETTLE_NS:
         time.sleep(0.0005)
@@ -254,5 +254,8 @@ def _stamp(status: os.stat_result) -> str:
 
 
 def _is_old(status: os.stat_result) -> bool:
-    """Return whether another change would alter an entry's timestamp, even after a clock jump."""
+    """Return whether a file is old enough for its next change to alter its timestamp.
+
+    This also holds after a clock jump.
+    """
     return abs(time.time_ns() - status.st_ctime_ns) > SETTLE_NS

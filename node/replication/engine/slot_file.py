@@ -22,7 +22,7 @@ SPARE_BYTES = 16 * 1024
 
 
 class SlotFile(Struct, frozen=True):
-    """A file with two slots of ``slot_bytes`` each. Methods raise `OSError`."""
+    """A file with two slots for one value, of ``slot_bytes`` each. Methods raise `OSError`."""
 
     path: Path
     slot_bytes: int

@@ -34,7 +34,7 @@ ItemT = TypeVar("ItemT", bound=Operation | ListingItem | Cut)
 
 
 class PauseError(TemporaryError):
-    """Pausing the containers gave no snapshot, or was skipped as it would take too long."""
+    """No snapshot was taken: pausing the containers failed, or would take too long."""
 
 
 def seconds_since_boot() -> float:
@@ -131,7 +131,7 @@ class SnapshotTaker(Struct, kw_only=True):
         self._emit_all(changes)
 
     def confirm(self) -> None:
-        """Verify the chunks that quick hashes skipped by their digests, while containers run."""
+        """Check the digests of the chunks that quick hashes skipped, while the containers run."""
         if self._quick_hashes:
             self._quick_hashes.confirm(self.volumes, self.check)
 

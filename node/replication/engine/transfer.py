@@ -86,7 +86,7 @@ class SenderState(Struct):
 
 
 class ReceiverState(Struct):
-    """This device's copy, and the token of the sender whose index describes it."""
+    """The receiver's state between syncs: its copy, and the token of the sender's index of it."""
 
     store: CopyStore
     token: bytes = b""

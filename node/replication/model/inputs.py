@@ -148,7 +148,7 @@ class BackupInput(Struct, frozen=True, kw_only=True):
 
 
 class LeaderInput(Struct, frozen=True, kw_only=True):
-    """The state of the election, for the unit of a workload with ``leader``."""
+    """The state of the leader election, as input for the volumes of a ``leader`` workload."""
 
     lease: str
     holder: str = ""
@@ -166,7 +166,7 @@ class LeaderInput(Struct, frozen=True, kw_only=True):
 
     @property
     def announced(self) -> Notice:
-        """Return the notice of the neighbour that leads, or an empty one."""
+        """Return the leading neighbour's gossip about this unit, or an empty notice."""
         return next((each for each in self.notices if each.role == "primary"), Notice("none"))
 
 
@@ -275,7 +275,7 @@ class UnitInput(Struct, frozen=True, kw_only=True):
 
     @property
     def keeps_points(self) -> bool:
-        """Return whether the primary itself takes the restore points."""
+        """Return whether the primary takes the restore points itself, from a local copy."""
         return self.local_interval is not None
 
     def name(self, device: str) -> str:

@@ -29,7 +29,7 @@ class Position(Struct, frozen=True, array_like=True):
 
 
 class Takeover(Struct, frozen=True, array_like=True):
-    """The snapshot from which a device started in place of another primary."""
+    """Records the snapshot from which a standby started when it replaced the primary."""
 
     epoch: Counter
     """The `epoch_hash` of the snapshot's epoch."""
@@ -41,7 +41,7 @@ class Takeover(Struct, frozen=True, array_like=True):
 
 
 def epoch_hash(generation: int, epoch: int) -> int:
-    """Return a short form of an epoch in one generation, for gossip and reports."""
+    """Return a short hash of an epoch (a period in the data's history), for gossip and reports."""
     return crc32(f"{generation} {epoch}".encode())
 
 
@@ -66,10 +66,11 @@ class Lineage(Struct, frozen=True, kw_only=True):
         return Lineage(epoch=epoch, generation=generation, ancestors=ancestors)
 
     def resume(self, sent: Position | None, random: int, in_use: Container[int]) -> "Lineage":
-        """Return the next epoch of the same original, whose disk contains the sync ``sent``.
+        """Return the lineage with a new epoch, for a primary that restarts on the same data.
 
-        ``sent`` is None if this epoch has had no sync. The epoch's ID grows by a random step,
-        because copies of one generation are ranked by their epochs.
+        ``sent`` is the last sync that its disk contains, or None if this epoch has had no sync. The
+        epoch's ID grows by a random step, because copies of one generation are ranked by their
+        epochs.
         """
         epoch = (self.epoch + 1 + random % EPOCH_STEP_LIMIT) % EPOCH_LIMIT
         if sent is None:
@@ -79,12 +80,12 @@ class Lineage(Struct, frozen=True, kw_only=True):
         return replace(self, epoch=epoch, ancestors=_trim(past, in_use))
 
     def rewind(self, epoch: int) -> "Lineage":
-        """Return the lineage of this epoch, or of one of its ancestors."""
+        """Return the lineage as it was in ``epoch``, which is the current or an earlier one."""
         epochs = [*(each.epoch for each in self.ancestors), self.epoch]
         return replace(self, epoch=epoch, ancestors=self.ancestors[: epochs.index(epoch)])
 
     def join(self, other: "Lineage", sync: int, in_use: Container[int]) -> "Lineage":
-        """Return this lineage, with the history of ``other`` up to its snapshot ``sync`` added."""
+        """Return this data history, merged with that of ``other`` up to its sync ``sync``."""
         past = (*other.ancestors, Position(other.epoch, sync), *self.ancestors)
         return replace(self, ancestors=_trim(past, in_use))
 

@@ -74,7 +74,7 @@ class VolumeSpec(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Marks(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The last boot and update that the data has gone through; all zeros from release 0.3.0.
+    """The last boot and update that replicated data has gone through; zeros from release 0.3.0.
 
     Consecutive boots, or updates, form a *series*, which lasts until one of them ends well.
     """

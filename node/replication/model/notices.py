@@ -107,7 +107,7 @@ class NoticeDetails(Struct, frozen=True, array_like=True):
         return frozenset(e for e in volumes if _volume_hash(deployment, e) in self.volumes)
 
     def covers(self, unit: Unit) -> bool:
-        """Return whether the notice is about all of a unit's volumes; True if that is unknown."""
+        """Return whether this gossip is about all of a unit's volumes; True if that is unknown."""
         is_complete = 0 < len(self.volumes) < MAX_VOLUME_HASHES
         return not is_complete or self.select(unit.deployment, unit.volumes) == {*unit.volumes}
 
@@ -141,7 +141,7 @@ def volume_hashes(unit: Unit) -> tuple[int, ...]:
 
 
 def lease_unit(unit: Unit, lease: str) -> Unit:
-    """Return the unit under whose key all devices announce the updates of a ``leader`` workload."""
+    """Return the shared unit under which all devices gossip a ``leader`` workload's updates."""
     return Unit(id=lease, slots=unit.slots)
 
 

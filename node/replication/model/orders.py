@@ -1,4 +1,4 @@
-"""The orders: the work that the state machine starts for a unit, one at a time, and results.
+"""The orders (work that the state machine starts for a unit, one at a time) and their results.
 
 All orders can be repeated after a failure or a power cut.
 """
@@ -86,7 +86,7 @@ class DiskCheck(Struct, frozen=True, kw_only=True):
 
 
 class CompareOrder(Struct, frozen=True):
-    """Compare the stopped original with a sync. The result has a snapshot if they are equal."""
+    """Compare a stopped primary's volumes with a sync. The result has a snapshot if equal."""
 
     snapshot: Snapshot
     marker: str
@@ -100,7 +100,7 @@ class InspectOrder(Struct, frozen=True):
 
 
 class GatherOrder(Struct, frozen=True):
-    """Remove the copy or set it aside, and stage the volumes that an operator chose."""
+    """Remove the copy or keep it as diverged, then stage the volumes that an operator chose."""
 
     replacement: Replacement
     cause: Cause
@@ -146,7 +146,7 @@ Order = SendOrder | ReceiveOrder | LocalOrder
 
 
 class OrderResult(Struct, frozen=True, kw_only=True):
-    """The result of an order."""
+    """The result of an order, which is a piece of work on the data, such as a sync."""
 
     problem: str = ""
     code: ProblemCode = ""

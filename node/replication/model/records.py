@@ -42,7 +42,7 @@ class Cause(Struct, frozen=True, omit_defaults=True):
 
 
 class Divergence(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The part of a record that release 0.4.0 does not know (`rules.divergence`)."""
+    """What a unit's record stores to classify its data after a takeover; unknown to 0.4.0."""
 
     is_fork: bool = True
     """False while an original is known to have no more writes than a takeover may lose."""
@@ -107,9 +107,9 @@ class History(Struct, frozen=True, kw_only=True, omit_defaults=True):
     vanished: tuple[str, ...] = ()
     """The volumes that have lost all their files across a boot."""
     finished: int = 0
-    """The revision whose one-time jobs do not run again, because the data has their output."""
+    """The revision whose run-once jobs do not run again, because the data has their output."""
     unfinished: int = 0
-    """The revision whose one-time jobs ran on data that is lost. Release 0.4.0 drops this field."""
+    """The revision whose run-once jobs ran on data that is lost. Release 0.4.0 drops this field."""
     is_chosen: bool = False
     """Whether an operator has chosen this version, and it has not started yet."""
     is_staged: bool = False

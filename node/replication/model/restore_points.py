@@ -70,7 +70,10 @@ def by_priority(points: Sequence[RestorePoint]) -> list[RestorePoint]:
 
 
 def guarding_point(points: Sequence[RestorePoint], new: Snapshot) -> RestorePoint | None:
-    """Return the last good state before a boot, which a sync of unverified data must keep."""
+    """Return the restore point with the last good state before the primary's boot, or None.
+
+    A sync of data that has not been healthy since that boot must keep this point.
+    """
     series = (e for e in points if e.reason == "boot" and e.series == new.marks.boot_series)
     return next(series, None)
 

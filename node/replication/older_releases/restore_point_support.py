@@ -10,5 +10,5 @@ def is_old_release(inputs: UnitInput, device: str) -> bool:
 
 
 def lacks_points(inputs: UnitInput, record: UnitRecord, device: str) -> bool:
-    """Return whether a sync of unverified data would replace a copy without a restore point."""
+    """Return whether a sync after a boot must skip a standby, as it keeps no restore points."""
     return record.history.marks.is_unverified and is_old_release(inputs, device)

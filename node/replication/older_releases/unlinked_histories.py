@@ -1,4 +1,4 @@
-"""Detects the second history that release 0.3.0 begins when an update renames a unit."""
+"""Detects volumes that have two data histories, because release 0.3.0 saw a rename."""
 
 from collections.abc import Iterable
 

@@ -9,7 +9,7 @@ START_TIMEOUT = 60.0
 
 
 class BackupRequest(Struct):
-    """A request for a backup that has all writes from before ``at``, in seconds since boot."""
+    """A request for a backup that includes all writes before ``at``, in seconds since boot."""
 
     at: float
     snapshot: str = ""

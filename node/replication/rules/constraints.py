@@ -73,10 +73,10 @@ def limit_replicas(
 
 
 def _handed_over(decided: DecidedUnit) -> tuple[str, ...]:
-    """Return the replicas that this device gives up, because a neighbour has their data.
+    """Return the replicas that this device gives up, because it has sent their data to a neighbour.
 
-    Replicas that fail over from that neighbour stay. Otherwise they would be given up and taken
-    over again at each step.
+    If that neighbour is lost and the replicas fail over from it, they stay. Otherwise they would be
+    given up and taken over again at each step.
     """
     inputs = decided.inputs
     target = decided.machine.decision.hand_to
@@ -97,7 +97,7 @@ def _restored_replicas(inputs: UnitInput) -> tuple[str, ...]:
 def _finished_jobs(
     inputs: UnitInput, assigned: Mapping[str, ReplicaPlace]
 ) -> Iterator[tuple[str, int]]:
-    """Yield the items of `DataDecision.finished`."""
+    """Yield each replica with the revision whose run-once job has already finished on this data."""
     record = inputs.record
     if record and record.history.finished:
         yield from ((slot, record.history.finished) for slot in inputs.unit.slots)
@@ -140,7 +140,7 @@ def next_step_at(
 def limit_failover(
     decided: Collection[DecidedUnit], failover: FailoverInput, owners: Mapping[Slot, str]
 ) -> tuple[FailoverInput, frozenset[Slot]]:
-    """Return the failover input, constrained so that replicas do not leave their data.
+    """Return the failover input, limited so that replicas move only to devices with their data.
 
     Also return the local replicas whose data is not moving.
     """
@@ -193,7 +193,10 @@ def limit_failover(
 def _without_futile(
     decided: DecidedUnit, failover: FailoverInput, candidates: tuple[str, ...]
 ) -> tuple[str, ...]:
-    """Leave this device out if its copy would not start, while the sick owner may still serve."""
+    """Return the takeover candidates, without this device if its copy is too old or damaged.
+
+    This applies only while the owner is sick, but may still be serving.
+    """
     inputs = decided.inputs
     state = decided.machine.state
     slots = map(Slot, inputs.unit.slots)
@@ -207,9 +210,9 @@ def _without_futile(
 
 
 def _lease_wait(inputs: UnitInput, failover: FailoverInput) -> float:
-    """Return the seconds that the lease of a sick owner lasts after a neighbour claims it.
+    """Return the seconds for which a sick owner's lease lasts after a neighbour claims it.
 
-    A dead owner's lease expires during ``failover_after``, so this one should too.
+    The lease of a dead owner expires during ``failover_after``, and a sick owner's should too.
     """
     replicas = (failover.movable.get(Slot(each)) for each in inputs.unit.slots)
     strict = [each for each in replicas if each and each.is_strict]
@@ -218,7 +221,7 @@ def _lease_wait(inputs: UnitInput, failover: FailoverInput) -> float:
 
 
 def _partly_taken(inputs: UnitInput) -> list[Slot]:
-    """Return an original's entries of `FailoverInput.partly_taken`."""
+    """Return the unit's replicas if a neighbour is taking over only part of their volumes."""
     for peer in inputs.peers:
         is_rival = peer.is_present and (peer.notice.is_running or peer.notice.is_waiting)
         if is_rival and (inputs.is_part or not peer.details.covers(inputs.unit)):

@@ -21,7 +21,7 @@ RANK_REFRESH_FRACTION = 0.5
 
 
 class CopyListWriter(Struct):
-    """Lists a primary's current copies, in a form that rarely changes."""
+    """Builds a primary's list of current copies for the voters, changing it only rarely."""
 
     _listed: dict[str, tuple[CurrentCopy, float]] = field(default_factory=dict)
     """Standby → its entry, and when that entry was made."""
@@ -56,7 +56,7 @@ class CopyListWriter(Struct):
 def corrected_lag(
     inputs: UnitInput, copy: Snapshot | None, lag: float, *, is_measured: bool
 ) -> float:
-    """Return the most seconds of writes that a copy lacks, corrected by the voters' list.
+    """Return an upper bound on a copy's lag in seconds, using the voters' list of current copies.
 
     ``lag`` is the estimate by the clock. Unless it ``is_measured`` since the daemon started, it may
     come from a wrong wall clock.

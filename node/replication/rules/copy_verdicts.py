@@ -9,7 +9,7 @@ from node.replication.model.records import UnitRecord
 
 
 def is_contained_in_original(inputs: UnitInput, copy: Snapshot) -> bool:
-    """Return whether the announced original has everything that a copy has."""
+    """Return whether the primary's gossip shows that it has every write that a copy has."""
     primary = inputs.primary
     own = copy.position
     if primary is None or not primary.notice.is_settled or not primary.details.covers(inputs.unit):
@@ -21,7 +21,7 @@ def is_contained_in_original(inputs: UnitInput, copy: Snapshot) -> bool:
 
 
 def diverge_on_verdict(inputs: UnitInput, copy: Snapshot) -> RecordChange | None:
-    """Set a copy aside if the primary announces that it lacks some of its writes."""
+    """Keep a copy as diverged if the primary announces that it lacks some of the copy's writes."""
     primary = inputs.primary
     if primary is None or position_hash(copy.position) not in primary.details.diverged:
         return None
@@ -29,7 +29,7 @@ def diverge_on_verdict(inputs: UnitInput, copy: Snapshot) -> RecordChange | None
 
 
 def diverge(inputs: UnitInput, copy: Snapshot, reason: str) -> RecordChange:
-    """Return the change that keeps a copy as a diverged volume."""
+    """Return the record change that keeps a copy as a diverged volume, so it is not overwritten."""
     assert inputs.record is not None  # noqa: S101 - a copy has one
     history = replace(inputs.record.history, cause=inputs.cause(reason))
     record = UnitRecord(unit=inputs.record.unit, role="diverging", snapshot=copy, history=history)

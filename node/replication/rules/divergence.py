@@ -33,7 +33,7 @@ REPLACED = "current until an operator promoted another version"
 
 
 class ForkDetector(Struct):
-    """Watches whether a primary writes more than a takeover may lose."""
+    """Detects when a primary's data becomes a fork: it has more writes than a takeover may lose."""
 
     wake_at: float | None = None
     _has_majority: bool = False
@@ -48,7 +48,7 @@ class ForkDetector(Struct):
     def observe(
         self, inputs: UnitInput, record: UnitRecord, schedule: StandbySchedule
     ) -> UnitRecord:
-        """Return the record with its fork flag set, or cleared by a later sync."""
+        """Return the unit's record with ``is_fork`` updated. A later sync clears that flag."""
         if (settings := inputs.settings) is None:
             self.wake_at = None
             return record.with_divergence(is_fork=True) if inputs.local.is_running else record
@@ -82,7 +82,7 @@ class ForkDetector(Struct):
         return record
 
     def _is_exposed(self, inputs: UnitInput, failover_after: float) -> bool:
-        """Return whether clients may be writing both here and on a successor."""
+        """Return whether clients may be writing both here and on a device that has taken over."""
         now = inputs.now
         has_majority = 2 * (len(inputs.reachable) + 1) > len(inputs.names)
         if self._has_majority and not has_majority:
@@ -104,9 +104,10 @@ class ForkDetector(Struct):
 
 
 def note_current_copies(record: UnitRecord, copies: CopyList) -> UnitRecord:
-    """Store the lowest rank of a copy whose takeover would leave only a tail here.
+    """Return the record with the rank of the oldest copy that is still current.
 
-    A primary may continue to sync without having learned of a takeover.
+    A takeover from an older copy leaves a fork here, not a tail. A primary may continue to sync
+    without having learned of a takeover.
     """
     if not copies.current:
         return record
@@ -114,7 +115,10 @@ def note_current_copies(record: UnitRecord, copies: CopyList) -> UnitRecord:
 
 
 def note_standby_change(inputs: UnitInput, old: UnitRecord, change: RecordChange) -> RecordChange:
-    """Classify a copy that is set aside, or record the takeovers of one that is promoted."""
+    """Add divergence details to a change of a standby's record.
+
+    A copy that becomes diverged is classified. A copy that is promoted records the takeover.
+    """
     new = change.record
     if new is None or new.role != "promoting" or new.snapshot is None:
         return note_diverging_copy(
@@ -134,7 +138,7 @@ def describe_takeover(copy: Snapshot, lag: int | None = None) -> Takeover:
 
 
 def note_offer(change: RecordChange, offer: SyncOffer) -> RecordChange:
-    """Add the takeovers in a sender's offer to the record change with which a standby answers."""
+    """Add the takeovers listed in a sync offer to the standby's resulting record change."""
     record = change.record
     if record and record.role == "copy":
         return replace(change, record=record.with_divergence(takeovers=offer.takeovers))
@@ -142,7 +146,7 @@ def note_offer(change: RecordChange, offer: SyncOffer) -> RecordChange:
 
 
 def note_diverging_copy(change: RecordChange, takeovers: tuple[Takeover, ...]) -> RecordChange:
-    """Classify a copy that is set aside: it is no fork if an operator replaced its original."""
+    """Classify a copy that becomes diverged: *replaced* if an operator did that, else a *fork*."""
     record = change.record
     if record is None or record.role != "diverging" or record.snapshot is None:
         return change
@@ -155,7 +159,7 @@ def note_diverging_copy(change: RecordChange, takeovers: tuple[Takeover, ...]) -
 def find_takeover(
     lineage: Lineage, sync: int, winner: PeerData
 ) -> tuple[Takeover, Position] | None:
-    """Return the takeover by which a winner got this original's data, and the common sync.
+    """Return the takeover by which ``winner`` got this primary's data, and their last common sync.
 
     Return None if there is no such takeover, or if a restored disk lacks that sync.
     """
@@ -170,7 +174,7 @@ def find_takeover(
 
 
 def demote_replaced(inputs: UnitInput, record: UnitRecord) -> RecordChange:
-    """Give up an original in favour of the version that an operator chose."""
+    """Demote this primary, because an operator chose another version of the data."""
     return demote_copy(inputs, record, REPLACED)
 
 
@@ -191,7 +195,10 @@ def demote_unused(record: UnitRecord, copy: Snapshot, winner: PeerData) -> Recor
 
 
 def demote_loser(inputs: UnitInput, record: UnitRecord, winner: PeerData) -> RecordChange | None:
-    """Give up an original; return None while the winner's takeovers may still arrive."""
+    """Demote this primary, because ``winner`` has taken over.
+
+    Return None while the winner's gossip about its takeovers may still arrive.
+    """
     history = record.history
     lineage = record.lineage
     reason = (
@@ -229,7 +236,10 @@ def demote_loser(inputs: UnitInput, record: UnitRecord, winner: PeerData) -> Rec
 
 
 def after_comparison(inputs: UnitInput, record: UnitRecord, result: OrderResult) -> RecordChange:
-    """Continue a demotion, given how the volumes compare with the successor's first state."""
+    """Continue a demotion after comparing the volumes with the sync that the new primary used.
+
+    Unchanged volumes become a copy. Changed ones are kept as diverged.
+    """
     if (unchanged := result.snapshot) is None:
         # Without a lease, containers keep writing while the daemon is down and cannot set the fork
         # flag.

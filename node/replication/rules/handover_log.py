@@ -1,4 +1,4 @@
-"""A device's last outgoing and incoming handover of each unit (`edge.model.handovers`).
+"""Logs the last outgoing and incoming move of each unit's data (`edge.model.handovers`).
 
 Every entry follows from a role that is already on disk. If a crash or a full disk prevents an entry
 from being saved, it is derived again. At worst it is missing, and a missing entry never counts as a
@@ -21,7 +21,7 @@ MIN_IDLE_TIME = HOUR
 
 
 class HandoverLog(Struct, frozen=True):
-    """The entries, oldest first; ``changed_at`` is by the wall clock."""
+    """The logged data moves, oldest first. ``changed_at`` is a wall-clock time."""
 
     entries: tuple[Handover, ...] = ()
     changed_at: float = 0.0
@@ -31,7 +31,7 @@ class HandoverLog(Struct, frozen=True):
 
 
 def follow_role(entries: tuple[Handover, ...], inputs: UnitInput) -> tuple[Handover, ...]:
-    """Return the entries, updated for a unit's stored role."""
+    """Return the log of data moves, updated from the role in a unit's stored record."""
     record = inputs.record
     if (
         record is None

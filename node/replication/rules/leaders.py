@@ -25,7 +25,11 @@ WAITING = "waiting for a leader whose data it can copy"
 def follow_history(
     inputs: UnitInput, leader: LeaderInput, record: UnitRecord
 ) -> RecordChange | None:
-    """Store the history of a listed copy, or set aside one that must be copied again."""
+    """Update the record of a ``leader`` workload's copy from the voters' list of current copies.
+
+    A listed copy stores the list's history ID. A copy that is incomplete, or from a replaced
+    history, is kept as diverged and must be copied again.
+    """
     history = record.history
     own = history.marks.history
     if history.vanished:
@@ -39,7 +43,7 @@ def follow_history(
 
 
 def choose(inputs: UnitInput, record: UnitRecord, *, is_loss: bool) -> UnitRecord:
-    """Return the record with which this device's data begins a new history, and leads."""
+    """Return the record with which this device's data starts a new history, so it can lead."""
     if inputs.leader is None:
         return record
     own = inputs.record.history.marks.history if inputs.record else 0
@@ -52,9 +56,10 @@ def choose(inputs: UnitInput, record: UnitRecord, *, is_loss: bool) -> UnitRecor
 def promote(
     inputs: UnitInput, leader: LeaderInput, request: PromoteVolumeRequest, empty: UnitRecord
 ) -> RecordChange:
-    """Let a copy lead although it is not listed. ``empty`` is the record of a start without data.
+    """Apply an operator's ``promote``: let a copy lead although it is not listed as current.
 
-    Raise `ConfigError` if that would give up writes that are not lost.
+    ``empty`` is the record of a start without data. Raise `ConfigError` if the promotion would
+    discard writes that still exist.
     """
     problem = f"cannot promote {inputs.volume_name}"
     record = inputs.record
@@ -77,7 +82,10 @@ def has_data(record: UnitRecord | None) -> bool:
 
 
 def keeps_points(inputs: UnitInput) -> bool:
-    """Return whether this device takes restore points. Without a leader, each copy takes one."""
+    """Return whether this device takes the restore points of a ``leader`` workload.
+
+    The leader does. If there is no leader, each device with data takes one before an update.
+    """
     is_leaderless = inputs.leader is not None and not inputs.leader.holder
     is_due = is_leaderless and has_data(inputs.record) and updates.is_update_waiting(inputs)
     return inputs.is_leading or is_due
@@ -86,11 +94,11 @@ def keeps_points(inputs: UnitInput) -> bool:
 def step_without_data(
     inputs: UnitInput, leader: LeaderInput, new: UnitRecord
 ) -> RecordChange | UnitDecision:
-    """Decide about a replica without a record. ``new`` is the record of an empty start.
+    """Decide whether a ``leader`` replica without a record starts, waits or restores a backup.
 
-    A blank replica could become the leader of a new, empty history. With ``backup``, it therefore
-    waits until the one device that the hub has chosen has restored the backup and leads, or has
-    found none.
+    ``new`` is the record of an empty start. A blank replica could become the leader of a new, empty
+    history. With ``backup``, it therefore waits until the one device that the hub has chosen has
+    restored the backup and leads, or has found none.
     """
     if inputs.local.has_volumes is None:
         return UnitDecision(wait="checking its volumes")
@@ -107,7 +115,7 @@ def step_without_data(
 
 
 def build_notice(inputs: UnitInput, leader: LeaderInput, decision: UnitDecision) -> Notice | None:
-    """Return the gossip by which an update on any device waits for the leader's restore point.
+    """Return the gossip that makes updates on all devices wait for the leader's restore point.
 
     The role is ``primary`` on the leader, and ``copy`` on a standby with data. Before the first
     list, a blank replica that has started announces a ``copy`` that is waiting.

@@ -27,14 +27,14 @@ NEW_LEADER_DELAY = 15.0
 
 
 def folder_name(unit: Unit, existing: Container[str]) -> str:
-    """Return the copy's folder. It is named after a volume, so that it outlasts edits."""
+    """Return the local copy's folder name. It derives from a volume, so it survives renames."""
     volumes = (f"{unit.deployment}/{each}" for each in sorted(unit.all_volumes) or [unit.id])
     names = [FOLDER_PREFIX + hashlib.sha256(each.encode()).hexdigest()[:20] for each in volumes]
     return next((each for each in names if each in existing), names[0])
 
 
 def replaces_standbys(inputs: UnitInput, record: UnitRecord) -> bool:
-    """Return whether the local copy is the only copy that the unit is expected to have.
+    """Return whether the local copy takes the place of standbys, as the unit's only copy.
 
     False at a site that has lost its standby, because it still needs one.
     """
@@ -50,7 +50,7 @@ def describe_problem(problem: str) -> str:
 
 
 class LocalCopyPlan(Struct, frozen=True, kw_only=True):
-    """What to do with the local copy; the last three fields are as in `UnitDecision`."""
+    """The next sync or backup upload of the local copy. See `UnitDecision` for the last three."""
 
     sync_at: float = float("inf")
     is_for_backup: bool = False
@@ -60,7 +60,7 @@ class LocalCopyPlan(Struct, frozen=True, kw_only=True):
 
 
 class LocalCopyRules(Struct):
-    """The progress of a backup that is due."""
+    """Plans the syncs to the local copy, and tracks a due backup from its sync to its upload."""
 
     _due_since: float | None = None
     _copy: Snapshot | None = None
@@ -74,7 +74,7 @@ class LocalCopyRules(Struct):
     _leading_since: float = float("inf")
 
     def step(self, inputs: UnitInput, marks: Marks, schedule: StandbySchedule) -> LocalCopyPlan:
-        """Plan the next sync or upload. Called while the original is in use and not moving."""
+        """Plan the local copy's next sync or upload, while the data is in use and not moving."""
         backup = inputs.backup
         since = min(self._leading_since, inputs.now)
         self._leading_since = since if inputs.is_leading else float("inf")

@@ -1,4 +1,4 @@
-"""Lets replicated data fail over if the device that it moves to is lost before its first sync.
+"""Lets replicated data fail over if the target of its move is lost before its first sync.
 
 That *target* is chosen by a move or a drain, or is the device on which the parts of a group join.
 
@@ -26,7 +26,7 @@ from node.replication.rules.sides import MAX_STEP_INTERVAL
 
 
 class OwnerWatch(Struct):
-    """Tracks which neighbours a primary last saw without an original of their own."""
+    """Tracks which neighbours this primary last saw without primary data of their own."""
 
     _without_original: frozenset[str] = frozenset()
     _observed_at: float = inf
@@ -45,7 +45,7 @@ class OwnerWatch(Struct):
         self._without_original = (self._without_original | inputs.in_contact) - holders
 
     def is_lost_without_data(self, inputs: UnitInput, record: UnitRecord) -> bool:
-        """Return whether the only absent later owner is one that never got the original."""
+        """Return whether the group's owner was lost before it received this part of the data."""
         if not inputs.is_part or inputs.failover == "none" or inputs.local.is_running:
             return False
         absent = {*record.history.later_owners} - inputs.reachable
@@ -56,19 +56,19 @@ class OwnerWatch(Struct):
 
 
 def has_lost_peer(inputs: UnitInput, record: UnitRecord) -> bool:
-    """Return whether the other device of the last sync is unreachable, and may be replaced."""
+    """Return whether the other device of the last sync is unreachable, and failover applies."""
     can_fail_over = inputs.is_part or (inputs.settings is not None and inputs.failover != "none")
     return can_fail_over and bool(record.peer) and record.peer not in inputs.reachable
 
 
 def is_released_to_lost_owner(inputs: UnitInput, source: Notice) -> bool:
-    """Return whether a neighbour has released replicated data to an unreachable owner."""
+    """Return whether a neighbour has handed replicated data over to an owner that is now lost."""
     is_lost = inputs.settings is not None and inputs.owner not in {"", inputs.me, *inputs.reachable}
     return is_lost and source.role == "released" and source.peer == device_hash(inputs.owner)
 
 
 def without_peer(inputs: UnitInput, record: UnitRecord) -> tuple[UnitInput, UnitRecord]:
-    """Return a copy's input and record without the lost peer's claims to newer data."""
+    """Return a copy's input and record, without the lost neighbour's claims to newer data."""
     later = tuple(each for each in record.history.later_owners if each != record.peer)
     history = replace(record.history, later_owners=later)
     if history.newer_on == record.peer:

@@ -64,7 +64,7 @@ class UnitMachine(Struct, kw_only=True):
 
     @property
     def is_idle(self) -> bool:
-        """Return whether no order is in progress, and no copy is about to be inspected."""
+        """Return whether no work on the data is running, and no copy is about to be inspected."""
         is_unknown = isinstance(self.state, StandbyRules) and not self.state.is_inspected
         return self.order is None and (bool(self.problem) or not is_unknown)
 
@@ -197,9 +197,9 @@ class UnitMachine(Struct, kw_only=True):
         return True
 
     def _senders(self, inputs: UnitInput) -> frozenset[str]:
-        """Return the neighbours whose syncs are worth waiting for.
+        """Return the reachable neighbours from which this device still accepts a running sync.
 
-        A sick primary may still serve, so its syncs are welcome until they delay the takeover.
+        A sick primary may still serve, so its syncs continue until they delay the takeover.
         """
         is_awaited = inputs.local.is_assigned or inputs.waiting_device
         is_due = is_awaited and self.original.is_takeover_due(inputs)

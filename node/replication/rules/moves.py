@@ -38,7 +38,7 @@ class MoveGoal(Struct, frozen=True, kw_only=True):
 
 
 class Move(Struct, kw_only=True):
-    """One attempt to move a unit to its `MoveGoal`."""
+    """One attempt to move a unit's data to another device."""
 
     goal: MoveGoal
     target: str = ""
@@ -100,10 +100,10 @@ class Move(Struct, kw_only=True):
             self._deadline = min(self._deadline, now + PREPARATION_TIMEOUT)
 
     def _may_start_again(self, now: float) -> bool:
-        """Return whether the replicas may restart here for another attempt.
+        """Return whether the replicas may restart here after the move's final sync has failed.
 
-        A drain or an operator's move may do that once. Its target may have restarted, or been
-        drained too.
+        This is allowed once, for a drain or an operator's move. The target may have restarted, or
+        been drained too.
         """
         is_requested = self.goal.cause == "request"
         return is_requested and not (self._has_started_again or self.is_overdue(now))
@@ -132,7 +132,7 @@ class Move(Struct, kw_only=True):
         self._deadline = float("inf")
 
     def _awaits_update(self, inputs: UnitInput) -> bool:
-        """Return whether an update must finish first; a stop could cut its migration short."""
+        """Return whether the move waits for an update, whose migration a stop could interrupt."""
         local = inputs.local
         if not local.is_updating or local.problem or self.goal.cause != "request":
             return False
@@ -171,7 +171,7 @@ class Move(Struct, kw_only=True):
 
 
 def _is_restart(inputs: UnitInput) -> bool:
-    """Return whether the replicas' revision has been healthy on this data, as before a boot.
+    """Return whether the replicas are only restarting: their revision was healthy on this data.
 
     Only a unit with `replicate` or `backup` records that.
     """

@@ -1,4 +1,4 @@
-"""What a device knows about data that is newer than its own, and whether it may still start.
+"""Tracks whether another device has newer data, in which case replicas must not start here.
 
 A neighbour's notice can prove that newer data exists. A later owner of the replicas is only a
 suspicion: it may or may not have written, and its own notice settles that once it is reachable.
@@ -14,7 +14,7 @@ from node.replication.model.records import History, UnitRecord
 
 
 def learn_as_primary(inputs: UnitInput, record: UnitRecord) -> History:
-    """Return an original's history, updated with what this step shows about newer data."""
+    """Return the primary's stored history, updated with any new evidence of newer data."""
     history = record.history
     newer = newer_peers(inputs, record)
     generation = record.lineage.generation
@@ -36,7 +36,7 @@ def learn_as_primary(inputs: UnitInput, record: UnitRecord) -> History:
 
 
 def learn_as_copy(inputs: UnitInput, record: UnitRecord, copy: Snapshot) -> History:
-    """Return a copy's history, updated with what this step shows about newer data."""
+    """Return a copy's stored history, updated with any new evidence of newer data."""
     history = record.history
     primary = inputs.primary
     lineage = copy.lineage
@@ -58,7 +58,7 @@ def as_current(inputs: UnitInput, history: History) -> History:
 
 
 def newer_peers(inputs: UnitInput, record: UnitRecord) -> list[PeerData]:
-    """Return the neighbours whose data is newer than this device's original."""
+    """Return the neighbours whose data is newer than this primary's."""
     return [each for each in inputs.peers if _is_newer(each, record.lineage, record.sync)]
 
 
@@ -69,19 +69,19 @@ def newer_device(inputs: UnitInput, history: History) -> str:
 
 
 def awaits_owner(inputs: UnitInput, history: History) -> bool:
-    """Return whether a later owner has yet to announce which data it has."""
+    """Return whether a device that owned the replicas later has yet to announce its data."""
     return not all(_has_answered(inputs, each) for each in history.later_owners)
 
 
 def next_generation(inputs: UnitInput, own: int) -> int:
-    """Return a generation above all known ones, and any that unreachable later owners may have."""
+    """Return a generation number above any that another device, even an offline one, may have."""
     history = inputs.record.history if inputs.record else History()
     unknown = sum(each not in inputs.reachable for each in history.later_owners)
     return max(inputs.highest_generation, history.newer_generation, own) + unknown + 1
 
 
 def _unheard(inputs: UnitInput, history: History, newer: set[str]) -> tuple[str, ...]:
-    """Return the devices that had not answered when the replicas ran after a boot."""
+    """Return the devices that were silent when the replicas ran after a boot, plus ``newer``."""
     devices = set(history.unheard)
     if history.marks.is_unverified:
         devices |= inputs.names.keys() - inputs.reachable - {inputs.me}

@@ -104,13 +104,13 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     _local_copy: LocalCopyRules = field(default_factory=LocalCopyRules)
 
     def list_copies(self, inputs: UnitInput) -> CopyList:
-        """Return what the voters should know about the copies."""
+        """Return the list of current copies that the lease voters should store."""
         if inputs.settings is None:
             return CopyList()
         return self._copy_list.update(inputs, self.schedule, inputs.settings)
 
     def side(self, inputs: UnitInput) -> Side:
-        """Return this original's side of a network split, to rank it against another original."""
+        """Return how well this primary was connected in a split, to rank it against a rival."""
         return self._sides.side if inputs.follows_clients else Side.UNKNOWN
 
     def step(
@@ -154,7 +154,10 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     def _keep_unreleased(
         self, inputs: UnitInput, record: UnitRecord
     ) -> RecordChange | UnitDecision:
-        """Declare a part current once its group has failed over (`lost_target`)."""
+        """Keep this part of a group's data as current, as the target of its move was lost.
+
+        This waits until the group has failed over (`lost_target`).
+        """
         self.move = None
         if inputs.lacks_lease or not (inputs.local.is_assigned or inputs.waiting_device):
             return UnitDecision(wait="the device of its group is lost; waiting for the failover")
@@ -258,7 +261,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     def _update_marks(
         self, inputs: UnitInput, record: UnitRecord, updates: UpdateGate
     ) -> RecordChange | None:
-        """Record that a revision may start, or that the replicas stayed healthy after a boot."""
+        """Update the record's `Marks`, such as the allowed revision and the health after a boot."""
         marks = record.history.marks
         if inputs.settings:
             can_sync = not (self.move or record.peer)
@@ -318,7 +321,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         return None
 
     def _is_updating_after_win(self, inputs: UnitInput, rival: PeerData) -> bool:
-        """Return whether an update is restarting replicas that won against another primary."""
+        """Return whether the replicas beat another primary's, and are down only for an update."""
         has_won = self._rival_since is not None and not rival.notice.is_running
         is_restarting = inputs.local.is_updating and not inputs.local.is_running
         return has_won and is_restarting and inputs.owner == inputs.me
@@ -344,9 +347,10 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         return RecordChange(with_highest_generation(inputs, record))
 
     def _has_arrived(self, inputs: UnitInput, record: UnitRecord) -> bool:
-        """Return whether the move to this device has succeeded, or cannot be undone.
+        """Return whether a move to this device is final: it has succeeded, or cannot be undone.
 
-        A source that is now drained with ``--leave-data`` would keep the data without the replicas.
+        It cannot be undone to a source that is now drained with ``--leave-data``, which would keep
+        the data without the replicas.
         """
         may_return = record.may_return and record.peer not in inputs.leaving_data
         return bool(record.peer) and not self.move and (inputs.local.is_healthy or not may_return)
@@ -497,7 +501,10 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     def _forget_if_unneeded(
         self, inputs: UnitInput, record: UnitRecord
     ) -> RecordChange | UnitDecision | None:
-        """Drop an unreplicated unit's record. A deleted deployment's record stays for reuse."""
+        """Delete an unreplicated unit's record once no device needs it.
+
+        A deleted deployment's record stays, in case it is deployed again.
+        """
         local = inputs.local
         has_history = record.standbys or record.history.marks.history
         is_dormant = not inputs.exists and has_history and local.has_volumes is not False
@@ -521,9 +528,10 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         return RecordChange(None) if self._is_cleaned else UnitDecision(order=DeleteOrder())
 
     def _awaits_absent_holder(self, inputs: UnitInput) -> bool:
-        """Return whether a neighbour with older data has yet to learn that it is not needed.
+        """Return whether an offline neighbour must still learn that its older data is obsolete.
 
-        It gives that data up only for an announced original, and would wait for it in a failover.
+        That neighbour gives its data up only when a primary announces itself. Until then, it would
+        wait for the primary in a failover.
         """
         absent = (e.device for e in inputs.peers if e.notice.has_data and not e.is_present)
         members = self._absent_holders.union(absent).intersection(inputs.names)
@@ -588,7 +596,7 @@ def _start_condition(inputs: UnitInput, record: UnitRecord) -> UnitDecision | No
 
 
 def _is_outranked(inputs: UnitInput, record: UnitRecord) -> bool:
-    """Return whether a neighbour's original takes precedence over this one."""
+    """Return whether a neighbour is a primary too, and its data takes precedence."""
     rival = inputs.primary
     lineage = record.lineage
     history = record.history
@@ -612,7 +620,10 @@ def _successor_after_sickness(inputs: UnitInput, record: UnitRecord) -> str:
 
 
 def _replaced_part(inputs: UnitInput, unit: Unit) -> Unit:
-    """Return what a winner replaces. Without replication, it does not have unmounted volumes."""
+    """Return the part of a unit whose volumes the new primary replaces.
+
+    Without replication, that excludes the volumes that no replica mounts.
+    """
     if inputs.settings or inputs.local.is_assigned or inputs.mounted.isdisjoint(unit.volumes):
         return unit
     return unit.limited_to(inputs.mounted)
@@ -654,7 +665,7 @@ def record_failure(
 
 
 def _is_needed_by_neighbour(inputs: UnitInput, record: UnitRecord) -> bool:
-    """Return whether the other device of a move still has to learn where the original is.
+    """Return whether the other device of a move still needs this device's gossip about the data.
 
     That device is either a target whose assignment may arrive late, or a source that was lost after
     it released the data.

@@ -106,7 +106,7 @@ def choose_version(
 
 
 def _as_replacement(inputs: UnitInput, new: UnitRecord) -> UnitRecord:
-    """Note which original an operator replaces, so that its copies do not count as forks."""
+    """Record which primary's data an operator replaces, so its copies do not count as forks."""
     takeovers = new.history.divergence.takeovers
     if rival := inputs.primary:
         takeovers += (Takeover(epoch_hash(*rival.notice.rank[:2])),)

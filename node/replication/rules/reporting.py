@@ -83,7 +83,10 @@ def _describe_copy(notice: Notice, machine: UnitMachine, record: UnitRecord) -> 
 
 
 def build_details(machine: UnitMachine, inputs: UnitInput) -> NoticeDetails:
-    """Return a unit's volumes and, from a primary, which surplus copies to delete or set aside."""
+    """Return the details to gossip about a unit: its volumes and its takeovers.
+
+    A primary also lists the surplus copies that neighbours must delete, or keep as diverged.
+    """
     record = inputs.record
     state = machine.state
     # The replicas of an unreplicated workload have different data under the same names.
@@ -151,7 +154,7 @@ def build_status(machine: UnitMachine, inputs: UnitInput) -> DataStatus | None:
 
 
 def without_progress(status: DataStatus) -> DataStatus:
-    """Return a status without the values that each sync changes, which need no report."""
+    """Return a status without the values that change at every sync, to avoid needless reports."""
     return replace(
         status,
         copies=tuple(replace(each, age=each.age and 1.0) for each in status.copies),
@@ -187,7 +190,10 @@ def _with_hold(
 
 
 def _with_lineage(status: DataStatus, machine: UnitMachine, record: UnitRecord) -> DataStatus:
-    """Add the lineage, from which the hub sees if an original lacks an offline standby's syncs."""
+    """Add the data's lineage to a status, so that the hub can detect lost writes.
+
+    These are syncs that an offline standby has, but that the primary lacks.
+    """
     lineage = record.lineage
     if machine.copy:
         lineage = machine.copy.lineage

@@ -1,4 +1,4 @@
-"""The rules for a unit with `backup` whose data is on no device."""
+"""Decides when to restore a backup, for a unit with `backup` whose data is on no device."""
 
 from msgspec.structs import replace
 
@@ -12,7 +12,7 @@ SEARCHING = "looking for a backup of its volumes"
 
 
 def may_restore(inputs: UnitInput) -> bool:
-    """Return whether both the hub and the neighbours know of no version of the data."""
+    """Return whether a backup may be restored: neither the hub nor a neighbour knows of data."""
     local = inputs.local
     if not (_needs_restore(inputs) and local.is_assigned and local.has_volumes is not None):
         return False
@@ -25,7 +25,7 @@ def _needs_restore(inputs: UnitInput) -> bool:
 
 
 def step_restore(inputs: UnitInput, new: UnitRecord) -> RecordChange | UnitDecision:
-    """Wait for the restore, and promote its result. ``new`` is the record of an empty start."""
+    """Wait for the restore, then promote the restored data. ``new`` is an empty start's record."""
     progress = inputs.backup.restore
     # A neighbour that has just come back may be about to announce newer data.
     if inputs.reachable <= inputs.in_contact:
@@ -46,7 +46,10 @@ def step_restore(inputs: UnitInput, new: UnitRecord) -> RecordChange | UnitDecis
 
 
 def _empty_start_advice(inputs: UnitInput) -> str:
-    """Name all volumes that go without their backup, because the command takes only one."""
+    """Return advice on starting without the backup.
+
+    It names all affected volumes, because the command takes only one.
+    """
     saved = sorted({*inputs.unit.volumes}.difference(inputs.backup.exclude))
     promotion = inputs.promotion(option="--empty")
     if saved:
@@ -55,16 +58,17 @@ def _empty_start_advice(inputs: UnitInput) -> str:
 
 
 def usable_volumes(unit: Unit, backup: Snapshot) -> tuple[VolumeSpec, ...]:
-    """Return the volumes of a backup that a unit has now, whatever it was called then."""
+    """Return the volumes in a backup that belong to a unit, even if the unit was renamed since."""
     return tuple(e for e in backup.volumes if e.name in unit.volumes or e.slot in unit.slots)
 
 
 def with_excluded_volumes(
     inputs: UnitInput, staged: tuple[VolumeSpec, ...]
 ) -> tuple[VolumeSpec, ...]:
-    """Add the volumes that a version lacks because of ``exclude``. A promotion leaves them as is.
+    """Return the staged volumes, plus those that the backup skipped because of ``exclude``.
 
-    If another device has the original, the volumes here are outdated, and none is added.
+    A promotion leaves the added volumes unchanged. If another device is the primary, the volumes
+    here are outdated, and none is added.
     """
     if inputs.primary:
         return staged
@@ -82,7 +86,7 @@ def repeats_jobs(inputs: UnitInput) -> bool:
 
 
 def _has_revision(inputs: UnitInput, marks: Marks) -> bool:
-    """Return whether a backup is from after the update to the revision that runs here."""
+    """Return whether a backup was made after the update to the revision that runs here."""
     newest = inputs.newest
     # A fleet that was set up again counts its revisions from 1, so the number alone proves nothing.
     if marks.applied == newest.number and marks.spec != newest.spec:

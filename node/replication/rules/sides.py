@@ -1,4 +1,4 @@
-"""Tracks which side of a network split an original ran on, and so whether it had clients.
+"""Tracks how well a primary was connected during a network split, and so whether it had clients.
 
 A link fails some seconds before the neighbours are missed, and returns some seconds before they do.
 So the side that counts is the one on which the replicas have spent the most time since the split
@@ -25,7 +25,7 @@ MAX_STEP_INTERVAL = 10.0
 
 
 class SideTracker(Struct):
-    """Adds up the time that a unit's replicas have run on each kind of side."""
+    """Adds up how long a unit's replicas have run at each level of connectivity (`Side`)."""
 
     is_confirmed: bool = False
     """Whether there is evidence for this original, beyond its device having booted first.
@@ -44,7 +44,7 @@ class SideTracker(Struct):
         return max(self._seconds, key=self._seconds.__getitem__, default=Side.NOT_SERVING)
 
     def observe(self, inputs: UnitInput, synced_at: float) -> None:
-        """Count the time since the last step. ``synced_at`` is the time of the newest copy."""
+        """Add the time since the last step to the current side. ``synced_at`` is the last sync."""
         now = inputs.now
         if self._observed_at is None:
             if inputs.local.is_running:
@@ -68,7 +68,10 @@ class SideTracker(Struct):
         self.is_confirmed |= synced_at > 0 or (has_running_rival and self.side >= Side.GATEWAY)
 
     def _is_counting(self, inputs: UnitInput) -> bool:
-        """Return False once another primary is back, which fixes the side for the conflict."""
+        """Return whether to count this time: the replicas serve, and no other primary is visible.
+
+        Once another primary is back, the side must stay fixed to decide the conflict.
+        """
         local = inputs.local
         has_served = local.is_healthy or bool(self._seconds)
         return local.is_running and has_served and inputs.primary is None
@@ -78,7 +81,7 @@ class SideTracker(Struct):
 
 
 class SplitOutcome(Struct):
-    """Remembers an original's result in a split, which failover forgets when the replicas stop."""
+    """Remembers whether this primary won a split. Failover forgets that when the replicas stop."""
 
     stopped_side: Side = Side.UNKNOWN
     """The side of a split on which the replicas ran before they stopped."""
@@ -109,12 +112,12 @@ class SplitOutcome(Struct):
         self._loser = ""
 
     def has_won(self, rival: PeerData) -> bool:
-        """Return whether an original that is no longer in use takes precedence over a rival's."""
+        """Return whether this primary's data beats a rival's, though its replicas are stopped."""
         return rival.device == self._loser or self.stopped_side > rival.side > Side.NOT_SERVING
 
 
 def superseding_device(inputs: UnitInput, side: Side, generation: int, *, is_boot: bool) -> str:
-    """Return a neighbour for whose newer data a running original must stop, or "".
+    """Return a neighbour with newer data, because of which this primary must stop, or "".
 
     Failover decides only between replicas that both run. The device that took over may have failed
     or rebooted since, and a power cut of the site may bring its predecessor back first. ``is_boot``

@@ -183,7 +183,10 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
     def _takeover_view(
         self, inputs: UnitInput, record: UnitRecord, original: OriginalTracker
     ) -> tuple[UnitInput, UnitRecord]:
-        """Return the input and the record that decide whether the copy is outdated."""
+        """Return the input and the record from which to decide whether the copy is outdated.
+
+        They omit a lost move target's claims if the copy is recent enough (`lost_target`).
+        """
         if original.writes_ended_at is None or not lost_target.has_lost_peer(inputs, record):
             return inputs, record
         if not (inputs.is_part or (self.copy and self.copy.position == original.released)):
@@ -265,7 +268,7 @@ def step_without_data(inputs: UnitInput, original: OriginalTracker) -> RecordCha
 
 
 def _more_complete_original(inputs: UnitInput) -> PeerData | None:
-    """Return a reachable original with all of a unit's volumes, if this device has only some.
+    """Return a reachable primary with all of a unit's volumes, if this device has only some.
 
     A replica from before its group was formed can win a conflict, and so bring the whole group
     here. The other members would then start empty.

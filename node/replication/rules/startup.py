@@ -66,7 +66,7 @@ def find_hold(inputs: UnitInput, record: UnitRecord) -> UnitDecision | None:
 
 
 def is_checking(inputs: UnitInput, record: UnitRecord) -> bool:
-    """Return whether a notice about newer data may be about to arrive."""
+    """Return whether the primary must wait at start-up, as a neighbour may announce newer data."""
     if not inputs.has_awaited_site or outdated.awaits_owner(inputs, record.history):
         return True
     present = (each.notice for each in inputs.peers if each.is_present)

@@ -41,11 +41,11 @@ class SyncHealth(Struct):
         self._counts[unit_id] = (self.progress_count(unit_id) + 1) % PROGRESS_COUNTS
 
     def progress_count(self, unit_id: str) -> int:
-        """Return this device's `Notice.sync_progress`."""
+        """Return the counter that this device gossips to show that a unit's sync makes progress."""
         return self._counts.get(unit_id, 0)
 
     def observe_peers(self, inputs: UnitInput) -> None:
-        """Record the progress that the neighbours announce."""
+        """Record the sync progress that the neighbours gossip."""
         unit_id = inputs.unit.id
         before = self._peer_counts.get(unit_id, {})
         counts = {e.device: e.notice.sync_progress for e in inputs.peers if e.is_present}
@@ -69,7 +69,10 @@ class SyncHealth(Struct):
         del self._began_at[unit_id]
 
     def is_working(self, inputs: UnitInput, now: float, *, can_wait: bool) -> bool:
-        """Return whether a unit syncs. While a trial ``can_wait``, one sync must have finished."""
+        """Return whether a unit's syncs work: one has succeeded recently, or a long one progresses.
+
+        While the upgrade's health check ``can_wait``, at least one sync must have finished.
+        """
         unit_id = inputs.unit.id
         limit = inputs.settings.lag_limit if inputs.settings else 0.0
         if now - self._succeeded_at.get(unit_id, -math.inf) <= limit:
@@ -86,7 +89,7 @@ class SyncHealth(Struct):
 
 
 def expects_sync(inputs: UnitInput, *, may_have_old_primary: bool) -> bool:
-    """Return whether a unit has a reachable primary or standby to sync with during a trial."""
+    """Return whether a unit has a reachable partner to sync with in an upgrade's health check."""
     record = inputs.record
     primary = inputs.primary
     if record is None or inputs.settings is None:

@@ -1,4 +1,7 @@
-"""Which tails a device reports, and which one it removes when it lacks space."""
+"""Decides which tails to report, and which to remove when disk space is short.
+
+A tail is a former primary's volume that has only the writes that a failover may lose.
+"""
 
 from collections.abc import Collection, Iterable
 
@@ -20,7 +23,7 @@ MAX_TAIL_VOLUMES = 1000
 
 
 class StoredTail(Struct, frozen=True):
-    """The volumes that one takeover left on this device."""
+    """A tail: the volumes with the last unsynced writes, which one takeover left on this device."""
 
     number: int
     status: TailStatus
@@ -28,7 +31,7 @@ class StoredTail(Struct, frozen=True):
 
 
 class TailLog(Struct, frozen=True):
-    """The newest tails. One that is removed while the hub is away must still be reported."""
+    """The newest tails. Removed ones stay listed, so that a hub that was offline learns of them."""
 
     entries: tuple[StoredTail, ...] = ()
     removing: str = ""
@@ -52,7 +55,7 @@ class TailLog(Struct, frozen=True):
         return replace(self, entries=tuple(entries), removing=tail_id)
 
     def statuses(self, stored: Collection[StoredVolume] | None) -> tuple[TailStatus, ...]:
-        """Return the entries to report: all but those that an operator has removed or promoted."""
+        """Return the tails to report: all except those that an operator has removed or promoted."""
         existing = {(each.tail.id, each.volume) for each in stored or () if each.tail}
         return tuple(
             each
@@ -61,7 +64,7 @@ class TailLog(Struct, frozen=True):
         )
 
     def removed_numbers(self, deployment: str) -> frozenset[int]:
-        """Return the numbers in removed tails' volume names.
+        """Return the numbers in the volume names of the tails that were removed.
 
         They are not reused, because notifications mention those names.
         """
@@ -97,6 +100,6 @@ def _oldest_first(tails: Iterable[StoredTail]) -> list[StoredTail]:
 
 
 def space_to_keep(total: Space) -> Space:
-    """Return the free space at which tails neither stop a sync nor raise `disk-filling`."""
+    """Return the free space to keep, so that tails block no sync and raise no `disk-filling`."""
     size = max(MIN_FREE.size, int(disk_space.low_disk_threshold(total.size))) + HEADROOM
     return Space(size, MIN_FREE.inodes if total.inodes else 0)

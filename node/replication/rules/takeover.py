@@ -49,9 +49,10 @@ def takeover_candidates(
 def with_receivers(
     inputs: UnitInput, holders: tuple[str, ...], nodes: Mapping[str, NodeView]
 ) -> tuple[str, ...]:
-    """Add the devices that may get the data, if all of its holders are drained or cordoned.
+    """Return the devices with a copy, plus others if all of those are drained or cordoned.
 
-    The best holder then promotes its copy, and moves it to the device that has taken the replicas.
+    The device with the best copy then promotes it, and moves it to the device that has taken the
+    replicas.
     """
     is_schedulable = any(nodes[each].scheduling == "active" for each in holders if each in nodes)
     has_resigned = any(e.device == inputs.owner and not e.is_present for e in inputs.peers)

@@ -1,4 +1,4 @@
-"""The rules for the temporary roles: a released original, and data that is being renamed."""
+"""The rules for temporary roles: data that was handed over, or is being promoted or demoted."""
 
 from msgspec.structs import replace
 

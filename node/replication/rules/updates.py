@@ -130,9 +130,9 @@ class UpdateGate(Struct):
         return not (marks.is_updating or self._has_failed)
 
     def _series(self, marks: Marks, new: RevisionInfo) -> int:
-        """Return the update's series, named after the last good revision.
+        """Return the ID of the series of updates that a new revision belongs to.
 
-        A retry or an undo continues the present series.
+        The ID derives from the last good revision. A retry or an undo continues the present series.
         """
         is_undo = new.spec ^ marks.salt == marks.update_series
         is_continued = not self._has_succeeded(marks) or is_undo or new.spec == marks.spec

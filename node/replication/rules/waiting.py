@@ -1,4 +1,4 @@
-"""Tracks a unit's original from a device that lacks it, and explains why the replicas wait."""
+"""Tracks a unit's primary from a device that is not it, and explains why the replicas wait."""
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -71,7 +71,7 @@ class OriginalTracker(Struct, kw_only=True):
         self._observe_handover(inputs, holder)
 
     def _observe_handover(self, inputs: UnitInput, holder: PeerData | None) -> None:
-        """Track a primary that has resigned, but still takes writes and can send them."""
+        """Track a primary that has given up its replicas, but can still send its last writes."""
         can_hand_over = holder and holder.can_still_sync and self.lost_at is not None
         if can_hand_over and holder and holder.notice.is_running:
             self.writes_ended_at = inputs.now
@@ -81,11 +81,11 @@ class OriginalTracker(Struct, kw_only=True):
             self._handover_due_at = inputs.now + HANDOVER_TIMEOUT
 
     def awaits_handover(self, now: float) -> bool:
-        """Return whether the resigned primary still has time to send its last writes here."""
+        """Return whether a sick primary still has time to send its last writes here."""
         return self._handover_due_at is not None and now < self._handover_due_at
 
     def _observe_role(self, inputs: UnitInput) -> bool:
-        """Note a release of the original, and return whether it still counts as being here."""
+        """Track this device's role; return whether the original data still counts as being here."""
         record = inputs.record
         if record is None or record.role in {"copy", "diverging"}:
             return False
@@ -101,7 +101,7 @@ class OriginalTracker(Struct, kw_only=True):
         return True
 
     def can_replace_target(self, inputs: UnitInput) -> bool:
-        """Return whether the data that this device released may replace its lost target."""
+        """Return whether this device may reuse the data that it sent to a move's lost target."""
         if inputs.record is None or not lost_target.has_lost_peer(inputs, inputs.record):
             return False
         if inputs.is_part:
@@ -111,7 +111,7 @@ class OriginalTracker(Struct, kw_only=True):
         return self.writes_ended_at - self.held_at <= (inputs.settings or Replicate()).max_lag
 
     def is_takeover_due(self, inputs: UnitInput) -> bool:
-        """Return whether a copy may replace the original now, without its last writes."""
+        """Return whether a copy may now take over from the primary, without its last writes."""
         return inputs.now >= self.takeover_at(inputs) and not self.awaits_handover(inputs.now)
 
     def takeover_at(self, inputs: UnitInput) -> float:
@@ -169,7 +169,7 @@ def wait_for_promotion(summary: str, remedy: str, promotion: Promotion) -> UnitD
 
 
 def wait_while_outdated(inputs: UnitInput, device: str, *, is_proven: bool) -> UnitDecision:
-    """Return why the replicas do not start on the data here, given the device with newer data."""
+    """Return the decision to wait, with its reason, because ``device`` may have newer data."""
     notice = inputs.notice_of(device)
     if notice and notice.role == "copy" and (best := better_copy(inputs, None)):
         summary = f"the data here is older than the copy on {best}"

@@ -69,7 +69,7 @@ class _UnitWork(Struct):
     """Whether the local copy is being updated."""
 
     def end_requests(self, until: float, *, snapshot: str = "", problem: str = "") -> None:
-        """Give a result to the requests that were made up to a time."""
+        """Complete the backup requests made up to ``until`` with a snapshot ID or a problem."""
         for request in (each for each in self.requests if each.at <= until):
             request.snapshot = snapshot
             request.problem = problem
@@ -82,7 +82,7 @@ class _UnitWork(Struct):
 
 
 class BackupRunner(Struct):
-    """Runs at most one operation for each unit."""
+    """Runs backup uploads and restores, at most one at a time for each unit."""
 
     loop: FailoverLoop
     host: BackupHost
@@ -96,11 +96,11 @@ class BackupRunner(Struct):
         return any(e.activity == "restore" or e.progress.staged for e in self._work.values())
 
     def activities(self, unit: Unit) -> set[Activity]:
-        """Return the backup activities on a unit's volumes, even under an earlier unit ID."""
+        """Return the uploads and restores running on a unit's volumes, even under an old ID."""
         return {v.activity for k, v in self._work.items() if v.task and k.overlaps(unit)}
 
     def observe(self, inputs: UnitInput, *, is_reserved: bool) -> BackupInput:
-        """Complete a unit's `BackupInput` with the state of its work."""
+        """Return a unit's `BackupInput` with its due time and its upload or restore progress."""
         backup = inputs.backup
         record = inputs.record
         activities = self.activities(inputs.unit)
@@ -119,7 +119,7 @@ class BackupRunner(Struct):
         return replace(backup, restore=work.progress)
 
     def follow(self, decided: Collection[DecidedUnit], reserved: Collection[str]) -> None:
-        """Act on one step's decisions. The ``reserved`` units are left to an operator's command."""
+        """Start or cancel uploads and restores as decided. Skip units ``reserved`` by a command."""
         own = [each for each in decided if _is_responsible(each.inputs)]
         if own or self._is_used:
             self._manager().keep_only(_target(each.inputs) for each in own)
@@ -303,7 +303,7 @@ class BackupRunner(Struct):
 
 
 def _is_responsible(inputs: UnitInput) -> bool:
-    """Return whether this device has a backed-up unit's original, or waits for it."""
+    """Return whether this device makes a unit's backups: it is the primary, or about to be."""
     if inputs.is_following and inputs.record:
         return False
     has_original = inputs.record is not None and inputs.record.role in {"primary", "promoting"}

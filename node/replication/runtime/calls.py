@@ -122,7 +122,7 @@ class CopyCommands:
         return coordinator.promote(request)
 
     async def _find_fallback(self, inputs: UnitInput) -> VolumeVersion | None:
-        """Return the intact local copy of a unit without standbys whose files have vanished."""
+        """Return the local copy to promote if a unit without standbys has lost files, or None."""
         if not (inputs.keeps_points and inputs.record and inputs.record.history.vanished):
             return None
         if {*inputs.record.history.vanished} <= {*inputs.backup.exclude}:

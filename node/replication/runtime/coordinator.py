@@ -127,7 +127,7 @@ class DataCoordinator(Struct, kw_only=True):
 
     @property
     def has_tails(self) -> bool:
-        """Return whether the device has a tail, or has not listed its volumes yet."""
+        """Return whether the device may have tails, the volumes that takeovers leave behind."""
         stored = self._site.stored if self._site else None
         return stored is None or any(each.tail for each in stored)
 
@@ -307,7 +307,7 @@ class DataCoordinator(Struct, kw_only=True):
         return tuple(filter(None, statuses))
 
     def check_syncs(self, *, may_have_old_primary: bool, can_wait: bool) -> dict[str, bool]:
-        """Return whether each unit that should sync does so, by the name of its first volume."""
+        """Return whether the syncs work, for each unit that should sync, by its first volume."""
         return {
             inputs.volume_name: self._syncs.is_working(inputs, self.loop.clock(), can_wait=can_wait)
             for inputs in self.inputs.values()
@@ -315,7 +315,7 @@ class DataCoordinator(Struct, kw_only=True):
         }
 
     def lacks_data(self, deployment: str) -> bool:
-        """Return whether a replicated unit's original is lost, and this device has no copy."""
+        """Return whether a deployment has a unit whose primary is lost, and no copy is here."""
         machines = (
             self.machines[name]
             for name, inputs in self.inputs.items()
@@ -324,7 +324,7 @@ class DataCoordinator(Struct, kw_only=True):
         return any(each.original.lost_at is not None and not each.copy for each in machines)
 
     def tail_statuses(self) -> tuple[TailStatus, ...]:
-        """Return the newest tails for the status report."""
+        """Return the newest tails (volumes left behind by takeovers) for the status report."""
         return self.tail_log.statuses(self._site.stored if self._site else None)
 
     def save_tail_log(self, log: TailLog) -> None:
@@ -362,7 +362,7 @@ class DataCoordinator(Struct, kw_only=True):
         return sorted(matches, key=lambda each: each.is_detached)
 
     def _find_units(self, site: SiteObservation) -> None:
-        """Find the units, and update the records to match them as far as is possible now."""
+        """Find the units, and rename, split or join their records to match where possible."""
         for remaining in reversed(range(MAX_CHANGES_PER_STEP)):
             joinable = [name for name in self.records if self._is_undisputed(name)]
             self._units = site_units.find_units(site, self.records.values(), joinable)
@@ -373,7 +373,7 @@ class DataCoordinator(Struct, kw_only=True):
         )
 
     def _is_undisputed(self, name: str) -> bool:
-        """Return whether a unit's original is here and checked, and no neighbour has one too."""
+        """Return whether this device is a unit's only primary, and passed its start-up checks."""
         machine = self.machines.get(name)
         inputs = self.inputs.get(name)
         if not (machine and inputs and isinstance(state := machine.state, PrimaryRules)):
@@ -382,7 +382,7 @@ class DataCoordinator(Struct, kw_only=True):
         return state.has_begun and not (state.start_condition or is_moving or inputs.primary)
 
     def _regroup(self, change: Regroup) -> bool:
-        """Replace records and their machines; return False if that is not possible yet."""
+        """Apply a rename, split or join to the units' records; return False if it must wait."""
         old = [self.records[name] for name in change.old]
         involved = [each.unit for each in (*old, *change.new)]
         busy = [e for e in involved if e.id in self.machines and self.machines[e.id].order]

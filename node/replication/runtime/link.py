@@ -39,7 +39,7 @@ class LinkReader(Protocol):
 
 
 def current_side(view: MeshView, link: LinkState, *, had_gateway: bool) -> Side:
-    """Return the kind of side that this device is on now."""
+    """Return how well this device is connected now, from its link and its reachable neighbours."""
     partition = network_partition_state(view)
     if partition == "free":
         return Side.MAJORITY

@@ -25,7 +25,7 @@ CHECK_INTERVAL = 60.0
 
 
 class PointMonitor(Struct):
-    """Maintains the restore points of the whole device, as they outlive their units' records."""
+    """Expires all of the device's restore points, even those whose unit no longer exists."""
 
     coordinator: DataCoordinator
     run_job: Callable[[str, Job], Awaitable[JobResult]]
@@ -47,7 +47,10 @@ class PointMonitor(Struct):
                 self.spawn(self._check())
 
     async def note_staging(self) -> None:
-        """Wait for a clean-up in progress, and plan another one in case a restore is abandoned."""
+        """Prepare for a restore: wait for a running clean-up of the staging folder.
+
+        Also schedule another clean-up, in case the restore is abandoned.
+        """
         await self.run_job(STAGED_FOLDER, InspectJob())  # a folder's jobs run one at a time
         self._is_cleaned = False
         self._has_staged = True
@@ -92,7 +95,7 @@ class PointMonitor(Struct):
             await self.run_job(min(expired), DeleteJob())
 
     async def _remove_abandoned_exports(self) -> None:
-        """Delete what a `promote --from` or a restore has staged, and has not promoted."""
+        """Delete the files that a `promote --from` or a restore has staged, but never promoted."""
         coordinator = self.coordinator
         is_promoting = any(each.role == "promoting" for each in coordinator.records.values())
         is_staging = coordinator.reserved or coordinator.backups.uses_staging

@@ -59,7 +59,7 @@ class FailedJobError(CodedError, RuntimeFailure):
 
 
 class ReplicationService(OptionalService):
-    """The real `Driver` and `BackupHost`. It also accepts syncs, and takes snapshots."""
+    """Performs the syncs and role changes that the rules order, and accepts incoming syncs."""
 
     def __init__(
         self,
@@ -274,7 +274,7 @@ class ReplicationService(OptionalService):
         return OrderResult(notes=tuple(notes))
 
     async def _make_room_for_points(self, unit: Unit) -> None:
-        """Free the space for the base that restore points need once their copy is promoted."""
+        """Free the disk space that a copy's restore points need when the copy is promoted."""
         with suppress(EdgeError):  # the takeover matters more than the points
             needed = (await self.require(unit.key, jobs.CloneSizeJob())).needed_bytes
             await self._pruner.make_room(tails.MIN_FREE.size + tails.HEADROOM + needed)
@@ -359,7 +359,7 @@ class ReplicationService(OptionalService):
     async def _sync_locally(
         self, unit: Unit, job: jobs.SendJob, offer: orders.SyncOffer, options: orders.LocalSync
     ) -> JobResult:
-        """Run both ends of a sync in the replication process."""
+        """Sync to the device's own local copy, with both ends in the replication process."""
         await self.coordinator.backups.remove_stale_helpers()
         folder = await self.local_copy_folder(offer.snapshot.unit)
         receive = jobs.ReceiveJob(

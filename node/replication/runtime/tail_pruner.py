@@ -1,4 +1,7 @@
-"""Removes tails, the oldest first, while the disk of the volumes lacks space."""
+"""Removes tails, oldest first, while the volumes' disk is short of space.
+
+A tail is a former primary's volume that has only the writes that a failover may lose.
+"""
 
 import asyncio
 import os
@@ -28,7 +31,7 @@ MIN_GAIN = tails.HEADROOM // 8
 
 
 class TailPruner(Struct):
-    """Removes tails, but never forks or volumes that an operator or older release set aside."""
+    """Removes tails. It never removes forks, or volumes kept by an operator or an older release."""
 
     coordinator: DataCoordinator
     volumes: PodmanVolumes
@@ -38,7 +41,7 @@ class TailPruner(Struct):
     _lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     async def watch(self) -> None:
-        """Keep space free for workloads and syncs, for as long as there are tails."""
+        """Remove tails whenever workloads or syncs lack disk space, until no tail is left."""
         try:
             while self._stored_tails():
                 has_room = await self.make_room()
@@ -47,12 +50,12 @@ class TailPruner(Struct):
             self.is_watching = False
 
     async def make_room_after_failure(self) -> None:
-        """Free some space for the next attempt of a job that ran out of it."""
+        """Free some disk space after a job has run out of it, so that its retry can succeed."""
         with suppress(OSError, EdgeError):
             await self.make_room((await self._read_stats()).available.size + MIN_GAIN)
 
     async def make_room(self, free_bytes: int = 0) -> bool:
-        """Remove tails until the usual space and ``free_bytes`` are free; return success."""
+        """Remove tails until the reserve, and at least ``free_bytes``, is free; return success."""
         async with self._lock:
             try:
                 if self._stored_tails() and not await self._has_room(free_bytes):
@@ -105,7 +108,7 @@ class TailPruner(Struct):
         await self.volumes.listing()
 
     def _is_needed(self, tail: StoredTail) -> bool:
-        """Return whether a tail is being created, may be promoted, or was ever in use."""
+        """Return whether to keep a tail: it is being created, may be promoted, or was mounted."""
         coordinator = self.coordinator
         agent = coordinator.loop.agent
         name = tail.status.deployment

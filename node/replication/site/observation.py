@@ -48,7 +48,7 @@ NOTICE_TIMEOUT = 8.0
 
 
 class SiteObservation(Struct, frozen=True, kw_only=True):
-    """The state of the site that all units share during one step."""
+    """The state of the site, read once in each step for the replication decisions."""
 
     agent: Agent
     failover: FailoverInput
@@ -285,7 +285,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         return self.failover.planned.get(slot, ("", 0))
 
     def _owners(self, spec: UnitSpec, announced: Collection[Announcement]) -> Iterator[str]:
-        """Yield the owner, and any owners in later terms that the hub, voters or peers name."""
+        """Yield a unit's owner, then any later owners that the hub, voters or neighbours name."""
         if spec.unit.is_per_device:
             return
         slot = Slot(spec.anchors[0])
@@ -343,7 +343,10 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         return bool(spec.backup_slot) or self._restore_permit(slot) is None
 
     def _writer(self, spec: UnitSpec) -> int:
-        """Return `LocalReplicas.writer`. A newly added replica may not be in the unit yet."""
+        """Return the newest revision that can write to a unit's volumes on this device.
+
+        A newly added replica counts too, although it may not be in the unit yet.
+        """
         unit = spec.unit
         revisions = {
             each.slot: each.version
@@ -357,7 +360,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         return max(pulled or revisions.values(), default=0)
 
     def _has_predecessor(self, spec: UnitSpec) -> bool:
-        """Return whether a replica from before an edit may still write to a unit's volumes."""
+        """Return whether an old replica, as before a rename, may still write to the volumes."""
         unit = spec.unit
         agent = self.agent
         running = {each.slot for each in agent.observed.containers if each.is_running}
@@ -388,7 +391,10 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
 
 
 def _finished_jobs(spec: UnitSpec, statuses: Mapping[str, ReplicaStatus]) -> dict[str, int]:
-    """Return `LocalReplicas.finished_jobs`. Output in a host folder stays behind in a move."""
+    """Return the revision at which each of a unit's run-once jobs has finished.
+
+    Return none if a job uses a host folder, because that output stays behind in a move.
+    """
     jobs = {slot: each for slot, each in spec.workloads.items() if each.run and each.run.is_once}
     if data_moves.host_folders(jobs.values()):
         return {}
@@ -416,7 +422,7 @@ def _with_volumes(
 
 
 def _known_sick_for(verdict: Verdict, peer: Peer) -> float:
-    """Return the seconds for which a neighbour had certainly failed when it became sick."""
+    """Return how many seconds a neighbour must already have been failing when it reported sick."""
     if not verdict.cause:
         return 0.0
     # A read-only disk counts from its last good probe, after which it may have taken more writes.

@@ -1,4 +1,4 @@
-"""Resolves which revision each replica of the site runs, once for all of a step's units."""
+"""Works out which revision each replica of the site runs, once for each replication step."""
 
 from collections.abc import Mapping
 
@@ -17,7 +17,7 @@ ReplicaSpecs = Mapping[str, tuple[Deployment, Workload]]
 
 
 class RevisionsInUse(Struct, frozen=True, kw_only=True):
-    """The manifests from which the site's units are formed."""
+    """The manifests that the site's replicas run, from which replication forms its units."""
 
     deployments: Mapping[str, Deployment]
     """The deployments, with each workload at the revision that it runs at this site."""
@@ -63,7 +63,10 @@ def _deployments_in_use(
 
 
 def combine_revisions(newest: Deployment, running: list[tuple[Deployment, Workload]]) -> Deployment:
-    """Combine the revisions of a deployment's replicas, which are sorted oldest first."""
+    """Return one deployment with each workload at the revision that its replicas run.
+
+    ``running`` is sorted with the oldest revision first.
+    """
     replicated = [each for each in running if each[1].replication]
     with_data = [each for each in running if volumes.named_volumes(each[1])]
     latest, _ = (replicated or with_data or running)[-1]

@@ -99,7 +99,7 @@ def _per_device_groupings(
     records: Collection[UnitRecord],
     joinable: Collection[str],
 ) -> Iterator[Grouping]:
-    """Yield this device's per-device units, which share no history with any other unit."""
+    """Yield the groupings of units whose data belongs to this device alone, by deployment."""
     running = list(units.replicated_units(deployments, site.agent.assigned, is_per_device=True))
     for name in sorted({each.unit.deployment for each in running}):
         specs = [each for each in running if each.unit.deployment == name]

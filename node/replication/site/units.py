@@ -27,7 +27,7 @@ from node.replication.model.models import Unit
 
 
 class UnitSpec(Struct, frozen=True, kw_only=True):
-    """A unit, with its workloads and replication settings from its revision."""
+    """A unit (replicas whose volumes are copied together), with its workloads and settings."""
 
     unit: Unit
     workloads: Mapping[str, Workload] = {}
@@ -39,9 +39,9 @@ class UnitSpec(Struct, frozen=True, kw_only=True):
 
     @property
     def anchors(self) -> tuple[str, ...]:
-        """Return the replicas that decide where the unit is: its services, or else its jobs.
+        """Return the replicas whose device the unit's data follows: its services, or else its jobs.
 
-        A stopped member is assigned nowhere, so its data follows the others.
+        Stopped services are left out if others run, because they are assigned nowhere.
         """
         services = tuple(slot for slot, each in self.workloads.items() if each.run is None)
         active = tuple(slot for slot in services if slot_kinds.is_active(self.workloads[slot]))
@@ -59,7 +59,7 @@ class UnitSpec(Struct, frozen=True, kw_only=True):
         return next((slot for slot, each in self.workloads.items() if each.leader), "")
 
     def uses_data(self, slot: str) -> bool:
-        """Return False for a replica that is only co-located with those that have the volumes."""
+        """Return whether a replica uses the unit's volumes, and does not just run beside them."""
         workload = self.workloads.get(slot)
         return not (workload and self.settings) or bool(volumes.named_volumes(workload))
 
@@ -83,7 +83,10 @@ def describe_unit(unit: Unit, deployments: Mapping[str, Deployment]) -> UnitSpec
 def replicated_units(
     deployments: Mapping[str, Deployment], slots: Iterable[str], *, is_per_device: bool = False
 ) -> Iterator[UnitSpec]:
-    """Yield the replicated units among some replicas of a site, or the per-device ones."""
+    """Yield the units of replication that these replicas form.
+
+    With ``is_per_device``, yield only those whose data each device has for itself.
+    """
     slots = [slot for slot in slots if ("@" in slot) == is_per_device]
     for deployment, members in _by_deployment(deployments, slots):
         if any(each.replication for each in deployment.workloads):
@@ -96,9 +99,10 @@ def replicated_units(
 def leader_units_elsewhere(
     deployment: Deployment, node: str, assigned: Collection[str]
 ) -> Iterator[UnitSpec]:
-    """Yield a unit without volumes for each ``leader`` workload that has no replica on a device.
+    """Yield a placeholder unit for each ``leader`` workload that has no replica on this device.
 
-    Through it, the device's other replicas, such as a migration, wait for the restore point.
+    It has no volumes. It makes the device's other replicas, such as a migration, wait for the
+    restore point.
     """
     for workload in (each for each in deployment.workloads if each.leader and each.replication):
         slot = f"{deployment.name}/{workload.name}@{node}"
@@ -168,7 +172,10 @@ def describe_revision(deployment: Deployment, site: str) -> RevisionInfo:
 
 
 def _values_for_site(workload: Workload, site: str) -> dict[str, ValueTable]:
-    """Drop the other sites' values. Per-device values stay, as a device's name shows no site."""
+    """Return a workload's value tables without other sites' entries.
+
+    Per-device values stay, because a device's name does not show its site.
+    """
     return {key: table.only_for_sites([site]) for key, table in workload.value_tables.items()}
 
 

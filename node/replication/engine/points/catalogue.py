@@ -1,4 +1,4 @@
-"""The list of a deployment's restore points on one device, and of what each is made from.
+"""The catalogue of a deployment's restore points on one device, and of their parts.
 
 Each volume has chains of layers, one layer for each point. The newest layer's delta turns the
 chain's base into that layer's point, and each older delta goes one point further back. A chain is
@@ -107,7 +107,7 @@ class Catalogue(Struct, frozen=True, kw_only=True):
         return names
 
     def points(self, volumes: Collection[str]) -> list[RestorePoint]:
-        """Return the points that include any of these volumes, the oldest first."""
+        """Return the restore points that include any of these volumes, oldest first."""
         layers = sorted(kept_layers(self.chains_of(volumes)), key=lambda each: each.created_at)
         return list({each.point.id: each.point for each in layers}.values())
 
@@ -159,7 +159,7 @@ class Catalogue(Struct, frozen=True, kw_only=True):
         )
 
     def drop_layers(self, layers: Iterable[Layer], reason: str) -> "Catalogue":
-        """Drop some layers and the rest of their points, as a partial point is inconsistent."""
+        """Drop each restore point that has one of these layers, as a partial one is unusable."""
         lost = {each.delta.name for each in layers if each.is_kept}
         points = {
             (c.copy, e.point.id) for c in self.chains for e in c.layers if e.delta.name in lost
@@ -186,7 +186,7 @@ class Catalogue(Struct, frozen=True, kw_only=True):
         return replace(kept, dropped=tuple(reported))
 
     def listing(self) -> list[PointInfo]:
-        """Return the points, the oldest first. A base's size is added to its newest point's."""
+        """Return the restore points, oldest first. A base's size counts for its newest point."""
         rows = [(each.layer, 0, each.reason) for each in self.dropped]
         bases = {each.volume.name: each.base_size for each in self.chains if each.base}
         for chain in reversed(self.chains):

@@ -105,7 +105,7 @@ def append_records(folder: Path, delta: Delta, records: Iterable[Record], spared
 
 
 def undo_operations(folder: Path, delta: Delta) -> Iterator[Operation]:
-    """Yield the operations that turn the next newer state into the delta's state."""
+    """Yield the operations that undo the changes since the delta's restore point."""
     for record in read_records(folder, delta):
         if isinstance(record, Cut) and record.size:
             yield Put(record.path, Shape("file", record.size))

@@ -1,4 +1,4 @@
-"""Finds out what a delta has to save before its base is changed.
+"""Finds the old values that a restore point's delta must save before its base is changed.
 
 A delta keeps the first value that it sees of each entry and block. Anything that the delta lacks
 therefore still has its old value in the base, and the delta is valid before, during and after the
@@ -37,7 +37,7 @@ its entries do. ``saved`` has a bit for each block."""
 
 
 class DeltaIndex:
-    """An index of one delta, in a scratch database. Each record that it yields is added to it."""
+    """An index of what one delta has saved, in a scratch database. Yielded records are added."""
 
     def __init__(self, folder: Path) -> None:
         self._db = index.open_scratch_database(folder, SCHEMA)
@@ -46,7 +46,7 @@ class DeltaIndex:
         self._db.close()
 
     def missing_records(self, records: Iterable[Record]) -> Iterator[Record]:
-        """Yield the records of the next newer delta that this one needs in order to replace it."""
+        """Yield the records to copy from the next newer delta, so that the two can be merged."""
         added = None
         for record in records:
             if isinstance(record, SetAttributes):
@@ -160,7 +160,7 @@ class DeltaIndex:
         self._db.execute("INSERT INTO entries VALUES (?, ?)", (path, shared))
 
     def _is_reachable(self, path: bytes) -> bool:
-        """Return whether a path's folder depends on the base.
+        """Return whether the restore point takes a path's parent folder from the base.
 
         Checking the parent is enough, because subfolders are cut before their folder.
         """

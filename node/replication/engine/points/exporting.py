@@ -19,7 +19,7 @@ from node.replication.model.models import VolumeSpec
 def export(
     job: ExportJob, folder: PointFolder, target: CopyStore, check: Callable[[], None]
 ) -> JobResult:
-    """Perform an export. Meanwhile the deployment's syncs are received, but wait to commit."""
+    """Write a restore point or a copy into ``target``. Syncs wait to commit until that is done."""
     if target.folder.parent not in {folder.store / BACKUPS_FOLDER, folder.store / STAGED_FOLDER}:
         raise StoreError(f"cannot export to {target.folder}: it may be a copy")
     try:
@@ -63,7 +63,7 @@ def _export_point(job: ExportJob, folder: PointFolder, writer: TreeWriter) -> li
 
 
 def _restore(folder: PointFolder, chain: Chain, layer: Layer, writer: TreeWriter) -> None:
-    """Write and verify one volume. If its digest is wrong, drop its point and raise."""
+    """Write one volume of a restore point. If its digest is wrong, drop the point and raise."""
     if not chain.base:
         _require_finished(CopyStore(folder.store / chain.copy))
     writer.clone(folder.base_of(chain), chain.volume.name)

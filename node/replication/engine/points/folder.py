@@ -102,7 +102,10 @@ class PointFolder:
         return list(self._spares.values())
 
     def spare_purpose(self, copy: str, volume: str) -> Purpose | None:
-        """Return what to prepare a base for. Only the last of a volume's copies gets one."""
+        """Return the restore point for which to prepare a spare base from this copy, or None.
+
+        If a volume has several copies, only the last one gets a spare base.
+        """
         saved = self.saved
         attached = [each for each in saved.chains_of({volume}) if not each.base]
         if not attached or attached[-1].copy != copy:
@@ -119,7 +122,7 @@ class PointFolder:
         return replace(chain, layers=(*chain.layers[:-1], replace(chain.layers[-1], delta=delta)))
 
     def trim(self, draft: Catalogue, volumes: Collection[str]) -> Catalogue:
-        """Drop these volumes' points that are not worth keeping, or take more than the volumes."""
+        """Drop these volumes' restore points that are no longer kept, or exceed the size budget."""
         points = draft.points(volumes)
         kept = [each.id for each in restore_points.by_priority(points)]
         draft = self.merge_dropped(draft.drop_points({e.id for e in points} - set(kept), volumes))
@@ -246,7 +249,7 @@ class PointFolder:
         return replace(delta_file.append_records(self.path, Delta(), needed, spared), deletions=0)
 
     def _is_over_budget(self, chains: list[Chain]) -> bool:
-        """Return whether the deltas are larger than the volumes, counting only file contents."""
+        """Return whether the restore points' deltas take more space than the volumes' files."""
         used = sum(min(e.delta.length, e.delta.data_bytes) for c in chains for e in c.layers)
         sizes = {each.volume.name: 0 for each in chains}
         for chain in chains:
@@ -263,7 +266,7 @@ class PointFolder:
 
 
 def describe_loss(error: Exception) -> str:
-    """Return the reason to report for points that were lost because of an error."""
+    """Return the reason to report for restore points that were lost because of an error."""
     if copy_store.is_out_of_space(error):
         return catalogue.DISK_FULL
     detail = error.strerror if isinstance(error, OSError) else type(error).__name__

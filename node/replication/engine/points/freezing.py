@@ -1,4 +1,4 @@
-"""Gives restore points a base of their own before their copy is promoted or deleted.
+"""Gives restore points their own base files before their copy is promoted or deleted.
 
 A volume has at most one frozen base. If it has one already, that base is updated to match the copy,
 and its existing points save what the update overwrites. Usually `preparing` has done the slow part
@@ -79,7 +79,7 @@ def describe_base(purpose: Purpose, base: Path, volume: str) -> PreparedBase:
 
 
 def apply_pending(folder: PointFolder, copy: CopyStore, spare: Spare) -> None:
-    """Finish the preparation of a frozen base. The caller holds both locks."""
+    """Apply the prepared changes to a frozen base. The caller locks the points and the spare."""
     if (pending := spare.pending) is None:
         return
     spare.pending = None
@@ -102,7 +102,7 @@ def apply_pending(folder: PointFolder, copy: CopyStore, spare: Spare) -> None:
 
 
 def _use_prepared_base(folder: PointFolder, copy: CopyStore, spare: Spare) -> None:
-    """Move a volume's points to their prepared base, if that is intact. This reads no file."""
+    """Switch a volume's restore points to their prepared base, if it is intact; read no file."""
     purpose = folder.spare_purpose(copy.folder.name, spare.volume)
     if purpose is None or (prepared := spare.load(purpose)) is None:
         return
@@ -167,7 +167,7 @@ def drop_invalid_points(folder: PointFolder) -> None:
 
 
 def _update_base(folder: PointFolder, copy: CopyStore, volume: str) -> None:
-    """Make a frozen base equal to the copy."""
+    """Update the base files of a volume's frozen restore points to match the copy."""
     base = folder.base_of(folder.saved.frozen_chains(volume)[0])
     differences = trees.differences(base, copy.data, volume, folder.store)
     spool = delta_file.append_records(folder.path, Delta(), differences, copy.pending_growth)
@@ -177,7 +177,7 @@ def _update_base(folder: PointFolder, copy: CopyStore, volume: str) -> None:
 def _change_base(
     folder: PointFolder, volume: str, spool_folder: Path, spool: Delta, spared: Growth
 ) -> None:
-    """Apply changes to a frozen base. Its points stay valid even if this is interrupted."""
+    """Apply changes to a frozen base. Its restore points stay valid if this is interrupted."""
     draft = folder.draft()
     chains = draft.frozen_chains(volume)
 
@@ -194,9 +194,10 @@ def _change_base(
 def _rebase(
     draft: Catalogue, copy: CopyStore, volume: str, base: str, prepared: PreparedBase | None = None
 ) -> Catalogue:
-    """Move a volume's chains to a base, effective once the base's folder exists.
+    """Return the catalogue with a volume's restore points moved to another base.
 
-    Without ``prepared``, the base is taken to be equal to the copy.
+    The move takes effect once the base's folder exists. Without ``prepared``, the base is assumed
+    to equal the copy.
     """
     size = prepared.size if prepared else trees.volume_size(copy.data, volume)
     checksum = prepared.checksum if prepared else trees.volume_checksum(copy.data, volume)

@@ -1,4 +1,4 @@
-"""Prepares a base for a copy's restore points in the background, so that a takeover is quick.
+"""Copies a standby's restore points' base files in the background, so that a takeover is quick.
 
 The newest delta has the old value of everything that has changed since its point. It therefore
 restores the point from any later state of the copy, and from any mixture of such states. So the
@@ -27,11 +27,11 @@ from node.replication.engine.points.trees import TreeWriter
 
 
 class OutdatedError(TemporaryError):
-    """The base that is being prepared is no longer wanted."""
+    """The base files being prepared for restore points are no longer needed."""
 
 
 def prepare(folder: PointFolder, copy: CopyStore) -> None:
-    """Prepare the bases that are missing or outdated, as far as the disk has room to spare."""
+    """Prepare the missing or outdated bases of a copy's restore points, if disk space allows."""
     for chain in folder.saved.attached_to(copy.folder.name):
         spare = folder.spare(chain.volume.name)
         attempted: Purpose | None = None
@@ -42,9 +42,10 @@ def prepare(folder: PointFolder, copy: CopyStore) -> None:
 
 
 def clone_size(folder: PointFolder, copy: CopyStore) -> int:
-    """Return the bytes that a promotion needs for the points' bases; 0 if all are prepared.
+    """Return the bytes that promoting a copy needs for its restore points' base files.
 
-    If any base is missing, all of them count, because making room deletes the prepared ones.
+    Return 0 if all bases are prepared. If any is missing, all of them count, because making room
+    deletes the prepared ones.
     """
     volumes = [each.volume.name for each in folder.saved.attached_to(copy.folder.name)]
     for spare in map(folder.spare, volumes):
@@ -96,7 +97,10 @@ def _is_wanted(folder: PointFolder, copy: CopyStore, spare: Spare, purpose: Purp
 
 
 def _read_copy(folder: PointFolder, copy: CopyStore, spare: Spare, purpose: Purpose) -> None:
-    """Read the copy, which is slow. This changes only the spare's folder, so it blocks no sync."""
+    """Read the copy to build a spare base. This is slow, but it blocks no sync.
+
+    It changes only the spare's folder.
+    """
 
     def check() -> None:
         if not _is_wanted(folder, copy, spare, purpose):

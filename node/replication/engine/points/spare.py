@@ -1,4 +1,4 @@
-"""The folder in which a standby prepares the base that a volume's points need after a takeover.
+"""The *spare*: base files that a standby prepares for its restore points, ahead of a takeover.
 
 No point depends on it until then, so it can be deleted at any time. Release 0.4.0 deletes it too,
 like everything else that the catalogue does not refer to.
@@ -32,7 +32,7 @@ RETRY_DELAY = 6 * HOUR
 
 
 class Purpose(Struct, frozen=True):
-    """What a base is prepared for. The base is outdated when any of these fields changes."""
+    """The copy and restore point that a base is prepared for. Any change outdates the base."""
 
     copy: str
     point: str
@@ -43,7 +43,7 @@ class Purpose(Struct, frozen=True):
 
 
 class PreparedBase(Struct, frozen=True):
-    """Describes a complete, durable base."""
+    """Describes a restore point base that is complete and flushed to disk."""
 
     purpose: Purpose
     size: int
@@ -51,7 +51,7 @@ class PreparedBase(Struct, frozen=True):
 
 
 class PendingChanges(Struct, frozen=True):
-    """The changes that prepare a frozen base, if it still has ``checksum``."""
+    """Changes to apply to a frozen base; valid only while the base still has ``checksum``."""
 
     purpose: Purpose
     checksum: int
@@ -62,7 +62,7 @@ PREPARED_FILE = StateFile("prepared.json", PreparedBase, on_damage="ignore")
 
 
 class Spare:
-    """One volume's spare base.
+    """The base files that are prepared in advance for one volume's restore points.
 
     Its files are changed only under ``lock``, whose holder must not wait for another lock.
     """
@@ -90,7 +90,7 @@ class Spare:
         StateFolder(self.path).save(PREPARED_FILE, prepared)
 
     def discard(self) -> None:
-        """Stop a preparation, and delete the folder."""
+        """Cancel any preparation of this spare base, and delete its folder."""
         self.is_cancelled = True
         with self.lock:
             self.is_cancelled = False

@@ -73,7 +73,7 @@ class PointStore:
         return _fit_in_message([each.draft() for each in self._all_folders()])
 
     def give_up_spares(self) -> bool:
-        """Delete the bases that only make takeovers quick; return whether that freed any space."""
+        """Delete the spare bases, which only speed up takeovers; return whether space was freed."""
         spares = [e for folder in self._all_folders() for e in folder.spares() if e.takes_space]
         for spare in spares:
             spare.give_up()
@@ -95,7 +95,7 @@ class PointStore:
         return write()
 
     def make_room(self, growth: Growth, spared: Collection[str] = ()) -> None:
-        """Drop points, except the ``spared`` IDs, until a copy can grow.
+        """Drop restore points, except the IDs in ``spared``, until a copy has room to grow.
 
         No point is dropped if that could not free enough space.
         """
@@ -106,7 +106,7 @@ class PointStore:
     def drop_least_valuable(
         self, own: PointFolder | None = None, spared: Collection[str] = ()
     ) -> bool:
-        """Drop the spare bases, or else one point, and return whether there was anything to drop.
+        """Delete the spare bases, or else one restore point; return whether anything was deleted.
 
         Points that take no space are kept, except in ``own``, where they are about to grow.
         """
@@ -156,7 +156,7 @@ class PointStore:
 
 
 def drop_unusable(folder: PointFolder, draft: Catalogue) -> Catalogue:
-    """Drop the points whose base or deltas are missing, without reading their contents."""
+    """Drop the restore points whose base or delta files are missing; read no contents."""
     for name in sorted({each.copy for each in draft.chains if not each.base}):
         copy = CopyStore(folder.store / name)
         if not copy.is_interrupted():

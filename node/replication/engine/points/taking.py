@@ -29,7 +29,7 @@ from node.replication.model.restore_points import RestorePoint
 
 
 class NoPointError(CodedError, StoreError):
-    """A sync would lose the restore point that guards against unverified data."""
+    """A sync would lose the restore point with the last good state before the primary's boot."""
 
     def __init__(self, reason: str, *, is_disk_full: bool) -> None:
         problem = f"{NO_POINT}: {reason}"
@@ -48,7 +48,10 @@ class PointTaker:
         self._began_at = snapshots.seconds_since_boot()
 
     def require_room(self) -> None:
-        """Fail before an incomplete local copy fills the disk that its workload writes to."""
+        """Raise `NoSpaceError` if the disk has no room for the first sync to the local copy.
+
+        That copy would otherwise fill the disk that the workload writes to.
+        """
         copy = self._copy
         if copy.snapshot or not self._job.sources:
             return
@@ -89,7 +92,7 @@ class PointTaker:
             self._copy.commit(snapshot)
 
     def freeze(self) -> None:
-        """Freeze the points ahead of a promotion. If that fails, the promotion does it."""
+        """Give the restore points their own base files now. On failure, the promotion does it."""
         with self._folder.locked(), suppress(*STORAGE_ERRORS):
             self._drop_unusable()
             self._folder.save(self._add_due_points(self._folder.draft()))

@@ -1,4 +1,4 @@
-"""The rule for a *retired* copy, whose volumes have another history since an edit."""
+"""Decides whether to delete a copy whose volumes got another history in a layout edit."""
 
 from node.replication.model.inputs import RecordChange, UnitDecision, UnitInput
 from node.replication.model.models import Snapshot

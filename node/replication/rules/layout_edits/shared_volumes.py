@@ -1,4 +1,4 @@
-"""Holds back the replicas that mount a unit's volumes during an update, but are not part of it."""
+"""Keeps a replica of another revision from starting on replicated volumes during an update."""
 
 from collections.abc import Collection
 

@@ -1,4 +1,4 @@
-"""Keeps each history with its volumes while the manifest changes.
+"""Keeps each data history with its volumes while updates rename, split or join units.
 
 A unit's ID comes from its replicas' names, as release 0.3.0 expects. So when a revision renames,
 splits or joins units, the records follow, one change at a time:
@@ -105,7 +105,7 @@ class Grouping(Struct, frozen=True, kw_only=True):
         yield from parts
 
     def _taken_over_part(self, record: UnitRecord) -> frozenset[str]:
-        """Return the volumes of an original that a neighbour has taken over without the others.
+        """Return the volumes that a neighbour has taken over, if they are only part of a unit.
 
         The others must be announced as a part too. If not, they were only added since the copy.
         """
@@ -124,7 +124,7 @@ class Grouping(Struct, frozen=True, kw_only=True):
         return frozenset()
 
     def _without_unrelated_news(self, part: UnitRecord, whole: Unit) -> UnitRecord:
-        """Forget a neighbour's newer data if it is only that of another part of a split record."""
+        """After a split, drop a part's note about newer data if only another part has that data."""
         history = part.history
         newer = [
             each
@@ -181,7 +181,7 @@ class Grouping(Struct, frozen=True, kw_only=True):
         return replace(change, is_ready=record.history.is_linked or self.has_met_peers)
 
     def _make_way(self, record: UnitRecord, unit: Unit) -> Regroup | None:
-        """Give a record a spare ID if its replicas now mount other volumes that have a history."""
+        """Give a record a spare ID if its replicas now mount volumes with another history."""
         for each in self.announcements:
             if each.notice.has_data and each.is_about(unit) and not each.is_about(record.unit):
                 return self._evict(record)
@@ -235,7 +235,7 @@ def paused_units(
 
 
 def with_former_owner(record: UnitRecord, device: str) -> UnitRecord:
-    """Return a renamed original's record, given the device that had the original before.
+    """Return a renamed primary's record, with the previous primary added as a former owner.
 
     A hub that has missed the takeover assigns the renamed replicas to that device. It must not
     count as a later owner for that reason.

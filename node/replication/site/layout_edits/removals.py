@@ -49,7 +49,10 @@ def removed_units(in_use: RevisionsInUse, running: list[UnitSpec]) -> list[UnitS
 
 
 def drained_replicas(site: SiteObservation, in_use: RevisionsInUse) -> Iterator[Slot]:
-    """Yield a drained device's single replicas without data that a rollout is removing."""
+    """Yield the replicas on a drained device that a rollout is removing, and that have no data.
+
+    Members of a ``together`` group are left out.
+    """
     ledger = site.agent.ledger
     node = ledger.nodes.get(ledger.me)
     if node is None or node.scheduling != "drained" or site.stored is None:
