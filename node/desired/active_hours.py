@@ -30,7 +30,7 @@ def pause_reason(replica: Replica, wall: float | None, containers: Iterable[Cont
 
 
 def has_known_start(replica: Replica, wall: float | None) -> bool:
-    """Return False if a missing clock or time zone keeps a replica paused indefinitely."""
+    """Return whether a paused replica's next start is known; it needs the clock and time zone."""
     return wall is not None and next_start_or_stop_time([replica], wall) is not None
 
 

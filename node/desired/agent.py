@@ -132,7 +132,7 @@ class Agent:
     def emit_event(
         self, kind: str, subject: str, text: str, **parts: Unpack[DeviceEventFields]
     ) -> None:
-        """Add an event to the event log; if it cannot be written, count that instead of raising."""
+        """Add an event to the event log. A failed write is counted, and does not raise."""
         try:
             self.journal.add(kind, subject, text, self.device.clock(), **parts)
         except StoreError as error:
@@ -140,7 +140,7 @@ class Agent:
             self.intake.refusals["journal: disk full" if is_full else "journal: not-stored"] += 1
 
     def apply_verdict(self) -> None:
-        """Update the problems and facts that report this device's sickness to the hub."""
+        """Update the problems and facts that report to the hub whether this device is sick."""
         self.sickness.report(self.device.name)
         self.facts = replace(self.facts, trouble=self.sickness.verdict.trouble)
 
@@ -233,7 +233,10 @@ class Agent:
         return rollback_targets(self.assigned, self.rollouts.bake.state)
 
     def _replicas_in_use(self) -> tuple[ReplicaPlace, ...]:
-        """Return the replicas at each revision that runs here, or a rollback or takeover needs."""
+        """Return the replicas at every revision that runs here, or is kept for later use.
+
+        Revisions are kept for a rollback, or for a takeover from a neighbour.
+        """
         remote = self.site_decision.ownership.superseded_replicas(self.ledger.deployments)
         return (*self.assigned.values(), *self.rollback_targets(), *remote)
 
@@ -304,7 +307,7 @@ class Agent:
         return self._unchanged
 
     def placement_rules(self) -> PlacementRules:
-        """Return the signed limits, with the current state of failover and rollouts."""
+        """Return the operator's signed placement rules, with the state of failover and rollouts."""
         return self._rollback_policy().limits
 
     def assigned_revision(self, slot: str) -> int:
@@ -388,7 +391,7 @@ class Agent:
         return futile | refused_takeovers(others, rules, ungrouped)
 
     def first_revisions(self, announced: Container[str]) -> dict[str, int]:
-        """Return the revisions at which a rollout admits the site's unannounced new replicas."""
+        """Return the first revision of each new replica at the site that no owner announces."""
         updated = [
             entry
             for entry in self.ledger.plan_slots
@@ -434,7 +437,7 @@ class Agent:
         return self.image_ids.fill_in_image_ids(replicas)
 
     def site_stops(self) -> tuple[documents.SiteStop, ...]:
-        """Return the stops at this device's site, also those that a full disk has refused."""
+        """Return the operator's stop orders for this site, even those not saved on a full disk."""
         stored = self.ledger.newest(documents.SiteStop).values()
         stops = (*stored, *self.receiver.pending_stops.site_stops)
         return tuple(each for each in stops if each.site == self.device_status().site)
@@ -479,7 +482,7 @@ class Agent:
         return True
 
     def _has_window_closed(self) -> bool:
-        """Return whether a busy application is still asked about an update that cannot begin."""
+        """Return whether the update window has closed on an update that a ``busy`` probe delays."""
         delayed = self.updates_held_by(conditions.BUSY_HOLD).items()
         return not all(self.rollouts.has_update_in_open_window({s: e}) for s, e in delayed)
 

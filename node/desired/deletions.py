@@ -49,9 +49,10 @@ class RecoveryPage(Struct):
 def unlisted_documents(
     ledger: Ledger, running: Iterable[str] = (), page: slice = NEWEST
 ) -> frozenset[str]:
-    """Return the names of the deletions to leave out, and of their rollout commands and stops.
+    """Return the names of the documents of deleted deployments to leave out of a report.
 
-    ``running`` names the deployments of the replicas in the same report.
+    These include their rollout commands and stops. ``running`` names the deployments of the
+    replicas in the same report.
     """
     listed = {*_newest_first(ledger)[page], *running, *_referenced_deployments(ledger)}
     names = ledger.deleted_at.keys() - listed

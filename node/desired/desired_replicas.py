@@ -85,7 +85,7 @@ def localise_workload(workload: Workload, device: DeviceStatus) -> Workload:
 def missing_secret_hold(
     deployment: str, workload: Workload, stored: Mapping[str, int]
 ) -> Hold | None:
-    """Return the hold on a workload's start if one of its secrets has not arrived."""
+    """Return a hold that blocks a workload's start if one of its secrets has not arrived."""
     missing = ", ".join(name for name in secret_names(deployment, workload) if name not in stored)
     return Hold("secret", "blocks start", f"waiting for secret {missing}") if missing else None
 
@@ -136,7 +136,7 @@ def _with_values(replica: Replica, status: DeviceStatus) -> Replica:
 
 
 def with_site_stops(replicas: Iterable[Replica], stops: Collection[SiteStop]) -> Iterator[Replica]:
-    """Add a hold to each replica that one of these stops of the device's site covers."""
+    """Yield the replicas, with a hold on each one that an operator has stopped at this site."""
     for replica in replicas:
         if stop := next((each for each in stops if each.stops(replica.slot)), None):
             reason = f"stopped until `edgectl start {stop.name} --site {stop.site}`"
@@ -181,7 +181,7 @@ def with_other_runs(
 def with_finished_init_jobs(
     replicas: Iterable[Replica], finished: Mapping[str, int]
 ) -> tuple[Replica, ...]:
-    """Mark the one-time jobs whose output came with replicated data as finished."""
+    """Mark the run-once jobs whose output came with replicated data as finished."""
     return tuple(
         replace(each, ended=finished[each.slot])
         if each.fills_volume and each.slot in finished
@@ -195,7 +195,11 @@ def with_repeated_jobs(
     restored: Collection[str],
     revisions: Mapping[tuple[str, int], Deployment],
 ) -> tuple[Replica, ...]:
-    """Ignore other devices' runs of the one-time jobs that are, or need, restored replicas."""
+    """Return the replicas, with the run-once jobs marked to run again after a restore.
+
+    This applies to a job whose own data, or a dependency's, was restored. Other devices' runs of it
+    are ignored.
+    """
 
     def must_repeat(job: Replica) -> bool:
         revision = revisions.get((job.deployment, job.version))

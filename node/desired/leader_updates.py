@@ -19,7 +19,7 @@ LeaderStates = Mapping[str, LeaderState]
 
 
 def state_for(slot: str, states: LeaderStates) -> LeaderState | None:
-    """Return the election that a replica takes part in, if any."""
+    """Return the state of the leader election that a replica takes part in, or None."""
     return states.get(f"{deployment_of(slot)}/{workload_of(slot)}")
 
 
@@ -40,14 +40,14 @@ def is_catching_up(slot: str, states: LeaderStates) -> bool:
 
 
 def as_evidence(status: ReplicaStatus, states: LeaderStates) -> ReplicaStatus:
-    """Return a status for a bake time, in which a replica that is catching up is still starting."""
+    """Return a replica's status for its bake time: one that is catching up counts as starting."""
     if status.healthy and status.state == "running" and is_catching_up(status.slot, states):
         return replace(status, state="starting", healthy=False)
     return status
 
 
 def stop_blocker(slot: str, states: LeaderStates) -> str:
-    """Return why the site cannot spare a replica now, or ""."""
+    """Return why a ``leader`` replica must not stop now, as too few copies would remain, or ""."""
     state = state_for(slot, states)
     if state is None or is_catching_up(slot, states):
         return ""
@@ -62,7 +62,7 @@ def stop_blocker(slot: str, states: LeaderStates) -> str:
 
 
 def restart_hold(slot: str, states: LeaderStates) -> Hold | None:
-    """Return the hold on a restart that would leave too few copies."""
+    """Return a hold if restarting a ``leader`` replica would leave too few copies, or None."""
     reason = stop_blocker(slot, states)
     return Hold(conditions.COPIES_HOLD, "blocks update", reason) if reason else None
 
@@ -70,7 +70,10 @@ def restart_hold(slot: str, states: LeaderStates) -> Hold | None:
 def update_hold(
     slot: str, revision: int, states: LeaderStates, recorded: Mapping[str, int]
 ) -> Hold | None:
-    """Return the hold on an update; ``recorded`` has the revisions of the neighbours' replicas."""
+    """Return a hold if a ``leader`` replica must wait with its update; the leader goes last.
+
+    ``recorded`` has the revisions of the neighbours' replicas.
+    """
     state = state_for(slot, states)
     if state is None or not (state.is_ready and is_leading(slot, states)):
         return restart_hold(slot, states)

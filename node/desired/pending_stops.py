@@ -13,7 +13,7 @@ from edge.trust import Ledger
 
 
 class PendingStops:
-    """The newest revisions and site stops, until they and the resulting replicas are saved."""
+    """Keeps received revisions and stop orders in memory until they and their effect are saved."""
 
     def __init__(self) -> None:
         self._received: dict[str, Deployment | Tombstone | SiteStop] = {}
@@ -39,7 +39,7 @@ class PendingStops:
 
     @property
     def site_stops(self) -> list[SiteStop]:
-        """Return the stops of single sites that could not be saved."""
+        """Return the orders to stop a deployment at one site that could not be saved."""
         unsaved = self._received.values() if self._has_failed else ()
         return [each for each in unsaved if isinstance(each, SiteStop)]
 

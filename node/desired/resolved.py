@@ -1,4 +1,4 @@
-"""Replicas together with their signed revisions and workloads, so that no rule looks them up."""
+"""Pairs each replica with its signed revisions and workloads, to save the rules a lookup."""
 
 from msgspec import Struct
 
@@ -33,7 +33,7 @@ class ResolvedReplica(Struct, frozen=True, kw_only=True):
     """The rollback target of `chosen`. None if a later revision may have written its data."""
     newest: Deployment | None
     deferred: ReplicaPlace | None
-    """The update that waits for its maintenance window."""
+    """The update that waits for its update window."""
     last_version: int
     """The revision that the replica had on its previous device, or 0 if that is unknown."""
     is_abandoned: bool

@@ -104,7 +104,7 @@ def movable_replicas(
     running: Mapping[str, int] | None = None,
     recorded: Mapping[str, int] | None = None,
 ) -> dict[Slot, MovableReplica]:
-    """Return the replicas that can fail over, out of the given replica IDs.
+    """Return the replicas among ``slots`` that can fail over.
 
     ``running`` has each replica's presumed revision, for those that are not ``recorded``.
     """
@@ -309,7 +309,7 @@ class SiteConfig(Struct, kw_only=True):
         return self._known[slot]
 
     def recorded_revisions(self) -> dict[str, int]:
-        """Return the revisions of the planned and local replicas, if the site records them."""
+        """Return the revision of each replica at the site, or none beside an older release."""
         if not site_features.has_transitions(self.ledger.plan):
             return {}
         planned = {slot: each for slot, each in self.recorded().items() if slot in self.versions}

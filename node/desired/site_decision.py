@@ -25,9 +25,9 @@ class DataDecision(Struct, frozen=True, kw_only=True):
     stops: Mapping[str, str] = field(default_factory=dict)
     """Replica ID → why it must stop."""
     finished: Mapping[str, int] = field(default_factory=dict)
-    """Replica ID → the revision whose one-time jobs have their output in the data already."""
+    """Replica ID → the revision whose run-once jobs have their output in the data already."""
     restored: frozenset[str] = frozenset()
-    """The replicas whose data may be from before the one-time jobs of their revision."""
+    """The replicas whose data may be from before the run-once jobs of their revision."""
     handed_over: frozenset[str] = frozenset()
     """The replicas whose data is on a neighbour, so that the hub may move them."""
     in_handover: frozenset[str] = frozenset()

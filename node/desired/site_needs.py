@@ -66,7 +66,7 @@ class SiteReadiness(Struct, frozen=True):
         return self._first_unmet(deployment, workload, lambda _, e: e.reached >= deployment.version)
 
     def has_overdue_dependency(self, deployment: Deployment, workload: Workload) -> bool:
-        """Return whether a dependency has not reached this revision after a boot or a start."""
+        """Return whether a dependency lacks this revision, although the start-up wait is over."""
 
         def is_on_time(_needed: Workload, state: NeedState) -> bool:
             return state.reached >= deployment.version or state.is_booting or state.is_resuming

@@ -73,9 +73,10 @@ def dependency_hold(
 
 
 def without_hardware_waits(observed: ObservedState, dependant: ReplicaRevision) -> ObservedState:
-    """Return the state as if no replica waited for hardware, if ``dependant`` works all the same.
+    """Return the observed state, with replicas that wait for hardware shown as healthy.
 
-    An update that leaves it running then goes ahead, and so do those that wait for it in turn.
+    This applies only if ``dependant`` is healthy without them. An update that leaves it running
+    then goes ahead, and so do the updates that wait for that one.
     """
     if observed.healthy_revision(dependant.place.slot) != dependant.version:
         return observed
@@ -89,7 +90,7 @@ def without_hardware_waits(observed: ObservedState, dependant: ReplicaRevision) 
 def port_hold(
     before: ReplicaRevision, after: ReplicaRevision, places: AssignedReplicas
 ) -> Hold | None:
-    """Return the hold on an update that adds a host port which another local workload keeps."""
+    """Return a hold if an update adds a host port that another local workload keeps, or None."""
     old = before.deployment
     new = after.deployment
     if old is None or new is None or old.version >= new.version:
@@ -106,7 +107,7 @@ def port_hold(
 
 
 def _port_holder(own: Workload, old: Deployment, new: Deployment, local: Container[str]) -> str:
-    """Return a local workload that has, in both revisions, a host port which ``own`` adds."""
+    """Return a local workload that keeps a host port which the update of ``own`` adds, or ""."""
     added = [each for each in own.ports if each not in old.workloads_by_name[own.name].ports]
     for other in new.workloads:
         previous = old.workloads_by_name.get(other.name)

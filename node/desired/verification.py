@@ -102,7 +102,7 @@ class DocumentVerifier(Struct, kw_only=True):
         )
 
     def _signed_sites(self, verified: list[Document]) -> dict[str, str]:
-        """Return the enrolled devices' sites. At other sites, only their join tokens are known."""
+        """Return each enrolled device's site, from its join token if it is at another site."""
         tokens = {each.id: each.site for each in verified if isinstance(each, Voucher)}
         members = (each for each in verified if isinstance(each, Member))
         return {e.name: self.ledger.site_of(e.device) or tokens.get(e.voucher, "") for e in members}
@@ -158,10 +158,10 @@ class DocumentVerifier(Struct, kw_only=True):
         return Refused(reason="wrong-kind", problem=problem, kind=kind)
 
     def _check_stop(self, verdict: Verdict, data: bytes) -> Verdict:
-        """Refuse a deployment that is new here while its stop awaits a countersignature.
+        """Refuse a new deployment if its stop order was signed by a removed or expired key.
 
-        Every sender puts a stop before its deployment. Forging one achieves no more than
-        withholding the deployment would.
+        It is refused until the stop is countersigned. Every sender puts a stop before its
+        deployment. Forging one achieves no more than withholding the deployment would.
         """
         if isinstance(verdict, Refused):
             if verdict.kind == "stop" and verdict.reason in authority.LAPSED_KEY_REASONS:

@@ -42,7 +42,7 @@ IGNORED_RULES_FILE = StateFile("ignored-rules.json", dict[str, IgnoredRules], on
 
 
 class AlertGate(Struct, kw_only=True):
-    """Decides what the alert rules mean for each baking replica. Times are CLOCK_BOOTTIME."""
+    """Applies the ``fail_on`` alert rules to replicas in their bake time. Uses CLOCK_BOOTTIME."""
 
     agent: Agent
     host: HostSettings
@@ -64,7 +64,7 @@ class AlertGate(Struct, kw_only=True):
         changing: AbstractSet[str],
         now: float,
     ) -> None:
-        """Update the watches before a pass; ``changing`` has the replicas with running actions."""
+        """Update which replicas' alert rules are watched; ``changing`` have actions running."""
         assigned = self.agent.assigned_revision
         self._ignored = {s: e for s, e in self._ignored.items() if assigned(s) == e.version}
         watches = {each.slot: self._find_watch(each, now) for each in replicas}
@@ -82,7 +82,7 @@ class AlertGate(Struct, kw_only=True):
             self.agent.device.store.state.save_if_changed(IGNORED_RULES_FILE, self._ignored)
 
     def add_reading(self, key: SeriesKey, value: float, at: float, container: str) -> None:
-        """Pass a reading to the watches of its workload; ``container`` is its sender, or ""."""
+        """Pass a sensor reading to its workload's rule watches; ``container`` sent it, or is ""."""
         baking = self.agent.rollouts.bake.state.watched
         for slot, watch in self._watches.items():
             # A container may post before the next pass has seen it.
@@ -92,7 +92,7 @@ class AlertGate(Struct, kw_only=True):
                 self.request_replan()
 
     def judge(self, sample: HealthSample, now: float) -> HealthSample:
-        """Return a replica's sample with the result of its rules."""
+        """Return a replica's health sample with the result of its ``fail_on`` alert rules."""
         watch = self._watches.get(sample.slot)
         if watch is None:
             return sample
@@ -105,7 +105,7 @@ class AlertGate(Struct, kw_only=True):
         return replace(sample, rule_failure=failure, awaits_rules=not is_passing)
 
     def annotate(self, status: ReplicaStatus, now: float) -> ReplicaStatus:
-        """Add the rules that a replica waits for, and those that do not count."""
+        """Add to a replica's status the alert rules that it awaits, and the ignored ones."""
         watch = self._watches.get(status.slot)
         is_baking = status.healthy and self.agent.rollouts.bake.baking_revision(status.slot)
         is_waiting = is_baking and not self._is_promoted(status.slot)
@@ -127,9 +127,9 @@ class AlertGate(Struct, kw_only=True):
         return min((at for at in times if at > now), default=math.inf)
 
     def _find_watch(self, replica: Replica, now: float) -> RuleWatch | None:
-        """Return a replica's watch, or None if no rule judges it.
+        """Return the watch on a replica's ``fail_on`` rules, or None if no rule applies.
 
-        A revision is not judged again after a rollback to it, or if it has passed on a neighbour.
+        A revision is not checked again after a rollback to it, or if it has passed on a neighbour.
         """
         agent = self.agent
         if agent.site_decision.ownership.passed.get(replica.slot) == replica.version:
@@ -158,7 +158,7 @@ class AlertGate(Struct, kw_only=True):
     def _track_start(
         self, replica: Replica, containers: Sequence[Container], now: float, *, is_changing: bool
     ) -> None:
-        """Until the new revision starts, note which rules the previous one makes fire."""
+        """Record the alert rules that fire before the new revision starts, to ignore them later."""
         slot = replica.slot
         watch = self._watches[slot]
         has_begun = self.agent.rollouts.bake.state.watched[slot].has_begun
@@ -177,7 +177,7 @@ class AlertGate(Struct, kw_only=True):
             watch.since = now
 
     def _runs(self, container: Container, replica: Replica) -> bool:
-        """Return whether a container has a replica's program and settings."""
+        """Return whether a container runs a replica's current image and settings."""
         if container.slot != replica.slot or container.version == replica.version:
             return container.slot == replica.slot
         workload = replica.workload

@@ -154,7 +154,7 @@ def record_start(record: RestartRecord, now: float) -> RestartRecord:
 
 
 def record_planned_stop(record: RestartRecord) -> RestartRecord:
-    """Return the restart history for a process that the daemon stops, whose exit is no failure."""
+    """Return the restart history after a planned stop, so that the exit counts as no failure."""
     return replace(record, process_key="", is_started=False)
 
 

@@ -58,7 +58,7 @@ if TYPE_CHECKING:
     from node.reconcile.alert_gate import AlertGate
 
 UPDATE_WINDOW_POLL_INTERVAL = 30.0
-"""Seconds between checks whether a maintenance window has opened or closed."""
+"""Seconds between checks whether a update window has opened or closed."""
 VERIFICATIONS_FILE = StateFile("verified.json", dict[str, Verification], on_damage="ignore")
 
 
@@ -148,9 +148,10 @@ class ReconcilerCore(Struct, kw_only=True):
         self.in_flight.end_container_listing(finished)
 
     def begin_listing(self, now: float) -> AbstractSet[str]:
-        """Note that Podman owes a listing; return the ``finished`` chains for `record_listing`.
+        """Start the timeout for Podman's container list; return ``finished`` for `record_listing`.
 
-        The first listing counts only once it has failed, because Podman starts slowly after a boot.
+        The first list counts towards sickness only once it has failed, because Podman starts slowly
+        after a boot.
         """
         self._listing_began = now
         if self._listed.is_complete:
@@ -158,7 +159,10 @@ class ReconcilerCore(Struct, kw_only=True):
         return self.in_flight.begin_container_listing()
 
     def record_listing_error(self, error: str) -> None:
-        """Log why a listing has failed. A full disk is no sickness: `node.disk` repairs that."""
+        """Log why Podman could not list the containers, and count that as a sign of sickness.
+
+        A full disk does not count, because `node.disk` repairs that.
+        """
         self.agent.emit_event("failed", "podman", error)
         has_full_disk = any(e.kind == DISK_FULL_PROBLEM for e in self.agent.problems.current())
         if has_full_disk or backoff.is_disk_full(error):
@@ -167,7 +171,7 @@ class ReconcilerCore(Struct, kw_only=True):
             self.agent.sickness.note(Cause.PODMAN, self._listing_began, error)
 
     def observe_without_podman(self, find_pid: PidFinder) -> bool:
-        """Update the observed state while a listing is overdue; return whether it has changed."""
+        """Update the observed state while Podman does not answer; return whether it changed."""
         observed = stale_listing.correct(self._listed, find_pid, self.probes.unhealthy_reasons())
         observed = stale_listing.without_moved(observed, self.agent.site_decision.ownership.others)
         if not observed.is_complete or observed == self.agent.observed:
@@ -229,7 +233,7 @@ class ReconcilerCore(Struct, kw_only=True):
     def is_withdrawn(self, action: Action) -> bool:
         """Return whether an action would start a service that was stopped or removed meanwhile.
 
-        A chain can take as long as its old container needs to stop.
+        A replica's sequence of actions can take as long as its old container needs to stop.
         """
         if not isinstance(action, Start) or action.is_job:
             return False
@@ -243,7 +247,7 @@ class ReconcilerCore(Struct, kw_only=True):
             self.runs.mark_started(start.slot, start.version)
 
     def record_stop(self, container_id: str) -> None:
-        """Save that a container gets its stop signal, so that a daemon's exit is no result."""
+        """Save that a container is being stopped, so its exit is no job result after a restart."""
         self.runs.expect_stop(each for each in self.snapshot.containers if each.id == container_id)
 
     def record_success(self, chain: ActionChain, now: float) -> None:
@@ -358,7 +362,10 @@ class ReconcilerCore(Struct, kw_only=True):
                 yield container.id
 
     def _mark_unverified(self, replicas: Iterable[Replica], plan: ReconcilePlan) -> ReconcilePlan:
-        """Save which replicas are not verified, before any reload, and add their conditions."""
+        """Add the condition ``unverified`` to replicas whose settings have never been healthy.
+
+        The records behind it are saved before any reload.
+        """
         tracked = [each for each in replicas if each.workload.hours or each.workload.reload]
         if not tracked:
             return plan
@@ -392,7 +399,7 @@ class ReconcilerCore(Struct, kw_only=True):
         )
 
     def _track_alert_rules(self, replicas: tuple[Replica, ...], now: float) -> None:
-        """Follow the rules in ``fail_on``. Their code is loaded only if a revision has some."""
+        """Watch the alert rules in ``fail_on``. Their code is loaded only if a revision has any."""
         rollouts = (each.rollout for each in self.agent.revisions.values())
         if self._alert_gate is None and any(each and each.fail_on for each in rollouts):
             from node.reconcile.alert_gate import AlertGate  # noqa: PLC0415 - saves memory
@@ -416,7 +423,11 @@ class ReconcilerCore(Struct, kw_only=True):
         return results.failing
 
     def _bake_sample(self, status: ReplicaStatus, plan: ReconcilePlan, now: float) -> HealthSample:
-        """Let a paused replica pass if the revision has not changed it since it last worked."""
+        """Return the health sample that counts towards a replica's bake time.
+
+        The bake time pauses while the device is sick, the site has no leader, or the replica is
+        stopped. A replica outside its operating hours passes if its settings have worked before.
+        """
         leaders = self.agent.site_decision.leaders
         sample = self._health_sample(leader_updates.as_evidence(status, leaders), plan)
         record = (self._verifications or {}).get(status.slot)

@@ -43,7 +43,7 @@ class HoldInput(Struct, frozen=True, kw_only=True):
 
 
 def holds(replica: Replica, inputs: HoldInput) -> tuple[Hold, ...]:
-    """Return all holds on a replica; it already has those for labels, secrets and a stop."""
+    """Return every reason (hold) why a replica must not start, update or keep running."""
     common = (*_outage_holds(replica, inputs), *replica.holds, *_start_holds(replica, inputs))
     if reason := active_hours.pause_reason(replica, inputs.wall, inputs.containers):
         common += (Hold(conditions.HOURS_HOLD, "stops", reason),)
@@ -99,7 +99,7 @@ def _has_unchecked_data(replica: Replica, inputs: HoldInput) -> bool:
 
 
 def _order_holds(replica: Replica, inputs: HoldInput) -> Iterator[Hold]:
-    """Yield the holds for the order of starts and updates."""
+    """Yield the holds that make a replica wait for a dependency, a volume or its update's turn."""
     containers = inputs.containers
     needed = replica.workload.needs and start_order.awaited_dependency(
         removed_workloads.without_lost_needs(replica, inputs.replicas, inputs.revisions),

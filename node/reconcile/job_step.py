@@ -38,7 +38,7 @@ def plan_job(inputs: ReplicaStepInput, job: JobState) -> ReplicaStep:
 
 
 def _site_stop(inputs: ReplicaStepInput) -> str:
-    """Return the reason of the hold that stops the job at its site, or ""."""
+    """Return the reason if an operator has stopped the job at its site, or ""."""
     return next((e.reason for e in inputs.replica.holds if e.code == conditions.STOP_HOLD), "")
 
 

@@ -130,7 +130,7 @@ class Reconciler(Struct, kw_only=True):
                 self._recreations.requested.discard(container.id)
 
     def check_mounts(self) -> None:
-        """Restart the containers whose mounts were replaced on the host, or else report that."""
+        """Restart containers whose mounted paths were replaced on the host, or report them."""
         if not self.agent.observed.is_complete:
             return
         replicas = (*self.agent.replicas(), *self.agent.blue_replicas())

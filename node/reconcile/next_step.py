@@ -195,7 +195,7 @@ def is_stop_planned(inputs: ReplicaStepInput) -> bool:
 
 
 def _describe_host_change(inputs: ReplicaStepInput, current: Container) -> str:
-    """Return why a running container must stop, although it has not failed, or ""."""
+    """Return which change on the host forces a running container to stop, or ""."""
     if current.has_wrong_device:
         return _describe_missing_devices(inputs)
     can_start = not (inputs.replica.waits_for or current.missing_devices)
@@ -219,7 +219,7 @@ def wait_for_image_or_secrets(inputs: ReplicaStepInput) -> ReplicaStep | None:
 
 
 def _missing_device(inputs: ReplicaStepInput) -> str:
-    """Return hardware that a replica's container has lost, and that its revision still needs."""
+    """Return the path of host hardware that a replica has lost but still needs, or ""."""
     workload = inputs.replica.workload
     if workload.disk:
         return ""  # a virtual machine's only device is KVM, which is optional

@@ -574,7 +574,7 @@ class _Planner:
 
 
 def _update_note(replica: Replica) -> str:
-    """Return what an update waits for, unless the hub explains that hold."""
+    """Return what a replica's update waits for, or "" if the hub already reports that."""
     hold = replica.hold("blocks update")
     return hold.reason if hold and hold.code in EXPLAINED_HOLDS else ""
 

@@ -117,7 +117,7 @@ class SecretRotator(Struct, kw_only=True):
         return leader_updates.as_evidence(status, self.agent.site_decision.leaders)
 
     def _request_restarts(self, replicas: Iterable[Replica]) -> None:
-        """Ask `node.busy` about the replicas that new values restart, and note which must wait."""
+        """Ask the ``busy`` probes about restarts for new secrets, and record which must wait."""
         agent = self.agent
         agent.rotation_requests = frozenset(
             RestartRequest(e.slot, "secret", e.version) for e in replicas if self._must_ask(e)
@@ -126,7 +126,7 @@ class SecretRotator(Struct, kw_only=True):
         self.rotation.delays = {slot: hold for slot, hold in holds.items() if hold}
 
     def _protect_copies(self, replicas: Iterable[Replica]) -> None:
-        """Delay the restart of each replica with ``leader`` until its site can spare it."""
+        """Delay a ``leader`` replica's restart for new secrets until enough copies remain."""
         site = self.agent.site_decision
         delays = self.rotation.delays
         asking = set()
@@ -141,7 +141,10 @@ class SecretRotator(Struct, kw_only=True):
         self.agent.rotating_copies = frozenset(asking)
 
     def _restarting_values(self, newest: Replica) -> list[tuple[str, int]]:
-        """Return the new versions that would restart a replica. A correction never waits."""
+        """Return the new secret versions that would restart a replica.
+
+        Return none if the current value has failed, because a corrected value never waits.
+        """
         pin = self.rotation.pins.get(newest.slot)
         if pin is None or pin.problem or not rules.recreates_container(newest.workload):
             return []
@@ -149,7 +152,7 @@ class SecretRotator(Struct, kw_only=True):
         return [(name, e) for name, e in versions if pin.in_use.get(name, e) != e]
 
     def _must_ask(self, newest: Replica) -> bool:
-        """Return whether a ``busy`` probe can delay new values."""
+        """Return whether a ``busy`` probe can delay a replica's restart for new secret values."""
         if not (changed := self._restarting_values(newest)):
             return False
         if any(self.agent.ledger.is_emergency_secret(*each) for each in changed):

@@ -1,4 +1,4 @@
-"""Corrects the last listing of the containers while Podman gives no new one.
+"""Keeps the last list of containers up to date while Podman does not answer.
 
 The kernel still knows which processes run, and most health checks need no Podman.
 """

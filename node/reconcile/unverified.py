@@ -21,7 +21,7 @@ from node.rollout.crash_loops import is_crash_looping
 
 
 class Verification(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What is known about one replica's settings, which are given by `settings_digest`."""
+    """Whether one replica's settings have worked. Settings are stored as a `settings_digest`."""
 
     settings: str = ""
     verified: str = ""
@@ -46,7 +46,7 @@ def settings_digest(replica: Replica, host: HostSettings) -> str:
 def find_reloaded_process(
     before: Verification, replica: Replica, containers: Iterable[Container], host: HostSettings
 ) -> str:
-    """Return the key of a replica's process if it has got or is about to get new files, or ""."""
+    """Return the key of the process that reloads changed files instead of restarting, or ""."""
     if not (replica.workload.reload and replica.workload.files):
         return ""
     files = config_files_digest(replica.workload.files)
@@ -60,7 +60,7 @@ def find_reloaded_process(
 def update_verification(
     before: Verification, settings: str, reloaded: str, sample: HealthSample, *, is_baking: bool
 ) -> Verification:
-    """Return a replica's record after a reconcile pass."""
+    """Return the record of whether a replica's settings have worked, after a reconcile pass."""
     if settings == before.verified or (sample.is_healthy and not (reloaded or is_baking)):
         return Verification(settings=settings, verified=settings)
     code = before.code if settings == before.settings else ""

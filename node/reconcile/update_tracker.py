@@ -1,4 +1,4 @@
-"""Notices when a service begins to run another revision, for the event that charts mark."""
+"""Detects when a service starts to run another revision, for the update marks in charts."""
 
 from collections.abc import Iterable, Sequence
 
@@ -24,7 +24,7 @@ class Update(Struct, frozen=True, kw_only=True):
 
 
 class UpdateTracker(Struct):
-    """Remembers what each service last ran. A revision that leaves it untouched is no update."""
+    """Remembers each service's last revision. One that changes nothing in it is no update."""
 
     _last: dict[str, _Running] = field(default_factory=dict)
 

@@ -1,4 +1,4 @@
-"""Desired-state rules that matter only during a layout edit.
+"""Desired-state rules for layout edits: updates that rename or regroup replicas, or move volumes.
 
 * `joining_members` keeps a replica out of its new group while it may still run elsewhere.
 * `former_members` keeps a takeover from bringing back a replica that has left its group.

@@ -6,7 +6,7 @@ from node.desired.resolved import ResolvedReplica
 
 
 def is_former_member(replica: ResolvedReplica, inputs: DesiredStateInput) -> bool:
-    """Return whether a replica has left its group, so that this device would remove it at once.
+    """Return whether an update has taken a replica out of its ``together`` group.
 
     Giving it up would release the whole group, and each new takeover would bring it back.
     """

@@ -21,7 +21,7 @@ FailoverMode = Callable[[Slot, int], str | None]
 def is_withheld(
     slot: Slot, version: int, request: Ask, ledger: Ledger, failover_mode: FailoverMode
 ) -> bool:
-    """Return whether the hub has placed a part of a group at a revision, but not this member."""
+    """Return whether the hub has assigned part of a group, but holds this member back."""
     if not (request.beside and site_features.has_transitions(ledger.plan)):
         return False
     placed: list[PlanSlot | ReplicaPlace] = [*ledger.plan_slots, *ledger.assigned_replicas]

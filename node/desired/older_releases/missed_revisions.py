@@ -8,9 +8,10 @@ from node.rollout.revision_rules import Candidate
 
 
 def infer_missed_revision(candidate: Candidate, inputs: DesiredStateInput) -> int:
-    """Return the revision that a replica had on a neighbour, or 0 if it cannot have started there.
+    """Return the revision that a replica ran on a neighbour while this device was away.
 
-    That is the case if a dependency in its group was behind (`node.rollout.group_revisions`).
+    Return 0 if it cannot have started there, because a dependency in its group was behind
+    (`node.rollout.group_revisions`).
     """
     rules = inputs.rollback_policy.limits
     place = candidate.place

@@ -15,7 +15,10 @@ from node.desired.resolved import ReplicaRevision, ResolvedReplica
 
 
 class ProposedUpdate(Struct, frozen=True, kw_only=True):
-    """A replica's step from the interim revision to the chosen one, which may be the same."""
+    """A replica's update from the revision that it runs meanwhile to the chosen one.
+
+    The two revisions may be the same.
+    """
 
     replica: ResolvedReplica
     interim: ReplicaRevision
@@ -46,11 +49,11 @@ def _propose_update(replica: ResolvedReplica, inputs: DesiredStateInput) -> Prop
 
 
 def _awaits_failed_dependency(chosen: ReplicaRevision, inputs: DesiredStateInput) -> bool:
-    """Return whether a replica cannot begin its revision, because a dependency has failed in it.
+    """Return whether a replica cannot start its revision, because a dependency has failed in it.
 
-    A replica that was stopped or has moved takes a revision before its dependencies are ready. A
+    A replica that was stopped or has moved gets a revision before its dependencies are ready. A
     rollout that pauses on a failure would leave it down. Failures on other devices are not known
-    here, so their dependencies get a limited time.
+    here, so dependencies there get a limited time.
     """
     place = chosen.place
     signed = chosen.deployment
@@ -74,7 +77,7 @@ def _awaits_failed_dependency(chosen: ReplicaRevision, inputs: DesiredStateInput
 
 
 def _can_start_only_rollback(replica: ResolvedReplica, inputs: DesiredStateInput) -> bool:
-    """Return whether the site is ready for a new replica's rollback target, but not its update.
+    """Return whether a new replica's dependencies are ready only for its rollback target.
 
     Without this rule, a replica that arrives during a blocked update would stay down.
     """

@@ -24,7 +24,7 @@ from node.rollout.rollback import RollbackPolicy
 
 
 class ResolvedChoice(Struct, frozen=True, kw_only=True):
-    """A replica, unless it has no revision that may run here, and the refused revisions."""
+    """A replica with its chosen revision, or None if none may run here, and the refused ones."""
 
     replica: ResolvedReplica | None = None
     refused: tuple[Refused, ...] = ()
@@ -70,7 +70,7 @@ def resolve_replicas(inputs: DesiredStateInput) -> Resolution:
 def _resolve_assigned(
     slot: str, checked: CheckedAssignment, inputs: DesiredStateInput
 ) -> ResolvedChoice:
-    """Resolve a replica as the hub assigns it, in the term in which this device owns it."""
+    """Choose the revision of a replica that the hub assigns, with this device's current term."""
     candidates = checked.candidates(slot)
     choice = _choose(candidates, checked.current.get(slot), inputs.rollback_policy)
     present = inputs.places.get(slot)
@@ -117,10 +117,11 @@ def _resolve(
 
 
 def _has_unknown_writer(rollback: ReplicaRevision, chosen: ReplicaRevision) -> bool:
-    """Return whether a revision between the two may have written data that only the older one has.
+    """Return whether a skipped revision may have written to volumes that a rollback would mount.
 
-    This device knows the last writer of replicated volumes only while the replica mounts them. It
-    would go back to the older revision, find the data too new, and return, without end.
+    This concerns the replicated volumes that only the older revision mounts, because this device
+    knows the last writer only of mounted ones. It would go back to the older revision, find the
+    data too new, and return, without end.
     """
     if chosen.version <= rollback.version + 1:
         return False
@@ -138,7 +139,7 @@ def _replicated_volumes(revision: ReplicaRevision) -> frozenset[str]:
 def _missed_update(
     choice: RevisionChoice, candidates: Candidates, inputs: DesiredStateInput
 ) -> RevisionChoice | None:
-    """Return the choice for a replica that has run a later revision on a neighbour."""
+    """Return the revision for a replica that was updated while on a neighbour, or None."""
     place = choice.place
     if place is None or place.slot in inputs.site.ownership.others:
         return None

@@ -1,6 +1,6 @@
 """Stage 4: decides which updates must wait, and keeps those replicas at their interim revision.
 
-An update waits for its maintenance window, its dependencies, a secret, a move of its data, a busy
+An update waits for its update window, its dependencies, a secret, a move of its data, a busy
 application, the other copies of a leader's data, or the site's disruption budget. These holds are
 found here because they decide which revision is saved.
 `node.reconcile.holds` has the holds that block a start or stop a replica.
@@ -43,7 +43,7 @@ class HeldUpdate(Struct, frozen=True):
 
 
 class UpdateDecision(Struct, kw_only=True):
-    """The revision that each replica runs now. The fields go into `DesiredState`."""
+    """The revision that each replica runs now, and the updates that must wait."""
 
     places: dict[str, ReplicaPlace] = {}
     held_updates: dict[str, HeldUpdate] = {}
@@ -54,7 +54,7 @@ class UpdateDecision(Struct, kw_only=True):
 def hold_updates(
     updates: Mapping[str, ProposedUpdate], inputs: DesiredStateInput
 ) -> UpdateDecision:
-    """Return each replica at its chosen revision, or at its interim one if a hold blocks that."""
+    """Return each replica's revision: the new one, or the old one if its update must wait."""
     decision = UpdateDecision()
     chosen = {slot: each.replica.chosen.place for slot, each in updates.items()}
     for slot, update in updates.items():
@@ -86,7 +86,7 @@ def hold_updates(
 def _find_hold(
     update: ProposedUpdate, places: AssignedReplicas, inputs: DesiredStateInput
 ) -> Hold | None:
-    """Return the first hold on an update, apart from the window and the disruption budget."""
+    """Return the first reason why an update must wait, except for its window and the budget."""
     before = update.interim
     after = update.replica.chosen
     # Run-once jobs get no other hold, and their dependants would wait for them.
@@ -203,7 +203,10 @@ def _starts_first(chosen: ReplicaRevision, inputs: DesiredStateInput) -> bool:
 
 
 def _held_version(update: ProposedUpdate, bake: BakeState) -> int:
-    """Return the interim revision, or its blue side if the green one was never promoted."""
+    """Return the revision that a replica keeps while its update waits.
+
+    If that is the green side of a blue-green rollout that was never promoted, return the blue one.
+    """
     blue = bake.blue_revision(update.interim.place)
     new = update.replica.chosen.deployment
     return blue if blue and new and blue == new.fallback else update.interim.version

@@ -28,7 +28,7 @@ Writer = tuple[Deployment, str]
 
 
 class VolumeWriters(Struct, frozen=True, kw_only=True):
-    """The replicas and containers of one reconcile pass."""
+    """Finds the replicas that must wait or stop, so that a moved volume has only one writer."""
 
     host: HostSettings
     replicas: Mapping[str, Replica]
@@ -40,7 +40,7 @@ class VolumeWriters(Struct, frozen=True, kw_only=True):
     has_failed: Callable[[Deployment], bool]
 
     def with_holds(self) -> tuple[Replica, ...]:
-        """Return the replicas with the holds that the invariant needs."""
+        """Return the replicas, with holds that keep two workloads from writing to one volume."""
         held = dict(self.replicas)
         for replica in self.replicas.values():
             if not volumes.writable_mount_sources(replica.workload):
@@ -125,7 +125,7 @@ def track_container_revisions(
     revisions: RevisionsByKey,
     host: HostSettings,
 ) -> dict[str, Deployment]:
-    """Return the last revision that each container has matched, by container ID.
+    """Return the last revision whose spec each container has matched, by container ID.
 
     A revision may be pruned before its containers have stopped.
     """
