@@ -63,7 +63,7 @@ class Local(Struct, frozen=True, kw_only=True):
 
 
 class Site(Struct, frozen=True, kw_only=True):
-    """The workload's settings, and its other replicas."""
+    """The input of an election from the site: the workload's settings, and its other replicas."""
 
     lease: float
     min_copies: int = 1
@@ -77,7 +77,7 @@ class Site(Struct, frozen=True, kw_only=True):
 
 
 class Leadership(Struct, frozen=True, kw_only=True):
-    """The appointment of one process. It survives a restart of the daemon."""
+    """One process's time as leader. It survives a restart of the daemon."""
 
     process: str
     fence: int
@@ -97,7 +97,7 @@ class ElectionWait(Struct, frozen=True):
 
 
 class LeaderElection(Struct, kw_only=True):
-    """Decides what a replica asks of ``leasing``. Save the voter before sending its messages."""
+    """One replica's leader election. Save the voter's state before sending its lease messages."""
 
     name: Slot
     """The name of the lease."""
@@ -134,7 +134,7 @@ class LeaderElection(Struct, kw_only=True):
 
     @property
     def known_list(self) -> InSyncList:
-        """Return the newest list that this device has seen. It may be outdated."""
+        """Return the newest list of in-sync copies seen here, which may be outdated."""
         stored = self.leasing.voter.copy_notes.get(self.name)
         return in_sync.list_of(in_sync.newest_note((stored, self._read)))
 
@@ -148,14 +148,14 @@ class LeaderElection(Struct, kw_only=True):
 
     @property
     def is_settled(self) -> bool:
-        """Return False while a voter's reply may change the decision."""
+        """Return whether the election is stable: no voter's reply can change the decision."""
         if self.leadership is None:
             return not self._is_bidding
         is_recorded = self.leadership.recorded.copies == in_sync.list_of(self.note).copies
         return is_recorded and not self._is_term_outdated()
 
     def step(self, local: Local, site: Site, now: float) -> None:
-        """Decide with new inputs, and set the lease that this device wants."""
+        """Run one step of the election, and request or release the leader's lease."""
         self.local = local
         self.site = site
         if self.leadership and local.process == "":
@@ -174,7 +174,7 @@ class LeaderElection(Struct, kw_only=True):
             self._request_lease()
 
     def end(self) -> None:
-        """Forget the leadership or the bid of a process that has ended."""
+        """Forget the leadership or candidacy of a process that has ended."""
         self.leadership = None
         self.refusal = ""
         self.vacant_since = None
@@ -183,7 +183,7 @@ class LeaderElection(Struct, kw_only=True):
         self._request_lease()
 
     def resume(self, leadership: Leadership, lease: Lease, now: float) -> None:
-        """Continue a leadership after a restart of the daemon, with the note from the disk."""
+        """Resume as leader after a daemon restart, with the in-sync list from the disk."""
         self.leadership = leadership
         self.leasing.restore(lease, self.site.lease)
         stored = self.leasing.voter.copy_notes.get(self.name)
@@ -200,7 +200,7 @@ class LeaderElection(Struct, kw_only=True):
         return self.leadership.copy != "" or copy is None
 
     def kill_time(self, now: float) -> float | None:
-        """Return when the guard must kill the process, or None if it neither leads nor is next."""
+        """Return when the lease guard must kill the process; None unless it leads or soon will."""
         if self.leadership and self.leadership.stop_at is not None:
             return self.leadership.stop_at
         holder = self.leasing.holders.get(self.name)
@@ -209,7 +209,7 @@ class LeaderElection(Struct, kw_only=True):
         return lease.container_kill_time if lease and (self.leadership or is_next) else None
 
     def record_position(self, committed: int) -> None:
-        """Have the next renewal record a position that every listed copy has reached."""
+        """Make the next lease renewal record a log position that all in-sync copies have."""
         current = in_sync.list_of(self.note)
         if self.role == "leader" and self.note and current.copies and committed > current.position:
             self.note = replace(self.note, in_sync=replace(current, position=committed))
@@ -220,7 +220,7 @@ class LeaderElection(Struct, kw_only=True):
         return any(each.is_ready for each in self._successors())
 
     def _successors(self) -> list[LeaderClaim]:
-        """Return the claims of the listed replicas that are willing to replace this leader."""
+        """Return the claims of the in-sync replicas that are willing to replace this leader."""
         if self.leadership is None or self.leadership.stop_at is not None:
             return []
         lists = (self.leadership.recorded.copies, in_sync.list_of(self.note).copies)
@@ -232,7 +232,7 @@ class LeaderElection(Struct, kw_only=True):
         ]
 
     def claim(self, now: float) -> LeaderClaim:
-        """Return what to gossip about this replica."""
+        """Return the local replica's claim in the election, which is gossiped to the others."""
         local = self.local
         report = local.report or Report(ready=False)
         claim = LeaderClaim(
@@ -266,7 +266,7 @@ class LeaderElection(Struct, kw_only=True):
         )
 
     def wake_at(self, now: float) -> float | None:
-        """Return when to decide again if nothing happens; the lease has its own deadlines."""
+        """Return when the election needs its next step. The lease has its own deadlines."""
         promise = self.leasing.voter.promises.get(self.name)
         holder = self.leasing.holders.get(self.name)
         times = [self._reread_at]
@@ -286,12 +286,12 @@ class LeaderElection(Struct, kw_only=True):
 
     @property
     def _own_position(self) -> int:
-        """Return the position of this replica's copy, or -1 if it has none."""
+        """Return the log position of this replica's copy of the data, or -1 if it has none."""
         report = self.local.report
         return report.position if report and report.copy and report.position is not None else -1
 
     def _former_list(self, *copies: ListedCopy) -> tuple[int, int]:
-        """Return the order of the newest list of a deleted workload with one of these copies."""
+        """Return (term, serial) of a deleted workload's newest list with any of these copies."""
         orders = (
             note.order
             for name, note in self.leasing.voter.copy_notes.items()
@@ -302,13 +302,16 @@ class LeaderElection(Struct, kw_only=True):
 
     @property
     def _own_former_list(self) -> tuple[int, int]:
-        """Return `LeaderClaim.former_list`, which counts until this workload has a newer list."""
+        """Return (term, serial) of this copy's last in-sync list under a former workload name.
+
+        Return (0, 0) once this workload has a newer list.
+        """
         former = self._former_list(self._own_copy)
         known = in_sync.newest_note((self.leasing.voter.copy_notes.get(self.name), self._read))
         return (0, 0) if in_sync.list_of(known).copies and known.order >= former else former
 
     def _is_obsolete(self, note: CopyNote) -> bool:
-        """Return whether a list is from before a deletion, and must be begun again.
+        """Return whether an in-sync list is from before a deletion, so that a new one must begin.
 
         The volumes may be gone on purpose, or may since have been used under another name.
         """
@@ -318,7 +321,7 @@ class LeaderElection(Struct, kw_only=True):
         return current.is_deleted and (self.local.copy == "" or newest > note.order)
 
     def _is_chosen(self, current: InSyncList) -> bool:
-        """Return whether an operator's order for this copy has yet to replace a list."""
+        """Return whether an operator has chosen this copy, and that overrides the in-sync list."""
         history = self.local.history
         is_begun = history == current.history and set(current.copies) <= {self._own_copy}
         return self.local.is_chosen and (is_begun or in_sync.supersedes(history, current.history))
@@ -389,7 +392,7 @@ class LeaderElection(Struct, kw_only=True):
         return started < self.site.min_copies and any(each.is_starting for each in claims)
 
     def _is_first(self, now: float) -> bool:
-        """Return whether no other replica should ask for the lease before this one."""
+        """Return whether this replica is the best candidate, and so should request the lease."""
         own = self.claim(now)
         if not own.priority:
             return False
@@ -405,7 +408,7 @@ class LeaderElection(Struct, kw_only=True):
         return True
 
     def _begin_bid(self) -> None:
-        """Ask for the lease in a term in which this device has written no note."""
+        """Start to request the lease, in a new term in which this device has written no list."""
         voter = self.leasing.voter
         known = in_sync.newest_note((voter.copy_notes.get(self.name), self._read))
         fences = (each.fence for each in self.site.claims.values())
@@ -423,7 +426,7 @@ class LeaderElection(Struct, kw_only=True):
         return max(each for each in terms if each <= own + VERSION_JUMP_MAX) + 1
 
     def _is_term_outdated(self) -> bool:
-        """Return whether a voter has refused this term, because a rival once asked in it."""
+        """Return whether a voter has refused this term, because a rival has already used it."""
         holder = self.leasing.holders.get(self.name)
         return holder is not None and 0 <= holder.denied_term - self.term <= VERSION_JUMP_MAX
 
@@ -432,7 +435,7 @@ class LeaderElection(Struct, kw_only=True):
         self.note = None
 
     def _voter_notes(self) -> VoterNotes:
-        """Return the notes that the voters have saved. This device's vote precedes its save."""
+        """Return the in-sync lists that the voters have saved. This device's must be on disk."""
         holder = self.leasing.holders.get(self.name)
         returned = holder.voter_notes if holder else {}
         notes = {e: note for e, note in returned.items() if e in self.leasing.voter.voters}
@@ -442,7 +445,7 @@ class LeaderElection(Struct, kw_only=True):
         return notes
 
     def _use_lease(self, now: float) -> None:
-        """Read the list and write it again; begin to lead once a majority has saved it."""
+        """With the lease, read and rewrite the in-sync list; lead once a majority has saved it."""
         if not self.site.has_volumes:
             self._appoint()
         elif self.note is None:
@@ -486,16 +489,17 @@ class LeaderElection(Struct, kw_only=True):
             self._begin_list(replace(current, is_deleted=False))
 
     def _begin_list(self, empty: InSyncList) -> None:
-        """Write an empty list, unless another replica may have data to begin with."""
+        """Start an empty in-sync list, unless another replica may have more data to start from."""
         if awaited := self._replicas_with_more_data():
             self.obstacle = ElectionWait("replicas", (*map(in_sync.short_hash, awaited),))
         else:
             self._write(empty)
 
     def _replicas_with_more_data(self) -> list[str]:
-        """Return the devices that may have a better copy to begin an empty list with.
+        """Return the devices that may have a better copy from which to start a new in-sync list.
 
-        A deleted workload's list counts first: a deposed leader can have the highest position.
+        Being on a deleted workload's list counts before the log position, because a deposed leader
+        can have the highest position.
         """
         if self.local.copy is None:
             return []
@@ -511,7 +515,7 @@ class LeaderElection(Struct, kw_only=True):
         )
 
     def _write(self, wanted: InSyncList) -> None:
-        """Send a new list with the lease requests.
+        """Send a new list of in-sync copies to the voters, with the lease requests.
 
         This device stores it first, even if it is no voter, so that it never reuses the term.
         """
@@ -524,7 +528,7 @@ class LeaderElection(Struct, kw_only=True):
         voter.copy_notes[self.name] = kept or self.note
 
     def _is_note_recorded(self, note: CopyNote) -> bool:
-        """Return whether the present voters have the note. New voters get it again."""
+        """Return whether the voters have saved an in-sync list. Resend it if the voters changed."""
         voter = self.leasing.voter
         if note.voters != voter.version:
             self._write(in_sync.list_of(note))
@@ -532,7 +536,7 @@ class LeaderElection(Struct, kw_only=True):
         return in_sync.is_recorded(note, self._voter_notes(), voter.voters)
 
     def _list_first_copy(self) -> bool:
-        """Put this replica's copy on an empty list; return whether that was needed."""
+        """Add this replica's copy to the in-sync list if that is empty; return whether it was."""
         current = in_sync.list_of(self.note)
         if current.copies or not self.local.copy:
             return False
@@ -568,7 +572,7 @@ class LeaderElection(Struct, kw_only=True):
         )
 
     def _accept_proposal(self, current: InSyncList) -> str:
-        """Write the list that the program proposes; return why it cannot be, or ""."""
+        """Write the in-sync list that the program proposes; return why it is refused, or ""."""
         proposal = self.local.report.in_sync if self.local.report else None
         if proposal is None or not current.copies:
             return ""

@@ -51,7 +51,7 @@ class LeaderSockets(OptionalService):
         coordinator.on_step = self.wake
 
     def wake(self) -> None:
-        """Open the sockets of new replicas, and let the long polls look for a change."""
+        """Open the sockets of new replicas, and wake the long polls to check for a role change."""
         for slot in self._coordinator.slots:
             if slot not in self._listeners:
                 folder = self._folder / slot.partition("@")[0]
@@ -106,7 +106,7 @@ class LeaderSockets(OptionalService):
 
 
 async def _read_request(connection: socket.socket) -> Report | ErrorResponse | None:
-    """Return a request's report, or None for ``GET``."""
+    """Read an HTTP request; return the posted report, an error, or None for ``GET``."""
     loop = asyncio.get_running_loop()
     data = b""
     while (body := custom_metrics.parse_body(data)) is None:

@@ -11,7 +11,7 @@ LOSS_BIT = 1
 
 
 def successor(history: int, random: int, *, is_loss: bool) -> int:
-    """Return a history that supersedes this one."""
+    """Return a new history ID that supersedes ``history``; ``is_loss`` marks lost writes."""
     counter = (history >> HISTORY_COUNTER_SHIFT) + 1
     identity = random % (1 << HISTORY_COUNTER_SHIFT) & ~LOSS_BIT
     return counter << HISTORY_COUNTER_SHIFT | identity | (LOSS_BIT if is_loss else 0)
@@ -22,8 +22,8 @@ def began_with_loss(history: int) -> bool:
 
 
 def is_replaced(own: int, led: int) -> bool:
-    """Return whether a copy's history has been given up for that of a leader.
+    """Return whether a leader's history ID ``led`` has replaced a copy's history ID ``own``.
 
-    A later history never is: the claim of a leader that hangs may outlast its lease.
+    A later history is never replaced, because the claim of a hung leader may outlast its lease.
     """
     return bool(own and led) and own != led and not supersedes(own, led)

@@ -42,7 +42,7 @@ def listed_copy(device: str, copy: str) -> ListedCopy:
 
 
 def newest_note(notes: Iterable[CopyNote | None]) -> CopyNote:
-    """Return the newest note with a list, or one that precedes all others."""
+    """Return the voters' note with the newest in-sync list, or an empty one that sorts first."""
     with_list = (each for each in notes if each and each.in_sync)
     first = CopyNote(in_sync=NO_LIST)
     return max(with_list, key=lambda each: (each.order, list_of(each).position), default=first)
@@ -53,9 +53,9 @@ def list_of(note: CopyNote | None) -> InSyncList:
 
 
 def is_proven(notes: VoterNotes, voters: AbstractSet[str], version: int) -> bool:
-    """Return whether no majority can have a newer list than the newest of these notes.
+    """Return whether enough voters have answered to be sure of the newest in-sync list.
 
-    ``version`` is that of the list of ``voters``.
+    ``version`` is the version of the list of ``voters``.
     """
     informed = {voter for voter, note in notes.items() if note and note.in_sync}
     if notes.keys() >= voters and not any(list_of(each).copies for each in notes.values()):
@@ -71,25 +71,25 @@ def is_proven(notes: VoterNotes, voters: AbstractSet[str], version: int) -> bool
 
 
 def is_recorded(note: CopyNote, notes: VoterNotes, voters: AbstractSet[str]) -> bool:
-    """Return whether a majority of the voters has saved a note."""
+    """Return whether a majority of the voters has saved this list of in-sync copies."""
     saved = [each for each in map(notes.get, voters) if each and each.order == note.order]
     return len(saved) >= quorum_size(len(voters))
 
 
 def may_lead(current: InSyncList, copy: ListedCopy, position: int) -> bool:
-    """Return whether a copy has every acknowledged write, according to a list."""
+    """Return whether a copy may lead: the in-sync list shows it has every acknowledged write."""
     return not current.copies or (copy in current.copies and position >= current.position)
 
 
 def awaited_copies(recorded: InSyncList, proposed: InSyncList) -> frozenset[ListedCopy]:
-    """Return the copies for which a commit must wait while a proposal is not yet recorded."""
+    """Return the copies that a commit must wait for: those on the saved or the proposed list."""
     return frozenset((*recorded.copies, *proposed.copies))
 
 
 def find_objection(
     current: InSyncList, proposed: AbstractSet[ListedCopy], leader: ListedCopy, min_copies: int
 ) -> str:
-    """Return why a leader may not replace the list's copies, or ""."""
+    """Return why a leader must not change the list of in-sync copies to ``proposed``, or ""."""
     if leader not in proposed:
         return "the list must include the leader's copy"
     if len(proposed) < min_copies and not proposed >= set(current.copies):
@@ -98,5 +98,5 @@ def find_objection(
 
 
 def supersedes(history: int, other: int) -> bool:
-    """Return whether a history began with a later promotion or restore than another."""
+    """Return whether a data history ID comes from a later promotion or restore than ``other``."""
     return history >> HISTORY_COUNTER_SHIFT > other >> HISTORY_COUNTER_SHIFT

@@ -66,7 +66,7 @@ class Priority(IntEnum):
 
 
 class LeaderClaim(Struct, frozen=True, kw_only=True, array_like=True):
-    """What a device gossips about its replica."""
+    """What a device gossips about its replica in a leader election."""
 
     role: Role = "standby"
     fence: Counter = 0
@@ -110,14 +110,14 @@ class LeaderClaim(Struct, frozen=True, kw_only=True, array_like=True):
         return tuple(int.from_bytes(self.listed[at : at + HASH_BYTES], "big") for at in starts)
 
     def lists(self, device: str, copy: str | None) -> bool:
-        """Return whether a device's copy is on this leader's list."""
+        """Return whether a device's copy is on this leader's list of in-sync copies."""
         if not copy:
             return False
         return encode_listed(listed_copy(device, copy)) in self.listed
 
 
 def encode_listed(*copies: ListedCopy) -> bytes:
-    """Return `LeaderClaim.listed`. The IDs themselves would not fit into a gossip entry."""
+    """Encode in-sync copies as hashes, because their IDs would not fit into a gossip entry."""
     hashes = (number for each in copies for number in (each.device, short_hash(each.copy)))
     return b"".join(each.to_bytes(HASH_BYTES, "big") for each in hashes)
 

@@ -48,7 +48,7 @@ class SiteClaims(Struct, frozen=True):
 
 
 def leader_state(site: SiteClaims, election: LeaderElection | None) -> LeaderState:
-    """Return the state of a workload; ``election`` is None on a device without a replica."""
+    """Return a workload's leader and standbys; ``election`` is None without a local replica."""
     device, leader = site.leader
     has_copies = any(each.copy is not None for each in site.claims.values())
     available = (
@@ -81,7 +81,7 @@ def leader_state(site: SiteClaims, election: LeaderElection | None) -> LeaderSta
 
 
 def answer(site: SiteClaims, election: LeaderElection) -> RoleAnswer:
-    """Return what the socket tells the program."""
+    """Return the leader socket's response: the program's role, the leader and the replicas."""
     device, leader = site.leader
     if leader.history and election.local.history not in {0, leader.history}:
         device = ""  # the program would overwrite data that must be set aside first
@@ -117,7 +117,7 @@ def _member(election: LeaderElection, node: str, claim: LeaderClaim) -> ReplicaI
 
 
 def replica_conditions(site: SiteClaims, election: LeaderElection) -> tuple[Condition, ...]:
-    """Return the conditions of this device's replica."""
+    """Return the status conditions of the local replica: its role, and why no replica leads."""
     state = leader_state(site, election)
     own = site.claims[election.me]
     role = conditions.create(

@@ -9,7 +9,7 @@ Rules (docs/adr/0011-rollouts.md):
   healthy by the deadline. It also fails if the device or daemon restarts three times,
   because the revision may be the cause.
 - The deadline counts from the revision's first start. Time spent pulling its image or waiting for a
-  secret, lease or maintenance window does not count. It restarts with the operating hours.
+  secret, lease or update window does not count. It restarts with the operating hours.
 - It also fails if an alert rule in ``fail_on`` fires, and passes only once those rules have had
   their readings (`node.rollout.rule_watch`). That wait uses up neither the deadline nor restarts.
 - A failed revision is rolled back if there is a rollback target. Otherwise it keeps
@@ -318,7 +318,7 @@ class BakeTracker(Struct):
         return {slot: version for slot, version in revisions.items() if version}
 
     def _kept_revisions(self) -> dict[str, int]:
-        """Return the previous revisions that a rollback of the whole rollout would need."""
+        """Return each replica's previous revision, if a rollback may still need it."""
         return {
             slot: version
             for slot, version in self.state.before.items()
@@ -346,7 +346,10 @@ class BakeTracker(Struct):
         return timer
 
     def _extend_bake_time(self, slot: str) -> None:
-        """Reset the deadline and the count of restarts, which an idle line would use up."""
+        """Reset a replica's deadline and restart count while its alert rules wait for readings.
+
+        An idle production line would otherwise use both up.
+        """
         self._timers[slot] = replace(self._timers[slot], begun_at=None, is_extended=True)
         watched = {**self.state.watched, slot: replace(self.state.watched[slot], starts=0)}
         self.state = replace(self.state, watched=watched)

@@ -10,7 +10,7 @@ weighted by replicas:
 - The device may stop its replica if the total that is down leaves room for it.
 - Waiting devices are ordered by a hash. A device gives its promise to those ahead of it
   and releases theirs; it does not answer those behind it.
-- So the limit holds across partitions, without a shared clock. Timeouts only ensure
+- So the limit holds in a network split, without a shared clock. Timeouts only ensure
   progress: a device that is down, silent or unhealthy for ``timeout`` seconds no longer
   blocks the others. For a dead one that was not updating, `DEAD_PEER_TIMEOUT` is enough,
   unless this device reaches less than half of its site.

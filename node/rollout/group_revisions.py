@@ -28,9 +28,10 @@ def startable_revisions(
     revisions: RevisionsByKey,
     resolved: MemberWorkloads,
 ) -> dict[str, int]:
-    """Return revisions with which no member waits for the update of a dependency.
+    """Return a revision for each group member, such that none waits for a dependency's update.
 
-    ``update`` is the highest recorded revision, and ``oldest`` has the limits of the members' data.
+    ``update`` is the highest recorded revision. ``oldest`` has the oldest revision that may open
+    each member's data.
     """
     result = dict(recorded)
     ahead = [slot for slot in sorted(recorded) if recorded[slot] == update.version]
@@ -52,7 +53,10 @@ def startable_revisions(
 def should_finish_update(
     members: Mapping[str, int], update: Deployment, resolved: MemberWorkloads
 ) -> bool:
-    """Return whether a run-once job can start in the update, and the rest needs nothing new."""
+    """Return whether a half-updated group must go forward to the ``update`` revision.
+
+    It must if a run-once job can start in that revision, and no new image or secret is needed.
+    """
     workloads = update.workloads_by_name
     if update.rollout and update.rollout.strategy == "blue-green":
         return False

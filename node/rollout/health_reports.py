@@ -44,7 +44,7 @@ class PeerHealthReports(Struct):
         return [(*key, list(each.values())) for key, each in sorted(self.results.items())]
 
     def abstention_rows(self) -> SavedAbstentions:
-        """Return the abstentions for `restore`."""
+        """Return the devices that have nothing to test in a revision, in the form for `restore`."""
         return [(*key, dict(each)) for key, each in sorted(self.abstentions.items())]
 
     def restore(self, rows: SavedResults, abstentions: SavedAbstentions) -> None:
@@ -90,7 +90,10 @@ class PeerHealthReports(Struct):
     def _record_passes(
         self, report: Report, deployment: Deployment, sites: Mapping[str, str]
     ) -> bool:
-        """Keep up to `HOSTS_MAX` passes of each kind; return whether any is new."""
+        """Record which devices have passed the alert rules; return whether any is new.
+
+        At most `HOSTS_MAX` passes of each kind are kept.
+        """
         is_new = False
         for new in rule_evidence.find_passes(report, deployment, sites):
             known = self.passes.setdefault((deployment.name, deployment.version), set())

@@ -62,7 +62,7 @@ class ReplicaOwnership(Struct, frozen=True, kw_only=True):
         return replace(self, ours=ours)
 
     def superseded_replicas(self, newest: Mapping[str, Deployment]) -> list[ReplicaPlace]:
-        """Return the neighbours' replicas whose superseded revisions a takeover would need."""
+        """Return the neighbours' replicas at the old revisions that a takeover would still need."""
         return [
             ReplicaPlace(
                 slot=slot, deployment=name, workload=workload_of(slot), version=version, term=1
@@ -182,7 +182,7 @@ def is_removed_by_rollback(place: ReplicaPlace, newest: Deployment, rules: Place
 def lacks_value_for_rollback(
     place: ReplicaPlace, newest: Deployment, rules: PlacementRules
 ) -> bool:
-    """Return whether a replica cannot roll back here, because this device lacks a value."""
+    """Return whether a replica cannot roll back here, as the old revision lacks a site value."""
     signed = rules.deployment_for_replica(replace(place, version=newest.fallback))
     workload = workload_of_replica(place, signed)
     if not (signed and workload and rules.device.rollout_gates.has_revision_failed(newest)):

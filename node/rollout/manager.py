@@ -121,7 +121,7 @@ class RolloutManager(Struct, kw_only=True):
     def track_assignment(
         self, current: AssignedReplicas, rules: PlacementRules
     ) -> Assignment | None:
-        """Update `targets` and `removed`, and return the assignment.
+        """Return the hub's or a bundle's assignment, and update `targets` and `removed` from it.
 
         If the assignment is from an offline bundle, the replicas that this device took over are
         added to it.
@@ -293,7 +293,7 @@ class RolloutManager(Struct, kw_only=True):
         return failures.failures_to_report((*self.bake.failures(), *crash_loops))
 
     def has_update_in_open_window(self, deferred: AssignedReplicas) -> bool:
-        """Return whether the maintenance window of any deferred update is open."""
+        """Return whether the update window of any deferred update is open."""
         deployments = (self._ledger.deployments.get(each.deployment) for each in deferred.values())
         rollouts = (each.rollout for each in deployments if each)
         return any(
@@ -302,7 +302,7 @@ class RolloutManager(Struct, kw_only=True):
         )
 
     def is_window_open(self, window: Window | None) -> bool:
-        """Return whether there is no maintenance window, or it is open by a clock that is set."""
+        """Return whether there is no update window, or it is open by a clock that is set."""
         return revision_rules.is_maintenance_window_open(window, self._time(), self.device.name)
 
     def encrypt_log_for_operators(self, slot: str, log: str) -> SealedText | None:

@@ -1,4 +1,4 @@
-"""Chooses the revision that a replica runs: the first candidate without an obstacle.
+"""Chooses the revision that a replica runs: the first candidate revision that is allowed.
 
 The hub, an offline bundle, a takeover and a rollback differ only in their candidates. Every
 candidate must be stored, eligible on this device, not failed, and in an open wave. This is how the
@@ -33,7 +33,7 @@ class RevisionChoice(Struct, kw_only=True):
     refused: tuple[Refused, ...] = ()
     last_refused: ReplicaPlace | None = None
     deferred: ReplicaPlace | None = None
-    """The update that waits for its maintenance window."""
+    """The update that waits for its update window."""
 
 
 def choose_revision(
@@ -96,7 +96,7 @@ def find_obstacle(
 def _has_missed_update(
     place: ReplicaPlace, current: ReplicaPlace | None, rules: PlacementRules
 ) -> bool:
-    """Return whether a replica skips a revision, and needs a new container."""
+    """Return whether a replica skips over a revision, and the change needs a new container."""
     if current is None or current.version >= place.version - 1:
         return False
     old = rules.workload(current)
@@ -112,7 +112,7 @@ def current_candidate(place: ReplicaPlace) -> Candidate:
 def assigned_candidate(
     place: ReplicaPlace, current: ReplicaPlace | None, rules: PlacementRules
 ) -> Candidate:
-    """Return the candidate for a replica in the hub's assignment.
+    """Return the revision that the hub assigns to a replica, as a candidate to check.
 
     The hub may not know yet that a revision has failed here, so assigning that revision is not a
     violation. If the saved replica list was damaged, a revision that this device accepted before
@@ -129,7 +129,10 @@ def assigned_candidate(
 def assigned_candidates(
     place: ReplicaPlace, current: ReplicaPlace | None, rules: PlacementRules
 ) -> Candidates:
-    """Like `assigned_candidate`, but a replica that comes from a neighbour keeps its revision."""
+    """Return the revisions that an assigned replica may run, in order of preference.
+
+    Unlike in `assigned_candidate`, a replica that comes from a neighbour keeps its revision.
+    """
     candidate = assigned_candidate(place, current, rules)
     newest = rules.deployments.get(place.deployment)
     if newest is None or not newest.fallback:
@@ -150,7 +153,7 @@ def assigned_candidates(
 
 
 def _arrival_fallbacks(place: ReplicaPlace, rules: PlacementRules) -> Candidates:
-    """Return what an arriving replica may run if this device refuses the assigned revision.
+    """Return the revisions that an arriving replica may run if the assigned one is refused.
 
     A moved replica's record may not have reached this device, or a deploy may have overtaken the
     assignment. The hub changes neither revision before this device's wave.
@@ -230,7 +233,7 @@ def takeover_candidates(slot: str, term: int, rules: PlacementRules) -> Candidat
 
 
 def _continuations(place: ReplicaPlace, rules: PlacementRules) -> Candidates:
-    """Return a takeover's candidates, ignoring the data; ``place`` has the newest revision."""
+    """Return the revisions that a takeover may run, ignoring data; ``place`` has the newest."""
     device = rules.device
     newest = rules.deployments.get(place.deployment)
     if newest is None or newest.rollout is None or not newest.fallback:
@@ -252,15 +255,16 @@ def _continuations(place: ReplicaPlace, rules: PlacementRules) -> Candidates:
 
 
 def _admitted_revision(slot: str, rules: PlacementRules) -> int:
-    """Return a new replica's first revision, unless its data is newer; otherwise 0."""
+    """Return the first revision recorded for a new replica, or 0 if its data is newer."""
     version = rules.device.ownership.admitted.get(slot, 0)
     return version if version >= data_revision(slot, rules) else 0
 
 
 def first_revision(planned: PlanSlot, rules: PlacementRules) -> int:
-    """Return the newest revision if a replica has no older one and its owner's wave is open, or 0.
+    """Return the revision at which a new replica may start after a takeover, or 0.
 
-    After a rename, the replica's predecessor is gone, so waiting for any other wave would cause an
+    That is the newest one, if the replica has no older revision and its owner's wave is open. After
+    a rename, the replica's predecessor is gone, so waiting for any other wave would cause an
     outage.
     """
     newest = rules.deployments[deployment_of(planned.slot)]
@@ -322,7 +326,10 @@ def refused_takeovers(
 
 
 def _missing_value(candidate: Candidate, rules: PlacementRules) -> Obstacle | None:
-    """The failover rules check only the newest revision, which may have added the value."""
+    """Return an obstacle if a candidate revision needs a value that this site lacks.
+
+    The failover rules check only the newest revision, which may have added the value.
+    """
     workload = rules.workload(candidate.place)
     if workload and (key := substitution.missing_value(workload, rules.device)):
         return Obstacle("invalid", substitution.describe_missing_value(key, rules.device.site))

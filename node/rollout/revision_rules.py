@@ -5,7 +5,7 @@ Rules (docs/adr/0011-rollouts.md):
 - The revision that the replica already runs is always allowed.
 - The newest revision is allowed if it has no rollout settings or no rollback target. Otherwise this
   device's rollout wave must be open: it is the first wave, the revision passed in the previous
-  wave, or an operator promoted it that far. A running replica also waits for the maintenance
+  wave, or an operator promoted it that far. A running replica also waits for the update
   window. `edge.trust.moved_canaries` has the rules for a canary that has left its device.
 - The newest revision is refused after it failed on this device or was aborted. Under an offline
   bundle, a failure on any device is enough.
@@ -113,7 +113,7 @@ class Obstacle(Struct, frozen=True):
 
     - ``invalid``: the operator has signed nothing that allows it.
     - ``closed``: the rollout has not reached this device, or has ended.
-    - ``window``: the update waits for its maintenance window.
+    - ``window``: the update waits for its update window.
     - ``failed``: the revision has failed for this replica.
     """
 
@@ -150,16 +150,16 @@ def check_revision_change(
 def is_rollback_past_target(
     place: ReplicaPlace, current: ReplicaPlace | None, newest: Deployment
 ) -> bool:
-    """Return whether a replica would go from the newest revision to one before its target."""
+    """Return whether a change from the newest revision would go back past its rollback target."""
     is_updated = current is not None and current.version == newest.version
     return is_updated and place.version < newest.fallback and newest.lets_sites_wait
 
 
 def check_missed_update(newest: Deployment, gates: RolloutGates, node: str) -> Obstacle | None:
-    """Return why a replica must wait with a revision that brings it an earlier one's changes.
+    """Return why a replica must wait for its update window with a revision such as a `scale`.
 
-    Commands such as `scale` sign a revision that applies at once, because its program is not new.
-    At a site that still waited for that program, it is an update.
+    Such a revision normally applies at once, because its program is not new. But at a site that
+    still waited for that program, it is an update.
     """
     if newest.fallback or not newest.lets_sites_wait or gates.is_emergency(newest):
         return None
@@ -175,7 +175,7 @@ def missing_rollback_targets(
 
 
 def is_maintenance_window_open(window: Window | None, at: float | None, node: str) -> bool:
-    """Return whether there is no maintenance window, or it is open at a known time."""
+    """Return whether there is no update window, or it is open at a known time."""
     if window is None:
         return True
     if at is None or windows.malformed(window):
@@ -188,7 +188,7 @@ def check_update(
 ) -> Obstacle | None:
     """Return why a replica must not start the newest revision, or None.
 
-    Only a running replica has to wait for the maintenance window, and not in an emergency.
+    Only a running replica has to wait for the update window, and not in an emergency.
     """
     rollout = newest.rollout
     if rollout is None or not newest.fallback:
@@ -206,7 +206,7 @@ def _window_obstacle(newest: Deployment, gates: RolloutGates, node: str) -> Obst
 
 
 def is_site_window_open(rollout: Rollout | None, at: float | None, node: str, site: str) -> bool:
-    """Return whether a device may start an update, by the window of its site."""
+    """Return whether the update window of a device's site is open; True if there is none."""
     if rollout is None or rollout.window is None:
         return True
     window = windows.at_site(rollout.window, site)

@@ -64,7 +64,7 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
         return criteria
 
     def is_unaffected(self, place: ReplicaPlace) -> bool:
-        """Return whether a replica's update needs no window, permit or bake time."""
+        """Return whether an update leaves a replica unchanged: no window, permit or bake time."""
         return (place.slot, place.version) in self.limits.device.rollout_gates.unaffected
 
     def allowed_old_replicas(self, places: AssignedReplicas) -> tuple[ReplicaPlace, ...]:

@@ -1,4 +1,4 @@
-"""Judges a replica's new revision by the alert rules that its rollout names in ``fail_on``.
+"""Checks a replica's new revision against the alert rules that its rollout names in ``fail_on``.
 
 - Only readings of the new containers count. If a reading's sender is unknown, as with MQTT, it
   counts once no other container of the workload has run for `LATE_READING_GRACE`.
@@ -23,7 +23,7 @@ LATE_READING_GRACE = 5.0
 
 
 class RuleWatch(Struct, kw_only=True):
-    """The readings that one replica's new revision has produced."""
+    """Checks the sensor readings of one replica's new revision against the ``fail_on`` rules."""
 
     version: int
     workload: Workload
@@ -52,7 +52,7 @@ class RuleWatch(Struct, kw_only=True):
                 del self._trackers[name]
 
     def accepts(self, container: str, at: float) -> bool:
-        """Return whether a reading is the new revision's; ``container`` is "" if unknown."""
+        """Return whether a reading comes from the new revision; ``container`` is "" if unknown."""
         if at < self.since:
             return False
         if container:
@@ -83,7 +83,7 @@ class RuleWatch(Struct, kw_only=True):
         return ""
 
     def awaited_rules(self, now: float) -> tuple[str, ...]:
-        """Return the rules that cannot be judged without more readings."""
+        """Return the alert rules that need more readings before they can pass or fail."""
         undecided = {
             tracker.limit.rule
             for tracker in self._trackers.values()
@@ -95,7 +95,7 @@ class RuleWatch(Struct, kw_only=True):
         return now >= self._ends_at() and not (self.awaited_rules(now) or self.find_failure())
 
     def deadlines(self) -> Iterator[float]:
-        """Yield the times at which the result can change without a reading."""
+        """Yield the times at which the rules' result can change without a new reading."""
         yield self._ends_at()
         yield from map(self._stale_at, self.rules)
         pending = (each.pending for each in self._trackers.values() if each.pending)

@@ -22,7 +22,7 @@ from node.rollout.limits import AssignedReplicas, DeviceStatus, PlacementRules
 
 
 class UnchangedReplicas(Struct, kw_only=True):
-    """The replicas that need no test of a revision, and those whose test proves nothing."""
+    """The replicas that the newest revision does not change, whose health says nothing about it."""
 
     unaffected: set[tuple[str, int]] = set()
     """(Replica ID, revision) of each update that needs no window, permit or bake time."""
@@ -32,7 +32,7 @@ class UnchangedReplicas(Struct, kw_only=True):
     """(Replica ID, revision) → the code of its condition `edge.conditions.UNCHANGED`."""
 
     def mark(self, replica: Replica) -> Replica:
-        """Return a desired replica with what its revision leaves as it is."""
+        """Return a desired replica, marked as unchanged if its new revision does not change it."""
         key = (replica.slot, replica.version)
         ended = replica.version if key in self.finished_jobs else replica.ended
         return replace(replica, unchanged=self.codes.get(key, ""), ended=ended)
@@ -82,7 +82,7 @@ def find_unchanged(
 
 
 def is_under_test(place: ReplicaPlace, rules: PlacementRules, bake: BakeTracker) -> bool:
-    """Return whether the newest revision keeps a replica that has yet to pass ``fail_on``.
+    """Return whether a replica still awaits ``fail_on``, and is unchanged in the newest revision.
 
     The test then continues in that revision, and a failure returns to the last tested one.
     """
@@ -104,7 +104,7 @@ def is_under_test(place: ReplicaPlace, rules: PlacementRules, bake: BakeTracker)
 def _replaced_revision(
     place: ReplicaPlace, rules: PlacementRules, bake: BakeTracker
 ) -> Deployment | None:
-    """Return the revision that the newest replaces for a replica; None once that has passed."""
+    """Return the revision from which a replica is updated; None once the update has passed."""
     if place.version == rules.deployments[place.deployment].version:
         place = replace(place, version=bake.state.before.get(place.slot, 0))
     return rules.deployment_for_replica(place)
@@ -117,7 +117,10 @@ def _extent(
     local: set[str],
     device: DeviceStatus,
 ) -> str:
-    """Return how far around this device nothing changes, as a code of the condition."""
+    """Return the scope in which a revision changes nothing: replica, device, wave or wider.
+
+    The result is a code of the condition `edge.conditions.UNCHANGED`.
+    """
     if not local.isdisjoint(changed):
         return conditions.UNCHANGED_REPLICA
     if device.site in newest.held_sites:  # a hold hides changes

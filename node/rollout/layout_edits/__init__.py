@@ -1,4 +1,4 @@
-"""Rollout rules that matter only during a layout edit.
+"""Rollout rules for layout edits: updates that rename or regroup replicas, or move volumes.
 
 `rename_rollback` finds the old name to which a failed rename of a ``strict`` service returns.
 """

@@ -1,7 +1,7 @@
-"""Ends the second copy of a replica that fails over, and is then rolled back to ``none``.
+"""Stops the second copy of a replica that failed over, after a rollback switched failover off.
 
-The hub sends the rollback only to the copy that it has accepted as the owner, and no conflict rule
-applies between a pinned copy and one that fails over.
+The hub sends the rollback only to the copy that it has accepted as the owner. No conflict rule
+applies between a copy without failover (a *pinned* one) and one that fails over.
 """
 
 from msgspec.structs import replace
@@ -12,7 +12,7 @@ from node.rollout.limits import PlacementRules
 
 
 def yields_to(place: ReplicaPlace, rival: tuple[int, int], rules: PlacementRules) -> bool:
-    """Return whether a replica must stop for a neighbour's, given as its revision and term.
+    """Return whether a replica must stop for a neighbour's copy; ``rival`` is (revision, term).
 
     A takeover may have started empty, so the earlier owner of an unreplicated volume never yields.
     """
@@ -25,7 +25,10 @@ def yields_to(place: ReplicaPlace, rival: tuple[int, int], rules: PlacementRules
 
 
 def is_duplicate(place: ReplicaPlace, rules: PlacementRules) -> bool:
-    """Return whether a takeover must stop, although the hub has never sent it an assignment."""
+    """Return whether a taken-over replica must stop, as a rollback left it on another device.
+
+    The hub has never assigned it to this device, so no assignment removes it.
+    """
     if place.term <= 1 or place.slot not in rules.device.ownership.handed_over:
         return False
     workload = rules.workload(place)
@@ -36,7 +39,7 @@ def is_duplicate(place: ReplicaPlace, rules: PlacementRules) -> bool:
 
 
 def _pinning_revision(place: ReplicaPlace, rules: PlacementRules) -> int:
-    """Return the revision without failover to which the hub has rolled a replica back, or 0."""
+    """Return the revision that a rollback returns to if it has ``failover = "none"``, or 0."""
     newest = rules.deployments.get(place.deployment)
     if newest is None or not 0 < newest.fallback < place.version:
         return 0

@@ -1,8 +1,8 @@
-"""Finds the old name to which a failed rename of a ``strict`` service returns without the hub.
+"""Finds the old name to restore when a ``strict`` service's rename fails without the hub.
 
 The successor keeps its owner and its failover, but is stopped. That owner runs the predecessor as
 if it had taken it over, so the hub adopts it on its return.
-`node.failover.layout_edits.rename_rollback` decides when. Data and groups follow the site's plan,
+`node.failover.layout_edits.rename_rollback` decides when. Data and groups follow the failover plan,
 so their rollback still needs the hub.
 """
 
@@ -19,7 +19,7 @@ FIRST_TAKEOVER_TERM = 2
 
 
 def find_predecessor(slot: str, rules: PlacementRules) -> ReplicaPlace | None:
-    """Return the replica that a rollback would put in the place of a planned one, or None."""
+    """Return the replica under its old name that a rollback of a rename would run, or None."""
     planned = rules.device.planned.get(slot)
     newest = rules.deployments.get(deployment_of(slot))
     if not (planned and newest and newest.rollout and planned.version == newest.version):
@@ -49,7 +49,7 @@ def find_predecessor(slot: str, rules: PlacementRules) -> ReplicaPlace | None:
 def restorable_predecessors(
     places: AssignedReplicas, rules: PlacementRules
 ) -> dict[str, ReplicaPlace]:
-    """Map each local replica that has failed to its predecessor, if that may run here."""
+    """Map each failed local replica to the replica with its old name, if that may run here."""
     gates = rules.device.rollout_gates
     if gates.is_ahead:  # see `node.rollout.offline`
         return {}
@@ -65,7 +65,7 @@ def restorable_predecessors(
 def restored_predecessors(
     places: AssignedReplicas, reverted: Container[str] | None, rules: PlacementRules
 ) -> list[ReplicaPlace]:
-    """Return the predecessors to run; ``reverted`` is as in `ReplicaOwnership`."""
+    """Return the replicas to run under their old names, in place of the ``reverted`` ones."""
     return [
         places.get(each.slot, each)
         for slot, each in restorable_predecessors(places, rules).items()

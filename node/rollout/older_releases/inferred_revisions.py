@@ -25,7 +25,7 @@ from node.rollout.revision_rules import Candidate, Candidates, DeploymentsByRevi
 
 
 def takeover_candidates(place: ReplicaPlace, rules: PlacementRules) -> Candidates:
-    """Return the candidates for a takeover in a rollout; ``place`` has the newest revision."""
+    """Return the revisions that a takeover may run in a rollout; ``place`` has the newest."""
     device = rules.device
     newest = rules.deployments[place.deployment]
     fallback = replace(place, version=newest.fallback)
@@ -45,7 +45,7 @@ def _last_revision(slot: str, device: DeviceStatus) -> int:
 def missed_revision(place: ReplicaPlace, device: DeviceStatus, *, is_assigned: bool) -> int:
     """Return the revision that a local replica had on a neighbour while this device was away.
 
-    Neighbours forward the site's plan, but not this device's assignment. The revision in that
+    Neighbours forward the failover plan, but not this device's assignment. The revision in that
     assignment may therefore be older than the replica's data.
     """
     planned = device.planned.get(place.slot)
@@ -57,7 +57,7 @@ def missed_revision(place: ReplicaPlace, device: DeviceStatus, *, is_assigned: b
 
 
 def superseded_announcements(ledger: Ledger, announced: Mapping[Slot, int]) -> dict[str, int]:
-    """Return the value of `ReplicaOwnership.superseded`."""
+    """Return the revisions in the neighbours' claims that a later deploy has superseded."""
     return {
         slot: version
         for slot, version in current_announcements(ledger, announced).items()
@@ -68,7 +68,7 @@ def superseded_announcements(ledger: Ledger, announced: Mapping[Slot, int]) -> d
 def replica_settings(
     ledger: Ledger, slot: str, revisions: DeploymentsByRevision, running: Mapping[str, int]
 ) -> FailoverSettings:
-    """Return a replica's settings; ``running`` has the revisions from claims and the plan."""
+    """Return a replica's failover settings; ``running`` has revisions from claims and the plan."""
     newest = ledger.deployments[deployment_of(slot)]
     deployment = _defining_revision(ledger, slot, revisions, running)
     is_pinned = False
@@ -86,7 +86,7 @@ def replica_settings(
 def _without_unused_secrets(
     new: Deployment, slot: str, revisions: DeploymentsByRevision, running: Mapping[str, int]
 ) -> Deployment:
-    """Drop the secrets that a rollout adds to a replica or its group, until it is updated.
+    """Return a revision without the secrets that it adds for replicas that are not updated yet.
 
     A takeover starts the old revision, so a secret that was never set must not prevent it.
     """
@@ -174,7 +174,7 @@ def _switches_failover(previous: Deployment, newest: Deployment) -> bool:
 
 
 def _has_left_group(previous: Deployment, newest: Deployment, scheduled: Iterable[str]) -> bool:
-    """Return whether the group members that ``newest`` keeps have all left the rest of the group.
+    """Return whether the members that ``newest`` keeps now run apart from the rest of their group.
 
     They run at another site or without failover, so a takeover of the rest must not start them.
     """
@@ -184,7 +184,7 @@ def _has_left_group(previous: Deployment, newest: Deployment, scheduled: Iterabl
 
 
 def _keeps_failover_mode(ledger: Ledger, slot: str, before: str, after: str | None) -> bool:
-    """Return whether a replica that still runs in mode ``before`` must ignore the mode ``after``.
+    """Return whether a replica keeps failover mode ``before``, although an update sets ``after``.
 
     Until its update, a ``strict`` replica keeps its lease. A replica that becomes ``strict`` does
     not wait for a lease while the plan omits it, because the voters would refuse that lease.
