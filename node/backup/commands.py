@@ -32,7 +32,7 @@ class ResticCommands:
     def __init__(
         self, run: Callable[[ResticCommand], Awaitable[ResticOutput]], turn: asyncio.Lock
     ) -> None:
-        """A device's units share ``turn``, so that their backups do not need memory at once."""
+        """Create the client. ``turn`` keeps a device's backups from needing memory at once."""
         self._run_restic = run
         self._turn = turn
 
@@ -44,7 +44,7 @@ class ResticCommands:
         return output.decode(stdout, RepositoryConfig).id
 
     async def initialise(self) -> None:
-        """An interrupted `init` can leave a folder that only a person can remove."""
+        """Create the repository, without interruption: a half-created one needs manual removal."""
         arguments = ("init", *COMMON_OPTIONS)
         async with self._turn:  # a test of the repository may coincide with the first upload
             result = await self._run(
@@ -54,7 +54,10 @@ class ResticCommands:
             raise output.describe_init_failure(result)
 
     async def list_snapshots(self, repository_id: str) -> RepositoryListing:
-        """`restic snapshots` leaves out damaged ones without an error, so the files are listed."""
+        """Return the repository's snapshots, and the IDs of the damaged ones.
+
+        `restic snapshots` omits damaged ones without an error, so the files are listed too.
+        """
         snapshot_ids = await self._list_ids()
         readable: dict[str, BackupSnapshot | None] = {}
         for batch in _batches(snapshot_ids):
@@ -104,7 +107,10 @@ class ResticCommands:
             raise
 
     async def forget(self, snapshot_ids: Sequence[str]) -> None:
-        """On an append-only server, restic removes nothing, and 0.18 still exits with 0."""
+        """Remove snapshots, and check that they are gone.
+
+        On an append-only server, restic removes nothing, and 0.18 still exits with 0.
+        """
         for batch in _batches(snapshot_ids):
             result = await self._run(_command("forget", *batch, within=QUERY_TIMEOUT))
             if result.exit_code not in {0, output.EXIT_PARTIAL}:
@@ -123,7 +129,10 @@ class ResticCommands:
         await self._require(_command("unlock", "--remove-all", within=QUERY_TIMEOUT))
 
     async def check(self, part: int, parts: int) -> None:
-        """It takes no lock, because after a power cut an exclusive one would block backups."""
+        """Verify the repository's structure and one part of its data.
+
+        This takes no lock, because after a power cut an exclusive one would block backups.
+        """
         command = _command("check", "--no-lock", f"--read-data-subset={part}/{parts}")
         async with self._turn:
             result = await self._run(command)
@@ -142,7 +151,10 @@ class ResticCommands:
         return result.stdout
 
     async def _run(self, command: ResticCommand) -> ResticOutput:
-        """`unlock` removes only stale locks: another one may belong to a `prune` on the server."""
+        """Run a restic command. If the repository is locked, remove stale locks and retry once.
+
+        Other locks stay, because one may belong to a `prune` on the server.
+        """
         result = await self._run_restic(command)
         if result.exit_code != output.EXIT_LOCKED:
             return result
@@ -160,7 +172,10 @@ def _batches(snapshot_ids: Sequence[str]) -> Iterator[Sequence[str]]:
 
 
 def _measure(root: str) -> FolderSize:
-    """Count the regular files, as restic does. Those in the top folder only describe the copy."""
+    """Return the number and size of the regular files in a folder, as restic counts them.
+
+    Files in the top folder only describe the copy, so a copy with no others counts as empty.
+    """
     files = size = 0
     is_empty = True
     folders = [root]

@@ -34,7 +34,7 @@ LOSS_CODES = frozenset(
 
 
 class BackupProblem(Struct, frozen=True):
-    """A failure as it is stored and reported."""
+    """A failure of a backup or a restore, as it is stored and reported."""
 
     code: str
     text: str

@@ -30,7 +30,7 @@ LOG_FIELDS = 4
 
 
 class ResticContainer(Struct, kw_only=True):
-    """A container for one command. It is gone when `run` ends, also by cancellation."""
+    """A container that runs one restic command. It is removed when `run` ends or is cancelled."""
 
     api: PodmanApi
     runtime: PodmanRuntime
@@ -76,7 +76,10 @@ class ResticContainer(Struct, kw_only=True):
             self._pid = details["State"].get("Pid", 0)
 
     async def _wait_for_exit(self) -> None:
-        """Poll, because a waiting request would keep Podman's service in memory for hours."""
+        """Wait until restic exits, and report the errors that it retries meanwhile.
+
+        This polls, because a waiting request would keep Podman's service in memory for hours.
+        """
         interval = FIRST_POLL_INTERVAL
         retried = None
         try:
@@ -109,7 +112,10 @@ class ResticContainer(Struct, kw_only=True):
         )
 
     async def _remove_despite_cancellation(self) -> None:
-        """The caller changes the folder next, so a second cancellation has to wait too."""
+        """Remove the container, and wait for that even if the task is cancelled again.
+
+        The caller changes the container's folder next.
+        """
         try:
             await run_in_thread(self._remove)
         except asyncio.CancelledError:

@@ -35,7 +35,7 @@ OOM_SCORE = 1000
 
 
 class ResticCommand(Struct, frozen=True):
-    """One run of restic, which must have ``TZ=UTC``."""
+    """One restic command. It must run with ``TZ=UTC``."""
 
     arguments: tuple[str, ...]
     within: float | None = None
@@ -48,7 +48,7 @@ class ResticCommand(Struct, frozen=True):
 
 
 class HelperSettings(Struct, frozen=True, kw_only=True):
-    """What the containers of one operation have in common."""
+    """The settings that all restic containers of one backup or restore share."""
 
     name: str
     replica: Replica
@@ -59,9 +59,10 @@ class HelperSettings(Struct, frozen=True, kw_only=True):
 
 
 def helper_workload(helper: Workload, host_name: str) -> Workload:
-    """Complete `Workload.backup_helper`. Its files are provided like secrets, from memory.
+    """Return the workload that runs restic. Its files are mounted from memory, like secrets.
 
-    ``host_name`` must be unique: restic looks for the process of a lock that has its own.
+    ``host_name`` must be unique, because restic treats a lock with its own host name as local, and
+    looks for that lock's process.
     """
     fixed = {"RESTIC_CACHE_DIR": CACHE_PATH, "TMPDIR": TMP_PATH, "TZ": "UTC"}
     return replace(

@@ -42,7 +42,7 @@ class _Delay(Struct, frozen=True, kw_only=True):
 
 
 class BackupManager(OptionalService):
-    """The caller runs at most one operation for each unit at a time, and may cancel it."""
+    """Runs backups and restores. The caller runs one at a time for each unit, and may cancel it."""
 
     def __init__(
         self,
@@ -52,7 +52,7 @@ class BackupManager(OptionalService):
         clock: Callable[[], float],
         on_change: Callable[[], None],
     ) -> None:
-        """``clock`` returns the seconds since boot, and ``on_change`` requests a status report."""
+        """Create the manager. ``clock`` is seconds since boot; ``on_change`` requests a report."""
         self._agent = agent
         self._host = host
         self._store = BackupStore(folder)
@@ -65,7 +65,7 @@ class BackupManager(OptionalService):
         self._unmaintained: dict[str, RepositoryListing] = {}
 
     def keep_only(self, targets: Iterable[BackupTarget]) -> None:
-        """Set the units whose original is on this device, or that wait for a restore here."""
+        """Set the units that this device backs up or restores, and forget all others."""
         ordered = tuple(sorted(targets, key=lambda each: each.slot))
         if ordered == self._targets:
             return
@@ -102,7 +102,7 @@ class BackupManager(OptionalService):
                 )
 
     def seconds_until_due(self, target: BackupTarget, history: str) -> float:
-        """Return 0 if an upload is due, or else when to ask again."""
+        """Return 0 if a backup is due, or else the seconds until the caller should ask again."""
         state = self._store.get(target)
         source = self._source(target)
         delay = self._current_delay(target)
@@ -130,7 +130,7 @@ class BackupManager(OptionalService):
         await self._host.remove_helpers()
 
     async def upload(self, target: BackupTarget, copy: LocalCopy) -> bool:
-        """Return whether a snapshot was stored. A failure is reported, and delays the next try."""
+        """Upload a local copy; return whether that worked. A failure delays the next attempt."""
         settings = self._settings(target)
         access = self._access(target)
         taken_at = float(int(self._agent.device.earliest_time()))  # restic takes whole seconds
@@ -174,7 +174,7 @@ class BackupManager(OptionalService):
     async def find_restore(
         self, target: BackupTarget, record: BackupRecord | None
     ) -> RestoreChoice:
-        """Decide how a unit starts. Call it only if no device has the unit's volumes."""
+        """Decide whether to restore a backup, start empty or wait, if no device has the volumes."""
         repository_id = ""
         problem = None
         try:
@@ -200,7 +200,7 @@ class BackupManager(OptionalService):
         return choice
 
     async def restore(self, target: BackupTarget, snapshot_id: str, folder: str) -> BackupSnapshot:
-        """Make an existing folder equal to the copy that was uploaded, or raise `RuntimeFailure`.
+        """Restore a snapshot into an existing folder, or raise `RuntimeFailure`.
 
         The caller must sync the folder to disk before it relies on it.
         """
@@ -280,7 +280,7 @@ class BackupManager(OptionalService):
         return target.backup, self._address(target), self._agent.device.secret_versions()
 
     def _access(self, target: BackupTarget) -> str:
-        """Return a hash that changes with the login, so that a wrong one is noticed at once."""
+        """Return a hash of the repository's credentials, so that new ones are tested at once."""
         helper = backups.helper_on_device(target.workload, self._agent.device_status())
         versions = self._agent.device.secret_versions()
         used = {name: versions.get(f"{target.deployment}/{name}") for name in helper.secrets}
@@ -292,7 +292,7 @@ class BackupManager(OptionalService):
         return hashlib.sha256(address.rstrip("/").encode()).hexdigest()[:HASH_LENGTH]
 
     def _source(self, target: BackupTarget) -> str:
-        """Return `SnapshotTags.source`."""
+        """Return the tag that says whose data a snapshot is: fleet, deployment, site or device."""
         source = f"{self._agent.ledger.fleet}-{target.backup.fleet_id}/{target.deployment}"
         workload = target.workload
         if not (workload.every or workload.leader):

@@ -162,7 +162,10 @@ def redact(stderr: bytes, secret_values: Iterable[bytes]) -> str:
 
 
 def _classify(messages: list[str], default_code: str) -> BackupError:
-    """The last message is often only a count of errors, so earlier ones are searched too."""
+    """Return the error for the last of restic's messages that matches a known pattern.
+
+    The very last message is often only a count of errors, so earlier ones are searched too.
+    """
     for message in reversed(messages):
         without_paths = re.sub(r"\S*/[^\s>]*", "", message)  # a file's name may be any word
         for code, pattern in ERROR_PATTERNS.items():

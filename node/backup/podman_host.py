@@ -129,7 +129,7 @@ class PodmanResticHost(Struct, kw_only=True):
         raise BackupError("local", f"{name} has not been pulled yet; see `edgectl events`")
 
     def _decrypt_secrets(self, deployment: str, helper: Workload) -> dict[str, bytes]:
-        """Return the values by their path or variable in the container."""
+        """Return restic's decrypted secrets, by their path or variable name in the container."""
         sealed = self.agent.device.secret_versions()
         for name in helper.secrets:
             if f"{deployment}/{name}" not in sealed:

@@ -24,7 +24,7 @@ class RepositoryServer(Struct, frozen=True, kw_only=True):
     is_s3: bool
 
     def matches(self, host: str, port: int) -> bool:
-        """Return whether restic connects to an address to reach this server.
+        """Return whether a host and port that restic connects to belong to this server.
 
         An S3 client may put the bucket before the host name, and at Amazon also adds the region.
         """

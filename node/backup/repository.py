@@ -44,7 +44,7 @@ class LocalCopy(Struct, frozen=True, kw_only=True):
 
 
 class UnitRepository(Struct, frozen=True, kw_only=True):
-    """A unit's repository while restic is available. Methods raise `BackupError`."""
+    """Uploads to and restores from one unit's restic repository. Methods raise `BackupError`."""
 
     restic: Restic
     store: BackupStore
@@ -69,7 +69,7 @@ class UnitRepository(Struct, frozen=True, kw_only=True):
         self._own_snapshots(await self.restic.list_snapshots(await self._open_or_initialise()))
 
     async def upload(self, copy: LocalCopy, taken_at: float) -> RepositoryListing:
-        """Store a snapshot, and return the listing with it."""
+        """Upload a snapshot, and return the repository's listing, which includes it."""
         listing = await self.read_listing(await self._open_or_initialise())
         own = self._own_snapshots(listing)
         size = await self.restic.measure(copy.folder)
@@ -133,7 +133,10 @@ class UnitRepository(Struct, frozen=True, kw_only=True):
         return snapshot
 
     async def check(self, listing: RepositoryListing) -> None:
-        """Raise if the repository is shared or damaged. A failed check is repeated each time."""
+        """Raise `BackupError` if another source uses the repository, or if it is damaged.
+
+        A check that has failed is repeated at each call.
+        """
         if other := listing.other_source(self.source):
             raise failures.shared_repository(other)
         if listing.damaged:
@@ -169,9 +172,9 @@ class UnitRepository(Struct, frozen=True, kw_only=True):
             self.store.update(self.target, locked_at=None)
 
     async def _retry_if_locks_are_stale(self, command: Callable[[], Awaitable[T]]) -> T:
-        """Run a command, and again after removing locks that nobody has renewed.
+        """Run a command. If it fails on locks that nothing renews, remove them and retry.
 
-        restic judges a lock by the date in it, so it keeps one from a clock that was far ahead.
+        restic decides by the date in a lock, so it keeps one from a clock that was far ahead.
         """
         try:
             return await command()
@@ -186,7 +189,10 @@ class UnitRepository(Struct, frozen=True, kw_only=True):
         return await command()
 
     async def _open_or_initialise(self) -> str:
-        """A repository that has disappeared is not replaced: its disk may only be unmounted."""
+        """Return the repository's ID, and create the repository if it has never existed.
+
+        One that has disappeared is not recreated, because its disk may only be unmounted.
+        """
         try:
             return await self.restic.read_id()
         except BackupError as error:
@@ -204,7 +210,10 @@ class UnitRepository(Struct, frozen=True, kw_only=True):
         return own
 
     def _record_attempt(self, own: list[BackupSnapshot], copy: LocalCopy) -> int:
-        """Reserve a counter, and note any snapshot with data that this device never had or lost."""
+        """Save and return the counter of a new snapshot.
+
+        Also record any existing snapshot with data that this device never had, or has lost.
+        """
         state = self.state
         history = copy.history
         counter = self._next_counter(own, copy.term)
@@ -227,7 +236,7 @@ class UnitRepository(Struct, frozen=True, kw_only=True):
         return counter
 
     def _next_counter(self, own: list[BackupSnapshot], term: int) -> int:
-        """Return the counter of a new snapshot.
+        """Return the sequence number of a new snapshot, which orders snapshots without a clock.
 
         A leader adds its term to the highest stored counter. So an upload that a deposed leader
         finishes late has a lower counter than all of its successor's, and is not restored instead.

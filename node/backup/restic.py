@@ -15,7 +15,7 @@ RetryCallback = Callable[[BackupError | None], None]
 
 
 class FolderSize(Struct, frozen=True, kw_only=True):
-    """The fields of `SnapshotTags` that describe a copy's folder."""
+    """The number of files and bytes in a copy's folder, for its `SnapshotTags`."""
 
     files: int
     size: int
@@ -76,4 +76,4 @@ class ResticHost(Protocol):
         """Remove the containers that an earlier daemon has left; raise `EdgeError` on failure."""
 
     def keep_caches(self, deployments: Collection[str]) -> None:
-        """Remove restic's caches of all other deployments."""
+        """Remove restic's caches, except those of these deployments."""

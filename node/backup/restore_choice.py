@@ -1,4 +1,4 @@
-"""Decides how a unit starts when no device has its volumes."""
+"""Decides whether to restore a backup, start empty or wait, when no device has a unit's volumes."""
 
 from collections.abc import Collection
 
@@ -13,20 +13,20 @@ OLDER_BACKUP_ADVICE = "`edgectl volumes` lists the backups that you can promote 
 
 
 class Restore(Struct, frozen=True):
-    """The unit starts from this snapshot."""
+    """The decision to restore this snapshot before the replicas start."""
 
     snapshot: BackupSnapshot
 
 
 class WaitForBackup(Struct, frozen=True):
-    """The unit must not start yet; the caller asks again later."""
+    """The decision not to start the replicas yet; the caller asks again later."""
 
     reason: str
     code: str
 
 
 class StartEmpty(Struct, frozen=True):
-    """No backup of the unit is known."""
+    """The decision to start with empty volumes, because no backup is known."""
 
 
 RestoreChoice = Restore | WaitForBackup | StartEmpty
@@ -35,10 +35,10 @@ RestoreChoice = Restore | WaitForBackup | StartEmpty
 def choose_after_error(
     error: BackupError, record: BackupRecord | None, *, was_opened: bool
 ) -> RestoreChoice:
-    """Decide how a unit starts if its repository cannot be read.
+    """Decide whether a unit starts empty or waits, if its backup repository cannot be read.
 
-    A new site opens without its server, but only once restic has really asked it. A wrong password
-    proves that a repository exists, which may have the unit's backups.
+    A new site starts empty without its backup server, but only once restic has really tried to
+    reach it. A wrong password proves that a repository exists, which may have the unit's backups.
     """
     if record is None and not was_opened and error.code not in {"local", "wrong-password"}:
         return StartEmpty()
@@ -48,7 +48,7 @@ def choose_after_error(
 def choose_snapshot(
     listing: RepositoryListing, source: str, volumes: Collection[str], record: BackupRecord | None
 ) -> RestoreChoice:
-    """Choose the newest complete snapshot, unless a newer one is known or suspected."""
+    """Choose the newest complete snapshot to restore; wait if a newer one is missing or damaged."""
     usable = [e for e in listing.from_source(source) if e.is_complete and e.has_any_volume(volumes)]
     if record is None:
         if listing.damaged:
@@ -69,7 +69,10 @@ def choose_snapshot(
 
 
 def _is_current(snapshot: BackupSnapshot, record: BackupRecord) -> bool:
-    """The two sides of a split may have used the same counter."""
+    """Return whether a snapshot is the recorded backup, or a later one.
+
+    The history must match too, because both sides of a split may have used the same counter.
+    """
     tags = snapshot.tags
     is_recorded = (tags.counter, tags.history) == (record.counter, record.history)
     return is_recorded or tags.counter > record.counter

@@ -39,7 +39,7 @@ def expired_snapshots(snapshots: Sequence[BackupSnapshot], backup: Backup) -> li
 
 
 def choose_host(snapshots: Sequence[BackupSnapshot], tags: SnapshotTags, taken_at: float) -> str:
-    """Return the host name for a new snapshot.
+    """Return the restic host name for a new snapshot, which groups it for retention.
 
     `restic forget` on an append-only server knows only dates, but applies its policy to each host
     separately. So a new name begins wherever later snapshots must not expire earlier ones.
@@ -58,13 +58,19 @@ def choose_host(snapshots: Sequence[BackupSnapshot], tags: SnapshotTags, taken_a
 def find_forgotten_upload(
     snapshots: Sequence[BackupSnapshot], device: str, attempted: int
 ) -> BackupSnapshot | None:
-    """Return a device's newest snapshot if it has no record of it, as on a restored disk image."""
+    """Return the newest snapshot that a device uploaded but has no record of, or None.
+
+    This happens after its disk was restored from an image.
+    """
     own = (each for each in reversed(snapshots) if each.tags.device == device and each.has_data)
     return next((each for each in own if each.tags.counter > attempted), None)
 
 
 def choose_history(snapshots: Sequence[BackupSnapshot], history: str, branch: int) -> str:
-    """Return the history to tag. ``branch`` is where this device last had to fork it, or 0."""
+    """Return the history ID for a new snapshot, with a suffix if the history has branched.
+
+    ``branch`` is the counter at which this device last had to branch it, or 0.
+    """
     related = (each.tags.history for each in snapshots if each.tags.base_history == history)
     suffixes = (each.partition(BRANCH_SEPARATOR)[2] for each in related)
     branch = max([branch, *(int(each) for each in suffixes if each.isdecimal())])

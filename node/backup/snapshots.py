@@ -18,7 +18,7 @@ SNAPSHOT_COUNTER_MAX = 2**48
 
 
 class SnapshotTags(Struct, frozen=True, kw_only=True):
-    """The field names are stored in repositories, so they must not change."""
+    """The tags of a snapshot. Repositories store the field names, so those must not change."""
 
     source: Short
     """The fleet, the deployment, and the site or device whose data this is."""
@@ -38,7 +38,7 @@ class SnapshotTags(Struct, frozen=True, kw_only=True):
 
     @property
     def base_history(self) -> str:
-        """Return the history without the suffix that a restored disk image has added."""
+        """Return the history ID without the branch suffix that a restored disk image adds."""
         return self.history.partition(BRANCH_SEPARATOR)[0]
 
 
@@ -61,7 +61,7 @@ class BackupSnapshot(Struct, frozen=True, kw_only=True):
         return self.is_complete and not self.tags.empty
 
     def has_any_volume(self, volumes: Collection[str]) -> bool:
-        """A unit with only anonymous volumes has no names to compare, and always matches."""
+        """Return whether the snapshot has any of these volumes; True if either side names none."""
         own = self.tags.volumes
         return not (own and volumes) or any(each in volumes for each in own)
 
@@ -76,11 +76,11 @@ class RepositoryListing(Struct, frozen=True, kw_only=True):
     """The IDs of the snapshot files that restic cannot read."""
 
     def from_source(self, source: str) -> list[BackupSnapshot]:
-        """Return one source's snapshots, the oldest first."""
+        """Return the snapshots of one source (a deployment at a site or device), oldest first."""
         return oldest_first(each for each in self.snapshots if each.tags.source == source)
 
     def other_source(self, source: str) -> str:
-        """Return another source that uses the repository, or ""."""
+        """Return the tag of another deployment or site that uses this repository, or ""."""
         return min({each.tags.source for each in self.snapshots} - {source}, default="")
 
 
@@ -96,7 +96,7 @@ def encode_tags(tags: SnapshotTags) -> list[str]:
 
 
 def decode_tags(words: Iterable[str]) -> SnapshotTags | None:
-    """Return None for a snapshot that Tutti did not make."""
+    """Parse a snapshot's tags; return None if Tutti did not make the snapshot."""
     own = (each.removeprefix(TAG_PREFIX) for each in words if each.startswith(TAG_PREFIX))
     fields = {key: value for key, _, value in (each.partition("=") for each in own)}
     volumes = [each for each in fields.get("volumes", "").split(VOLUME_SEPARATOR) if each]

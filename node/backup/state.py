@@ -22,7 +22,7 @@ LISTED_SNAPSHOTS_MAX = 1000
 
 
 class BackupTarget(Struct, frozen=True, kw_only=True):
-    """A unit that has a ``backup`` table."""
+    """A unit (replicas whose volumes are backed up together) that has a ``backup`` table."""
 
     slot: str
     """The replica whose workload has the table."""
@@ -42,7 +42,7 @@ class BackupTarget(Struct, frozen=True, kw_only=True):
 
 
 class BackupState(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The state of one unit. Times are by the wall clock."""
+    """The backup state of one unit. Times are by the wall clock."""
 
     volumes: tuple[str, ...] = ()
     last: BackupRecord | None = None
@@ -88,7 +88,7 @@ LISTINGS_FILE = StateFile(
 
 
 class BackupStore:
-    """Keeps the states by replica ID. On a full disk, they last until the daemon exits."""
+    """Stores the backup states by replica ID. On a full disk, they are kept only in memory."""
 
     def __init__(self, folder: StateFolder) -> None:
         self._folder = folder
@@ -105,7 +105,7 @@ class BackupStore:
             self._folder.save_if_changed(STATES_FILE, self._states)
 
     def has_used_access(self, target: BackupTarget, access: str) -> bool:
-        """Return whether the last upload had this hash. Assume so if none was recorded."""
+        """Return whether the last upload used the credentials with this hash; True if unknown."""
         slot = self._find_slot(target)
         if slot not in self._access:
             self._save_access(slot, access)
@@ -121,7 +121,7 @@ class BackupStore:
             self._folder.save_if_changed(ACCESS_FILE, self._access)
 
     def load_listing(self, target: BackupTarget) -> list[BackupSnapshot]:
-        """Listings are large and rarely needed, so they are not kept in memory."""
+        """Read a repository's saved list of snapshots, which is too large to keep in memory."""
         return (self._folder.load(LISTINGS_FILE) or {}).get(self._find_slot(target), [])
 
     def save_listing(self, target: BackupTarget, listed: Iterable[BackupSnapshot]) -> None:
@@ -134,7 +134,7 @@ class BackupStore:
                 self._folder.save(LISTINGS_FILE, listings)
 
     def record_locks(self, target: BackupTarget, seen: SeenLocks) -> float:
-        """Return the time since which a repository has had no new lock."""
+        """Save a repository's locks; return the time since which no new lock has appeared."""
         stored = self._folder.load(LOCKS_FILE) or {}
         earlier = stored.get(target.slot)
         if earlier and seen.ids <= earlier.ids:
@@ -148,7 +148,10 @@ class BackupStore:
         self._states = {k: v for k, v in self._states.items() if deployment_of(k) in deployments}
 
     def _find_slot(self, target: BackupTarget) -> str:
-        """Find a unit's newest state by its volumes too, because renames change replica IDs."""
+        """Return the replica ID under which a unit's newest backup state is stored.
+
+        The state is also looked up by its volumes, because renames change replica IDs.
+        """
         related = [
             (state.attempted, slot == target.slot, slot)
             for slot, state in self._states.items()

@@ -16,7 +16,7 @@ CLOCK_TOLERANCE = 300.0
 
 
 def seconds_until_scheduled(backup: Backup, source: str, last_at: float, now: float) -> float:
-    """Return the time until the run that follows ``last_at``. A missed run is due at once."""
+    """Return the seconds until the first scheduled backup after ``last_at``; 0 if it was missed."""
     if last_at > now + CLOCK_TOLERANCE:  # one of the two times is wrong
         return 0.0
     run = _as_job(backup, SPREAD_MAX)
