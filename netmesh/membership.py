@@ -245,7 +245,7 @@ class Membership:
         )
 
     def _current_values(self, neighbour: Neighbour) -> Mapping[str, bytes]:
-        """Return a member's gossip values, without a sickness from before its restart."""
+        """Return a member's gossip values, without a report of sickness from before its restart."""
         values = self.gossip.values_of_device(neighbour.device)
         if SICK_KEY not in values:
             return values

@@ -59,7 +59,7 @@ class HostChecks(Struct, kw_only=True):
             await self._watch_podman()
 
     async def check_hardware(self) -> None:
-        """Report system updates and hotplugged devices; wake the containers that wait for those."""
+        """Report system updates and hotplugged hardware; wake the containers that wait for it."""
         if self.hotplug.has_changed():
             self.report_due.set()
             self.wakeup.request_container_refresh()

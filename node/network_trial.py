@@ -46,7 +46,7 @@ INTERRUPTED = "the trial was interrupted by a reboot or a restart of edge-node"
 
 
 class ProxyChange(Struct, frozen=True):
-    """A new proxy, or none."""
+    """A change of the device's HTTP proxy, or its removal."""
 
     hub: HubConnection
     path: Path
@@ -82,7 +82,7 @@ class ProxyChange(Struct, frozen=True):
 
 
 class FileChange(Struct, frozen=True):
-    """A new ``network.toml``. The daemon's sandbox leaves it to edge-network.service."""
+    """A change of ``network.toml``. edge-network.service applies it, as the daemon is sandboxed."""
 
     hub: HubConnection
     path: Path
@@ -123,7 +123,7 @@ class FileChange(Struct, frozen=True):
 
 
 class Trial(Struct, kw_only=True):
-    """One change, from its request until it is kept or reverted."""
+    """A trial of new network settings, from its request until they are kept or reverted."""
 
     request: NetworkRequest
     change: ProxyChange | FileChange
@@ -135,7 +135,10 @@ class Trial(Struct, kw_only=True):
 
 
 class NetworkTrialService(OptionalService):
-    """Runs one trial at a time. A trial outlasts its call, whose connection it ends."""
+    """Tries new network settings, one change at a time.
+
+    A trial outlasts its remote call, because it ends that call's connection.
+    """
 
     def __init__(
         self,
@@ -144,7 +147,7 @@ class NetworkTrialService(OptionalService):
         downtime: Coordinator,
         check_api: Callable[[], Awaitable[None]],
     ) -> None:
-        """``check_api`` raises unless a download from the hub works."""
+        """Create the service. ``check_api`` raises unless a download from the hub works."""
         self._settings = settings
         self._hub = hub
         self._downtime = downtime
@@ -155,7 +158,7 @@ class NetworkTrialService(OptionalService):
         """Held by the call that waits for its turn, and while a trial runs."""
 
     async def run(self) -> None:
-        """Undo what a crash has left, and then run the requested trials."""
+        """Revert any trial that a crash has interrupted, then run the requested trials."""
         if (self._settings.run / NETWORK_TRIAL_FILE).exists():
             async with self._lock:
                 await self._revert(self._file_change(b""), INTERRUPTED)
@@ -169,7 +172,7 @@ class NetworkTrialService(OptionalService):
             self._lock.release()
 
     async def serve(self, call: RemoteCall, stream: CallStream) -> None:
-        """Handle either call."""
+        """Handle a ``network-trial`` or ``network-check`` call."""
         handler = self._start if call.name == "network-trial" else self._confirm
         await handler(call, stream)
 
@@ -196,9 +199,10 @@ class NetworkTrialService(OptionalService):
         await _send(stream, self._trial.progress)
 
     async def _find_proxy_fault(self, change: ProxyChange | FileChange) -> str:
-        """Test a proxy beside the working connection; return why it fails, or "".
+        """Test a new proxy on a second connection; return why it fails, or "".
 
-        The device could not open that connection again if its old login has expired.
+        The working connection stays open, because it could not be reopened if its login has
+        expired.
         """
         self._check_change(change)
         if isinstance(change, ProxyChange) and not self._allows_neighbour(change):
@@ -256,7 +260,7 @@ class NetworkTrialService(OptionalService):
     async def _begin_downtime(
         self, request: NetworkRequest, change: ProxyChange | FileChange
     ) -> str:
-        """Announce the trial to the neighbours and keep the lock; or return why it must wait."""
+        """Announce the trial to the neighbours and keep the lock, or return why it must wait."""
         await self._lock.acquire()
         self._downtime.grace = LINK_GRACE if isinstance(change, FileChange) else 0
         blocker = "cancelled"
@@ -299,7 +303,10 @@ class NetworkTrialService(OptionalService):
             await self._hub.set_proxy(self._hub.agent.device.proxy)
 
     async def _follow_connection(self, trial: Trial) -> None:
-        """Accept a confirmation for as long as the connection lasts. The API has its own port."""
+        """Check the hub's API, then allow confirmation while the new connection lasts.
+
+        The API needs its own check, because it has another port than the broker.
+        """
         while self._has_route(trial):
             if trial.progress.state == "trying":
                 trial.fault = "the hub's API did not answer"
@@ -353,7 +360,10 @@ class NetworkTrialService(OptionalService):
                 files.write(self._settings.run / REQUEST_FILE, b"")
 
     def _describe_forgotten_trial(self, request: NetworkRequest) -> NetworkProgress:
-        """Compare the stored settings, because only the reply to a confirmation may be lost."""
+        """Return the result of a trial that is no longer in memory, from the stored settings.
+
+        The trial may have been kept, with only the reply to its confirmation lost.
+        """
         with suppress(EdgeError):
             if self._read_change(request).is_stored:
                 return NetworkProgress(state="kept")

@@ -243,7 +243,7 @@ class StatusReporter:
         )
 
     def _reset_init_jobs(self, removed: VolumeStatus) -> None:
-        """Let the one-time jobs that populate a volume run again after that volume is removed."""
+        """Let the run-once jobs that populate a volume run again after that volume is removed."""
         replication = self._services.replication.loaded
         if replication and replication.coordinator.is_replacing(removed.deployment, removed.volume):
             return  # a migration must not run again on data that an operator has just restored

@@ -76,7 +76,7 @@ def read(run: Path) -> dict[str, Any]:
 
 
 def write_enrolment_error(run: Path, text: str) -> None:
-    """Save why the enrolment fails, for `read`. An unattended enrolment writes the file itself."""
+    """Save why the enrolment fails, for `edge-node status`. An unattended one saves it itself."""
     with suppress(StoreError, OSError):
         run.mkdir(mode=0o711, parents=True, exist_ok=True)
         files.write(run / ENROLMENT_FILE, msgspec.json.encode({"state": "looking", "text": text}))

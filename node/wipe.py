@@ -56,7 +56,7 @@ def is_pending(settings: Settings) -> bool:
 
 
 def run(settings: Settings) -> None:
-    """Carry out the stored order, and store the result with it."""
+    """Carry out the operator's stored wipe order, if there is one, and store the result."""
     folder = StateFolder(settings.state)
     if status := folder.load(WIPE_FILE):
         folder.save(WIPE_FILE, asyncio.run(_run_with_watchdog(settings, status)))
@@ -76,7 +76,7 @@ async def _run_with_watchdog(settings: Settings, status: WipeStatus) -> WipeStat
 
 
 class _Wiper:
-    """One pass over the device. A failure is recorded, and the rest is still removed."""
+    """Wipes the device once. A failure is recorded, and the rest is still removed."""
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
@@ -145,7 +145,7 @@ class _Wiper:
                 path.rmdir()
 
     def _remove_volumes(self) -> None:
-        """Use no force, which would also remove another program's container."""
+        """Remove Tutti's volumes, without force, as that would remove others' containers too."""
         listing = VolumeStore(self._api).list_volumes()
         for volume in listing.image_volumes.values():
             if volume.uses_anonymous_volume:  # a failure must keep the volume that names it
@@ -156,7 +156,7 @@ class _Wiper:
                 self._delete(f"/volumes/{name}")
 
     async def _remove_copies(self) -> None:
-        """Use the replication process, because the daemon's unit cannot write there."""
+        """Remove the replicated copies through the replication process, as the daemon may not."""
         store = Path(self._api.get("/info")["store"]["volumePath"], jobs.STORE_FOLDER)
         if not await asyncio.to_thread(store.exists):
             return

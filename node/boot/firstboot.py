@@ -1,4 +1,4 @@
-"""Set the host name and network configuration at every boot of a device image.
+"""Set the host name and network configuration at every boot of a firmware image.
 
 Runs before the network is up. It reads ``network.toml`` from the configuration partition (labelled
 TUTTI) and writes configuration files below /run. A missing, damaged or invalid partition never

@@ -15,7 +15,10 @@ def encode_status(
     has_copy: bool,
     is_obsolete: bool,
 ) -> dict[str, Any]:
-    """Return the entry; an import is obsolete once the hub or a newer bundle has taken over."""
+    """Return an import's entry for the status file.
+
+    An import is obsolete once the hub or a newer bundle has taken over.
+    """
     return {
         "id": record.bundle,
         "attempt": record.attempt,

@@ -40,7 +40,7 @@ STARTING_HOLD = Hold(conditions.BUSY_HOLD, "blocks update", "the update waits un
 
 
 class Guard(Struct, frozen=True, kw_only=True):
-    """A local replica that can delay restarts."""
+    """A local replica whose ``busy`` probe can delay restarts, its own or those of others."""
 
     replica: Replica
     busy: Busy
@@ -50,7 +50,7 @@ class Guard(Struct, frozen=True, kw_only=True):
     """The workloads that it needs on any device of the site."""
 
     def protects(self, slot: str) -> bool:
-        """Return whether the guard can delay the restart of a replica on its own device."""
+        """Return whether this replica's ``busy`` probe can delay a local replica's restart."""
         own = self.replica.slot
         if deployment_of(slot) != self.replica.deployment:
             return False
@@ -62,7 +62,7 @@ class Guard(Struct, frozen=True, kw_only=True):
 
 
 class BusyAnswer(Struct, frozen=True, array_like=True):
-    """What some guards say about restarting one workload. It is gossiped."""
+    """The gossiped answer of ``busy`` probes (guards) on whether a workload may restart."""
 
     guard: Short
     """The workload of a busy guard, or else of any guard."""
@@ -72,7 +72,7 @@ class BusyAnswer(Struct, frozen=True, array_like=True):
 
 
 class BusyTimer(Struct, frozen=True, kw_only=True):
-    """How long a guard has delayed updates, or rotations. It is stored on disk."""
+    """How long a ``busy`` probe has delayed updates or secret rotations. It is stored on disk."""
 
     revision: int
     """The newest revision that the guard was asked about."""
@@ -85,7 +85,7 @@ class BusyTimer(Struct, frozen=True, kw_only=True):
         return self.waited + max(0.0, now - self.counted_at)
 
     def advance(self, revision: int, now: float) -> "BusyTimer":
-        """Return the timer to save, which mostly is this one."""
+        """Return the timer to save. It changes only for a new revision, or at the save interval."""
         if revision <= self.revision and 0 <= now - self.counted_at < TIMER_SAVE_INTERVAL:
             return self
         revision = max(revision, self.revision)
@@ -93,7 +93,7 @@ class BusyTimer(Struct, frozen=True, kw_only=True):
 
 
 def find_guard(replica: Replica, revision: Deployment) -> Guard | None:
-    """Return a replica as a guard, or None if it cannot delay updates."""
+    """Return a replica's `Guard` if its ``busy`` probe can delay updates, or else None."""
     busy = replica.workload.busy
     if busy is None or not busy.updates:
         return None
@@ -110,14 +110,14 @@ def find_guard(replica: Replica, revision: Deployment) -> Guard | None:
 
 
 def has_start_ended(status: ReplicaStatus) -> bool:
-    """Return whether a replica works, has failed, or is not about to run."""
+    """Return whether a replica's start-up is over: it works, has failed, or is not due to run."""
     is_parked = conditions.is_paused(status) or conditions.find(status, conditions.HARDWARE)
     has_failed = status.state in {"backing-off", "failed"}
     return bool(status.healthy or status.job or has_failed or is_parked)
 
 
 def combine_answers(answers: Iterable[BusyAnswer]) -> BusyAnswer:
-    """Return a device's answer, which is idle only if that of each guard is."""
+    """Combine the answers of a device's ``busy`` probes. The result is idle only if all are."""
     ordered = sorted(answers, key=lambda each: (not each.busy, -each.at_most, each.guard))
     first = ordered[0]
     idle = tuple(e for e in first.idle if all(e in other.idle for other in ordered))
@@ -127,7 +127,7 @@ def combine_answers(answers: Iterable[BusyAnswer]) -> BusyAnswer:
 
 
 def restart_hold(request: RestartRequest, answers: Mapping[str, BusyAnswer]) -> Hold | None:
-    """Return why a restart must wait, given the answers of its guards by device name."""
+    """Return a hold if a restart must wait for a ``busy`` probe; ``answers`` is by device name."""
     question = (request.reason, request.revision)
     for node, answer in sorted(answers.items()):
         if question in answer.busy:
@@ -143,10 +143,16 @@ def restart_hold(request: RestartRequest, answers: Mapping[str, BusyAnswer]) -> 
 
 
 def request_key(deployment: str, workload: str) -> str:
-    """Return the gossip key of a device's questions. The entry outlasts a restart of the daemon."""
+    """Return the gossip key of a device's requests to restart a workload.
+
+    The entry survives a restart of the daemon.
+    """
     return f"{DEFERRED_KEY_PREFIX}restart:{replica_hash(f'{deployment}/{workload}'):x}"
 
 
 def answer_key(deployment: str, workload: str) -> str:
-    """Return the gossip key of a `BusyAnswer`, which exists even while nobody asks."""
+    """Return the gossip key of a device's ``busy`` answers about a workload.
+
+    The entry exists even while no restart is requested.
+    """
     return f"{DEFERRED_KEY_PREFIX}busy:{replica_hash(f'{deployment}/{workload}'):x}"

@@ -45,7 +45,7 @@ T = TypeVar("T")
 
 
 class _BusyProbe(Struct, frozen=True):
-    """One question to one process."""
+    """One running ``busy`` probe: it asks one process about one planned restart."""
 
     slot: str
     process_key: str
@@ -53,7 +53,7 @@ class _BusyProbe(Struct, frozen=True):
 
 
 class BusyService(OptionalService):
-    """Sets `Agent.restart_holds`; the failover loop wakes it every few seconds.
+    """Runs the ``busy`` probes and sets `Agent.restart_holds`. It is woken every few seconds.
 
     ``clock`` is CLOCK_BOOTTIME.
     """
@@ -90,7 +90,7 @@ class BusyService(OptionalService):
             await self.serve(group.create_task)
 
     async def serve(self, start_task: StartTask) -> None:
-        """Answer the requests until cancelled."""
+        """Answer the requests for restarts until cancelled."""
         while True:
             self._wakeup.clear()
             if self._agent.observed.is_complete:
@@ -126,7 +126,7 @@ class BusyService(OptionalService):
             self._on_change()
 
     def _track_starts(self, now: float) -> None:
-        """Note which replicas have yet to work since they came here, or since the daemon began."""
+        """Track which replicas are still starting after their arrival or the daemon's start."""
         agent = self._agent
         ended = {each.slot for each in agent.observed.statuses if rules.has_start_ended(each)}
         known = self._starting_until
@@ -147,12 +147,12 @@ class BusyService(OptionalService):
         return min(alive, key=lambda each: each.version, default=None)
 
     def _would_interrupt(self, slot: str) -> bool:
-        """Return whether a replica runs, or is a job, which an update would start."""
+        """Return whether an update could interrupt work: the replica runs, or is a job."""
         replica = self._agent.replica(slot)
         return bool(self._container(slot) or (replica and replica.workload.run))
 
     def _questions(self, guard: Guard, requests: Iterable[RestartRequest]) -> list[Question]:
-        """Return what this device and its neighbours want to know from a guard."""
+        """Return the planned restarts, here or on neighbours, to ask one ``busy`` probe about."""
         questions = {(e.reason, e.revision) for e in requests if guard.protects(e.slot)}
         for workload in guard.site_needs:
             key = rules.request_key(guard.replica.deployment, workload)
@@ -161,7 +161,11 @@ class BusyService(OptionalService):
         return sorted(questions)[:QUESTIONS_MAX]
 
     def _peer_entries(self, key: str, shape: type[T]) -> Iterator[tuple[str, T]]:
-        """Yield the neighbours' names and entries. A crashed daemon's containers keep running."""
+        """Yield each neighbour's name and its gossip entry for ``key``.
+
+        A lost neighbour still counts for a while, because a crashed daemon's containers keep
+        running.
+        """
         view = self._mesh.view
         for device, peer in view.peers.items():
             is_present = peer.is_reachable or self._clock() < peer.since + DEAD_PEER_TIMEOUT
@@ -172,7 +176,7 @@ class BusyService(OptionalService):
     def _sync_probes(
         self, start_task: StartTask, guards: list[Guard], questions: Mapping[Slot, list[Question]]
     ) -> None:
-        """Keep one task for each question to a running guard."""
+        """Start and cancel probe tasks, so that each question to a running replica has one."""
         wanted = {
             _BusyProbe(container.slot, container.process_key, question): container
             for guard in guards
@@ -203,7 +207,7 @@ class BusyService(OptionalService):
             await asyncio.sleep(BUSY_PROBE_INTERVAL if is_busy else IDLE_PROBE_INTERVAL)
 
     def _advance_timers(self, questions: Mapping[Slot, list[Question]], now: float) -> None:
-        """Start a timer at a guard's first busy answer, and drop it once nothing waits."""
+        """Start a timer when a probe first reports busy, and drop it once no restart waits."""
         asked = {
             f"{reason} {slot}": revision
             for slot, each in questions.items()
@@ -225,7 +229,10 @@ class BusyService(OptionalService):
         self._expired &= timers.keys()
 
     def _is_update_unfinished(self, key: str, timer: BusyTimer) -> bool:
-        """Return whether an update is only between two requests, as while its window is closed."""
+        """Return whether an update is unfinished although no restart is requested at the moment.
+
+        That happens between two replicas' restarts, or while the update window is closed.
+        """
         agent = self._agent
         reason, _, slot = key.partition(" ")
         newest = agent.ledger.deployments.get(deployment_of(slot))
@@ -255,7 +262,7 @@ class BusyService(OptionalService):
         return BusyAnswer(name, guard.busy.at_most, tuple(results[False]), tuple(results[True]))
 
     def _has_expired(self, guard: Guard, question: Question, now: float) -> bool:
-        """Return whether a busy guard has used up ``at_most``, and log that once."""
+        """Return whether a replica has been busy for longer than ``at_most``; log that once."""
         key = f"{question[0]} {guard.replica.slot}"
         if key not in self._timers or self._timers[key].elapsed(now) < guard.busy.at_most:
             return False
@@ -295,7 +302,7 @@ class BusyService(OptionalService):
     def _find_hold(
         self, request: RestartRequest, local: list[BusyAnswer], now: float
     ) -> Hold | None:
-        """Return the hold on a restart. A neighbour that hangs delays it by ``at_most`` too."""
+        """Return a hold if a restart must wait. A hung neighbour delays it by ``at_most`` too."""
         key = rules.answer_key(deployment_of(request.slot), workload_of(request.slot))
         waited = now - self._requested_at[request]
         answers = {name: e for name, e in self._peer_entries(key, BusyAnswer) if waited < e.at_most}

@@ -25,9 +25,9 @@ class MountedImages:
 
     @contextmanager
     def provide(self, image_ids: Mapping[str, str]) -> Iterator[None]:
-        """Create a volume for each name and image ID; the caller creates the container.
+        """Create a volume for each name and image ID, while the caller creates the container.
 
-        None is pruned meanwhile, because Podman would put an empty volume in its place.
+        No volume is pruned meanwhile, because Podman would put an empty one in its place.
         """
         if not image_ids:
             yield

@@ -416,7 +416,10 @@ class PodmanRuntime:
         return info
 
     def _can_never_start(self, container: str, problem: str) -> bool:
-        """Return whether a container has a damaged layer, a stale mask or an unusable network."""
+        """Return whether a container can never start, and must be recreated.
+
+        The causes are a damaged layer, a masked host folder that is gone, or an unusable network.
+        """
         try:
             details = self._api.inspect(container)
         except RuntimeFailure as error:

@@ -42,7 +42,7 @@ class ProbeContext(Struct, frozen=True):
 
     @property
     def variables(self) -> dict[str, str]:
-        """Return a command's environment variables. HTTP has the same names, with hyphens."""
+        """Return the environment variables of a command probe. HTTP headers use hyphens instead."""
         revision = {"EDGE_BUSY_REVISION": str(self.revision)} if self.revision else {}
         return {"EDGE_BUSY_REASON": self.reason, **revision}
 

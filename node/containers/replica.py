@@ -112,9 +112,9 @@ class Replica(Struct, frozen=True, kw_only=True):
     """For a job: identifies the run that has already finished (see `ReplicaStatus.ended`)."""
     other_runs: OtherRuns = OtherRuns()
     fills_volume: bool = False
-    """Whether this one-time job initialises a volume, and so must run on each new device."""
+    """Whether this run-once job initialises a volume, and so must run on each new device."""
     must_repeat: bool = False
-    """Whether a restore has undone the work that this one-time job did on other devices."""
+    """Whether a restore has undone the work that this run-once job did on other devices."""
     note: str | None = None
     """For an at-most-once job: the last attempt that any device started, or "" for none.
 

@@ -11,7 +11,7 @@ LABEL = "tutti.set-aside"
 
 
 class Tail(Struct, frozen=True):
-    """Describes data that has only the writes which an automatic takeover may lose."""
+    """Describes a *tail*: a former primary's data with only the writes that a failover may lose."""
 
     id: str
     number: int

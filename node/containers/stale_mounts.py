@@ -35,7 +35,7 @@ class StaleMount(Struct, frozen=True, kw_only=True):
     """The folder, socket or device that is now at ``source``; 0 for none, or a regular file."""
 
     def describe(self) -> str:
-        """Describe a mount that is left as it is, for the event log."""
+        """Return the event text for a stale mount that causes no restart."""
         problem = f"the container still has the old {self.source}, which was deleted on the host"
         restart = f"run `edgectl restart {self.slot}`"
         if self.new_inode:

@@ -56,7 +56,7 @@ class StoredVolume(Struct, frozen=True):
 
     @property
     def divergence(self) -> str:
-        """Return the value for `VolumeStatus.divergence`."""
+        """Return the kind of diverged volume: ``tail``, ``replaced``, or "" for any other."""
         return "tail" if self.tail else "replaced" if self.is_replaced else ""
 
     @property

@@ -24,7 +24,7 @@ def has_movable_mount(workload: Workload, image_volumes: Collection[str]) -> boo
 
 
 def move_mount(spec: dict[str, Any]) -> dict[str, Any]:
-    """Return the spec with that mount at /run, in place of a tmpfs that it would have hidden."""
+    """Return the spec with its /var/run mount moved to /run, replacing any tmpfs there."""
     mounts = (each for each in spec["mounts"] if each["Destination"] != RUN)
     return spec | {
         "mounts": [e | {"Destination": RUN} if e["Destination"] == VAR_RUN else e for e in mounts],

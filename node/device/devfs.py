@@ -107,7 +107,7 @@ def missing_devices(label: str) -> dict[str, str]:
 
 
 def missing_folders(label: str) -> list[str]:
-    """Return the paths in a container's label of device folders that are gone."""
+    """Return the /dev folders that a container's label lists, but that no longer exist."""
     return [name for name in label.split() if not visible_path(name).exists()]
 
 

@@ -78,7 +78,7 @@ def encode_device_numbers_label(resolved: ResolvedDevices) -> str:
 
 
 def encode_device_folders_label(resolved: ResolvedDevices) -> str:
-    """Encode the folders of devices as a container label: ``/dev/input /dev/snd``."""
+    """Encode the passed-through /dev folders as a container label: ``/dev/input /dev/snd``."""
     folders = (entry for entry, device in resolved.items() if device and device.is_folder)
     return " ".join(sorted(device_files.parse_mapping(each).source for each in folders))
 

@@ -30,7 +30,7 @@ HOP_HEADERS = (b"proxy-", b"connection:")
 
 
 class ProxyForwarder(Struct, kw_only=True):
-    """Serves the clients of one listening socket."""
+    """Forwards the clients of one listening socket to the device's HTTP proxy."""
 
     listener: socket.socket
     current_proxy: Callable[[], ProxySetting | None]
@@ -44,7 +44,7 @@ class ProxyForwarder(Struct, kw_only=True):
 
     @asynccontextmanager
     async def serving(self) -> AsyncIterator[None]:
-        """Accept clients. At the end, close the listener and their connections."""
+        """Accept clients while the context is open; then close the listener and all connections."""
         server = await asyncio.start_server(self._serve, sock=self.listener)
         try:
             yield
@@ -113,7 +113,7 @@ def listen(address: str, port: int = 0) -> socket.socket:
 
 
 def _error_response(status: int, reason: str) -> bytes:
-    """Go programs print the reason phrase, so it has the whole message."""
+    """Return an HTTP error with the whole message as its reason phrase, which Go programs print."""
     return f"HTTP/1.1 {status} {reason}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n".encode()
 
 

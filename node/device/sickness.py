@@ -45,7 +45,7 @@ TUNNELS_KEY = "tunnels"
 
 
 class Verdict(Struct, frozen=True, kw_only=True):
-    """Whether a device can do its work. The default is a healthy device."""
+    """A device's health verdict: whether it can do its work. The default is a healthy device."""
 
     cause: str = ""
     """The `Cause` of its sickness, or ""."""
@@ -57,11 +57,11 @@ class Verdict(Struct, frozen=True, kw_only=True):
 
     @property
     def can_stop_containers(self) -> bool:
-        """Return False if Podman may be unable to stop a container, or to tell that it has."""
+        """Return whether Podman can be trusted to stop a container, and to report that it has."""
         return self.cause in {"", Cause.TUNNELS}
 
     def gives_up(self, *, is_working: bool, has_only_copy: bool = False) -> bool:
-        """Return whether the device counts as dead for a replica: it has resigned.
+        """Return whether the device gives up a replica (resigns), so that a neighbour takes it.
 
         A replica that may still work stays if only Podman is broken. It also stays if the device
         has the only copy of its data, because it would start empty elsewhere.
@@ -71,7 +71,7 @@ class Verdict(Struct, frozen=True, kw_only=True):
         return self.cause not in {"", Cause.PODMAN} and not has_only_copy
 
     def yields_to(self, peer: Peer) -> bool:
-        """Return whether a neighbour that runs this device's replica has replaced a sick owner.
+        """Return whether a neighbour took a replica over because this device was sick.
 
         If contact was lost meanwhile, it may have taken over in a split, which ``rejoin`` decides.
         """
@@ -82,7 +82,7 @@ HEALTHY = Verdict()
 
 
 def read_verdict(view: MeshView, device: str) -> Verdict:
-    """Return the verdict that a neighbour gossips about itself."""
+    """Return a neighbour's own health verdict, from its gossip."""
     state = view.gossip_body(device, SICK_KEY)
     trouble = view.gossip_body(device, TROUBLE_KEY)
     if not (state or trouble):
@@ -95,7 +95,7 @@ def read_verdict(view: MeshView, device: str) -> Verdict:
 
 
 def encode_trouble(trouble: str) -> bytes:
-    """Return the gossip body for `TROUBLE_KEY`, truncated to fit."""
+    """Encode the reason why this device takes no new replicas, truncated to fit into gossip."""
     return to_single_line(trouble).encode()[:GOSSIP_BODY_MAX]
 
 
@@ -104,14 +104,14 @@ def _decode(body: bytes) -> str:
 
 
 class Symptom(Struct, frozen=True):
-    """Something that has not worked since a time, in seconds since boot."""
+    """A fault of this device, with the time at which it began, in seconds since boot."""
 
     since: float
     detail: str = ""
 
 
 class SicknessMonitor(Struct, kw_only=True):
-    """This device's symptoms, and the verdict that follows from them."""
+    """Collects this device's symptoms, and decides from them whether it is sick."""
 
     problems: DeviceProblems
     loop_ran_at: float = inf
@@ -150,13 +150,13 @@ class SicknessMonitor(Struct, kw_only=True):
 
     @property
     def can_break_replicas(self) -> bool:
-        """Return whether a replica may fail through this device's fault, even before a verdict."""
+        """Return whether a local fault could make replicas fail, even before a sick verdict."""
         has_disk_error = any(each in self._symptoms for each in DISK_ERRORS)
         return has_disk_error or self.verdict.cause not in {"", Cause.TUNNELS}
 
     @property
     def lacks_tunnels(self) -> bool:
-        """Return whether the tunnels fail, even if that may be the fault of their far ends."""
+        """Return whether the WireGuard tunnels fail, even if their far ends may be at fault."""
         return any(each.kind in TUNNEL_PROBLEMS for each in self.problems.current())
 
     def note(self, cause: Cause, since: float, detail: str = "") -> None:
@@ -169,15 +169,18 @@ class SicknessMonitor(Struct, kw_only=True):
         self._symptoms.pop(cause, None)
 
     def has_symptom(self, cause: Cause, *, since: float) -> bool:
-        """Return whether a symptom lasts from that time or an earlier one."""
+        """Return whether a symptom is present, and began at ``since`` or earlier."""
         return self._symptoms.get(cause, Symptom(inf)).since <= since
 
     def is_podman_failing(self, now: float) -> bool:
-        """Return whether Podman has owed a listing for long. That is known before the verdict."""
+        """Return whether Podman's container list is overdue. This precedes a sick verdict."""
         return self.has_symptom(Cause.PODMAN, since=now - PODMAN_DOUBTED_AFTER)
 
     def evaluate(self, view: MeshView, failure_timeout: float, now: float) -> bool:
-        """Update the verdict; return whether it has changed. Call this every few seconds."""
+        """Decide again whether the device is sick; return whether the verdict changed.
+
+        Call this every few seconds.
+        """
         if now > self._evaluated_at + EVALUATION_GAP_MAX:
             self._awake_since = now
         self._evaluated_at = now
@@ -206,7 +209,7 @@ class SicknessMonitor(Struct, kw_only=True):
         return self._state != before
 
     def report(self, name: str) -> None:
-        """Show the verdict among the problems of this device, whose name is given."""
+        """Update the reported problems of this device, called ``name``, to match the verdict."""
         state, detail = self._state
         for cause in Cause:
             problem = sickness.describe(cause, name, detail)
@@ -232,7 +235,10 @@ class SicknessMonitor(Struct, kw_only=True):
         return symptoms
 
     def _recover(self, now: float) -> str:
-        """Return the state of a device without a lasting symptom."""
+        """Return `RECOVERING` for a while after a sickness, and otherwise "".
+
+        The period doubles with each relapse.
+        """
         if self._state[0] not in {"", RECOVERING}:
             is_relapse = now < self._recovered_at + RECOVERY_MAX
             self._recovery = min(2 * self._recovery, RECOVERY_MAX) if is_relapse else RECOVERY_MIN

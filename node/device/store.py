@@ -434,7 +434,7 @@ def obsolete_secrets(
 
 
 def _expect_root(ledger: Ledger, root: _Root) -> None:
-    """Make the ledger accept only the pinned root keys next, if its key lists end before them."""
+    """Make the ledger accept only the pinned root keys, if the key list with them was lost."""
     trust = ledger.trust
     if trust and trust.version < root.version and root_fingerprint(trust.root) != root.fingerprint:
         ledger.lost_root = root.fingerprint

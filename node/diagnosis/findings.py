@@ -20,7 +20,7 @@ FORWARDED_MAX = 4
 
 
 class LanFaults(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What a device has found on its own link. It is also the gossip entry."""
+    """The faults that a device has found on its own LAN link. This is also its gossip entry."""
 
     mtu: int = 0
     """The configured MTU, if packets of that size are dropped."""
@@ -32,7 +32,7 @@ class LanFaults(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 async def find_passing_size(passes: Callable[[int], Awaitable[bool | None]], mtu: int) -> int:
-    """Return the largest size that passes, by bisection below an MTU that does not.
+    """Return the largest packet size that gets through, by bisection below a failing MTU.
 
     The result is 0 if a probe is inconclusive, which ``passes`` shows with None.
     """
@@ -51,7 +51,7 @@ async def find_passing_size(passes: Callable[[int], Awaitable[bool | None]], mtu
 
 
 def list_problems(name: str, own: LanFaults, view: MeshView) -> list[DeviceProblem]:
-    """Return the problems of this device and of its neighbours, which may have lost the hub."""
+    """Return the LAN faults of this device, and of its neighbours, which may have lost the hub."""
     neighbours = {}
     for device, peer in view.peers.items():
         body = view.gossip_body(device, LAN_FAULTS_GOSSIP_KEY)

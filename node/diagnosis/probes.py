@@ -49,7 +49,7 @@ async def find_duplicate(state: NetworkState, attempts: int) -> tuple[str, bytes
 
 
 async def find_black_hole(neighbours: Collection[str], routers: Collection[str]) -> tuple[int, int]:
-    """Return the MTU and the largest size that passes, or zeros if this device's link is sound.
+    """Find an MTU black hole: return the MTU and the largest packet that passes, or zeros.
 
     If large packets reach one neighbour or a router, the fault is on another device's link.
     A router's silence proves nothing, because many ignore large pings.
@@ -95,7 +95,7 @@ async def _passes(targets: Collection[str], size: int) -> bool | None:
 
 
 def _encode_ping(identifier: int, length: int) -> bytes:
-    """Return an echo request for an IP packet of ``length`` bytes, also its sequence number."""
+    """Return a ping for an IP packet of ``length`` bytes; that is also its sequence number."""
     checksum = -((ECHO_REQUEST << 8) + identifier + length) % 0xFFFF  # the payload is all zeros
     header = ECHO_HEADER.pack(ECHO_REQUEST, checksum, identifier, length)
     return header.ljust(length - IP_HEADER_BYTES, b"\0")

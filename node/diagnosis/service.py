@@ -23,7 +23,7 @@ ARP_PROBES_TO_CLEAR = 20
 
 
 class LanDiagnosisService(OptionalService):
-    """Only reports: no failover decision reads its findings."""
+    """Probes the LAN for faults and reports them. No failover decision uses its findings."""
 
     def __init__(self, agent: Agent, mesh: Mesh, has_symptom: Callable[[], bool]) -> None:
         self._agent = agent

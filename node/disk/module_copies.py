@@ -49,14 +49,14 @@ class ModuleCopy(Struct, frozen=True, gc=False):
 
 
 class ModuleCopies:
-    """An import finder that falls back to the copies if a module cannot be read."""
+    """An import finder that uses in-memory copies of modules if the disk cannot be read."""
 
     def __init__(self) -> None:
         self._copies: dict[str, ModuleCopy] = {}
         self._descriptor = os.memfd_create("module-copies")
 
     async def install(self) -> None:
-        """Copy the modules that are not loaded yet, and take part in all later imports."""
+        """Copy the modules that are not loaded yet into memory, and register this finder."""
         sys.meta_path.insert(0, self)
         for name, source in _list_modules():
             if name not in sys.modules:
@@ -102,7 +102,7 @@ class FallbackLoader(SourceFileLoader):
 
 
 def _list_modules() -> Iterator[tuple[str, Path]]:
-    """Yield the names and source files, without importing a package."""
+    """Yield the name and source file of each module to copy, without importing any package."""
     root = Path(__file__).parents[2]
     for package in PACKAGES:
         with suppress(OSError):

@@ -33,7 +33,7 @@ CAUSES = {
 
 
 class DiskProber(Struct, kw_only=True):
-    """Probes in a thread of its own, because a hung disk also blocks the event loop."""
+    """Probes the disks in its own thread, because a hung disk also blocks the event loop."""
 
     monitor: SicknessMonitor
     folders: Callable[[], Sequence[Path]]
@@ -74,7 +74,7 @@ class DiskProber(Struct, kw_only=True):
             self._write_at = now + WRITE_INTERVAL
 
     def _probe(self, folder: Path, is_write_due: bool) -> Cause | None:
-        """Return what is wrong with a folder's disk.
+        """Probe a folder's disk; return its fault, or None.
 
         The unit's sandbox may make Podman's store read-only. That folder therefore counts only
         after a probe has passed there.

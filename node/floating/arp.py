@@ -48,7 +48,7 @@ class ArpSocket:
         self._send(REQUEST, bytes(4))
 
     def request(self, own_address: str, mac: bytes = BROADCAST) -> None:
-        """Ask who has the address. Unlike a probe, this does not look like a claim to it."""
+        """Send an ARP request for the address. Unlike a probe, it does not look like a claim."""
         self._send(REQUEST, socket.inet_aton(own_address), mac)
 
     def announce(self) -> None:
@@ -57,7 +57,7 @@ class ArpSocket:
         self._send(REPLY, self._address)
 
     def read_activity(self) -> ArpActivity:
-        """Read the packets that have arrived."""
+        """Read the pending ARP packets; return which MAC addresses use or probe the address."""
         senders = set()
         probers = set()
         with suppress(OSError):  # no more packets, or the interface is down

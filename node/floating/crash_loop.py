@@ -14,7 +14,7 @@ SUSPENSION = 10.0
 
 
 class CrashLoopDetector:
-    """Counts each start in advance, because a daemon that is killed can record nothing."""
+    """Counts the daemon's short runs. Each is counted at its start, as a kill records nothing."""
 
     def __init__(self, run: StateFolder, now: float) -> None:
         self._run = run

@@ -132,7 +132,7 @@ class Election(Struct, kw_only=True):
 
     @property
     def holder_macs(self) -> list[bytes]:
-        """Return the MAC address of the interface on which each live neighbour has the address."""
+        """Return the MAC address of each live neighbour that holds the floating address."""
         return [each.macs[0] for each in self.live_claims.values() if each.holds and each.macs]
 
     @property
@@ -296,7 +296,7 @@ class Election(Struct, kw_only=True):
             self._request_every(ANNOUNCE_INTERVAL, now)
 
     def _defend(self, now: float) -> None:
-        """Win back the clients that another machine's packet has just drawn away."""
+        """Announce the floating address again after another machine has sent ARP for it."""
         if now in self._arp.strangers.values() and now >= self._defended_at + DEFEND_INTERVAL:
             self._defended_at = self._announced_at = now
             self._actions.append("announce")
@@ -341,7 +341,10 @@ class Election(Struct, kw_only=True):
 
 
 def _is_on_weaker_side(inputs: ElectionInput) -> bool:
-    """The address must not draw the clients to replicated data that is about to be set aside."""
+    """Return whether this device is on the side of a split that will lose its data.
+
+    The floating address must not draw clients to replicated data that is about to be set aside.
+    """
     partition = network_partition_state(inputs.view)
     lacks_gateway = Side.UNKNOWN < inputs.side < Side.GATEWAY
     return partition == "held" or (partition == "half" and lacks_gateway)

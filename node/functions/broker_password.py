@@ -35,7 +35,7 @@ class AcceptedPassword:
         self._path = _path(replica.deployment, entry)
 
     def read(self) -> list[bytes]:
-        """Return the password that has last worked, then the later ones from the newest."""
+        """Return the password that last worked, followed by the newer ones, newest first."""
         store = self._agent.device.store
         paths = (self._path, *_recent_files(store, self._path))
         passwords = dict.fromkeys(self._decrypt(store.read_file(path)) for path in paths)
@@ -71,7 +71,7 @@ class AcceptedPassword:
 
 
 def find_logins(agent: Agent) -> dict[str, tuple[str, int]]:
-    """Map the file of each login that this device may need to its secret's name and version."""
+    """Map the password file of each MQTT login that may be needed to its secret and version."""
     versions = agent.device.secret_versions()
     replicas = (*agent.replicas(), *agent.standby_replicas())
     workloads = [(str(each.deployment), each.workload) for each in replicas]

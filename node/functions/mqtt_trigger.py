@@ -38,7 +38,7 @@ class MessageSink(Protocol):
         """Adapt the settings of a clean session, or return why the broker cannot be used."""
 
     async def subscribe(self, broker: MqttClient, topic: str, *, is_resumed: bool) -> PublishResult:
-        """Subscribe, while messages of a resumed session may already arrive."""
+        """Subscribe to the topic. Messages of a resumed session may arrive meanwhile."""
 
     async def wait_for_new_options(self) -> None:
         """Return when `subscribe` must be called again on the same connection."""
@@ -166,7 +166,10 @@ class MqttTrigger(Struct, kw_only=True):
     async def _listen(
         self, broker: MqttClient, address: BrokerAddress, *, is_resumed: bool
     ) -> Disconnected:
-        """Receive while subscribing, because a session's backlog comes before the answer."""
+        """Subscribe and receive until disconnected.
+
+        Both run at once, because a session's backlog arrives before the subscription is confirmed.
+        """
         async with asyncio.TaskGroup() as group:
             tasks = (
                 group.create_task(self._subscribe(broker, address, is_resumed=is_resumed)),

@@ -1,4 +1,4 @@
-"""How soon a subscription connects to its broker again."""
+"""Decides how long an MQTT subscription waits before it reconnects to its broker."""
 
 import ipaddress
 
@@ -19,7 +19,7 @@ LAN_DOMAINS = (".lan", ".local", ".internal", ".home.arpa")
 
 
 def next_delay(previous: float, address: BrokerAddress, end: Disconnected, lasted: float) -> float:
-    """Return the seconds to wait after an attempt; ``previous`` is 0 after the first."""
+    """Return the seconds to wait before reconnecting; ``previous`` is the last delay, or 0."""
     first = REPLICA_FIRST_DELAY if address.mark else RETRY_INTERVAL
     if lasted >= STABLE_CONNECTION_TIME and not end.is_unreachable:
         return first

@@ -74,7 +74,10 @@ class FunctionTriggers(Struct, kw_only=True):
                 self._update_passwords()
 
     def _update_passwords(self) -> None:
-        """This includes those of ``collect``, whose service is not loaded without a replica."""
+        """Store the recent MQTT passwords of functions and of ``collect``; delete unused ones.
+
+        ``collect`` is handled here because its service is not loaded without a replica.
+        """
         logins = broker_password.find_logins(self.agent)
         if logins != self._logins:
             with suppress(StoreError):  # the next pass tries again

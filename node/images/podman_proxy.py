@@ -23,7 +23,7 @@ PROBLEM_KIND = "proxy-podman"
 
 
 class PodmanProxyService(OptionalService):
-    """Runs the forwarder, and keeps the environment file while the device has a proxy."""
+    """Runs the local proxy for Podman's pulls, and writes the environment file that names it."""
 
     def __init__(self, agent: Agent, environment_file: Path) -> None:
         self._agent = agent
@@ -48,7 +48,10 @@ class PodmanProxyService(OptionalService):
             self._agent.problems.resolve(PROBLEM_KIND)
 
     def _update_environment_file(self) -> None:
-        """A running Podman keeps its variables, so the forwarder outlives a removed proxy."""
+        """Write Podman's proxy variables, or delete the file if the device has no proxy.
+
+        The forwarder keeps running even then, because a running Podman keeps its variables.
+        """
         previous = self._file.read_text() if self._file.exists() else ""
         self._forwarder = self._forwarder or self._listen(previous)
         self._is_listening.set()
@@ -59,7 +62,10 @@ class PodmanProxyService(OptionalService):
             files.write(self._file, text.encode())
 
     def _listen(self, previous: str) -> ProxyForwarder:
-        """Reuse the previous daemon's port and token if possible, for a Podman that still runs."""
+        """Start listening, with the previous daemon's port and token if possible.
+
+        A Podman that is still running uses those.
+        """
         device = self._agent.device
         if url := URL_PATTERN.search(previous):
             with suppress(OSError):

@@ -98,13 +98,13 @@ class RotatingLogReader:
 
 
 def find_path(folders: LogLocations, container: str) -> Path | None:
-    """Return a container's log file. One that is recreated under its name appends to that file."""
+    """Return a container's log file, or None. A recreated container appends to the same file."""
     pattern = log_config.log_file_glob(container)
     return next((path for folder in folders for path in Path(folder).glob(pattern)), None)
 
 
 def read_last_lines(path: Path, count: int) -> bytes:
-    """Return the text of a log's last lines, each with its parts joined, and any unfinished one."""
+    """Return a log's last ``count`` lines with their fragments joined, plus any unfinished line."""
     lines = []
     unfinished: dict[bool, bytes] = {}  # by stream
     with closing(RotatingLogReader(path)) as reader:

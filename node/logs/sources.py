@@ -123,9 +123,9 @@ class LogCatalog(Struct, frozen=True, kw_only=True):
 async def read_tail(
     runtime: Runtime, folders: LogLocations, container: Container, lines: int
 ) -> bytes:
-    """Return the text of a container's last lines.
+    """Return the last lines of a container's log.
 
-    Podman reverses the parts of a line, so it is asked only for the log of an earlier release.
+    Podman reverses the fragments of a long line, so it is used only for an earlier release's log.
     """
     if path := log_file.find_path(folders, container.name):
         return await run_in_thread(log_file.read_last_lines, path, lines)

@@ -72,9 +72,9 @@ def gateway_routes(ledger: Ledger, deployments: Mapping[str, Deployment]) -> Gat
 
 
 def tunnel_addresses(ledger: Ledger) -> dict[str, tuple[str, ...]]:
-    """Return a gateway's overlay address and those of its peers, for an upgrade's health gate.
+    """Return the tunnel addresses of a site gateway and its peers, for an upgrade's health check.
 
-    All other sites share one entry, so that an outage of some of them does not fail a trial.
+    All other sites share one entry, so that an outage of some of them does not fail the upgrade.
     """
     number = peers.device_subnet_numbers(ledger.plan).get(ledger.me)
     gateways = ledger.plan.doors if ledger.plan else ()

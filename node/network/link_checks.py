@@ -47,7 +47,7 @@ def report_wifi(problems: DeviceProblems, site: str) -> None:
 
 
 class RelayBudget(Struct):
-    """A leaky bucket for the mesh traffic through the broker.
+    """Tracks the daily budget for mesh traffic relayed through the broker, as a leaky bucket.
 
     Exceeding it is only reported: without that traffic, healthy devices would be declared dead.
     """
@@ -60,7 +60,7 @@ class RelayBudget(Struct):
     _checked_at: float = 0.0
 
     def check(self, problems: DeviceProblems, total: int, now: float) -> None:
-        """Report or resolve the problem, given the bytes relayed since the daemon started."""
+        """Report or resolve an exceeded budget; ``total`` is the bytes relayed since the start."""
         budget = self.bytes_per_day
         if not budget:
             return

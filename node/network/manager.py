@@ -207,7 +207,7 @@ class NetworkManager:
         self._wake_if_started()
 
     def hold_connections(self, addresses: frozenset[str]) -> None:
-        """Delay new TCP connections to exactly these containers, except the daemon's own."""
+        """Set the containers to which new TCP connections are delayed, except the daemon's."""
         if addresses != self._held:
             self._held = addresses
             self._wake_if_started()
@@ -217,7 +217,7 @@ class NetworkManager:
         await self._routes_applied.wait()
 
     def is_draining(self, address: str) -> bool:
-        """Return whether a container still runs, although another one serves its replica."""
+        """Return whether a container still runs, although another gets its replica's traffic."""
         return address in self._connections.backends.superseded
 
     async def drain(self, container: str) -> None:
@@ -269,7 +269,7 @@ class NetworkManager:
         return lacks_dns or (self._overlay is not None and self._overlay.lacks_site_ports)
 
     def set_floating_address(self, address: str) -> None:
-        """Set the address for nftables and the records of site DNS; "" if there is none."""
+        """Set the floating address for nftables and the site's DNS records; "" if there is none."""
         if address != self._floating_address:
             self._floating_address = address
             self._wake_if_started()

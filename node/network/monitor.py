@@ -107,7 +107,7 @@ class NetworkMonitor(Struct, kw_only=True):
             self.request_replan()
 
     def _check_forwarding(self) -> None:
-        """Notice that forwarding was turned off, as by reloading a hardened sysctl.conf.
+        """Detect that IP forwarding was turned off, as by reloading a hardened sysctl.conf.
 
         IPv6 is only reported: with forwarding, the device may ignore router advertisements.
         """
@@ -126,7 +126,7 @@ class NetworkMonitor(Struct, kw_only=True):
         )
 
     def _check_wifi(self) -> None:
-        """Warn before the first stall, which the failure detector cannot tell from a failure."""
+        """Warn if only Wi-Fi connects to the neighbours, because its stalls look like failures."""
         ledger = self.agent.ledger
         site = ledger.site_of(ledger.me)
         network = ledger.newest(SiteNetwork).get(site)
@@ -188,7 +188,7 @@ class NetworkMonitor(Struct, kw_only=True):
         return await wireguard.probe(source, target)
 
     def _announce_tunnels(self, *, has_answer: bool) -> None:
-        """Gossip whether the tunnels work, so that a neighbour can tell that its own do not."""
+        """Gossip whether the tunnels work, so a neighbour can detect that its own are broken."""
         if has_answer and not self._has_tunnels:
             self.mesh.announce(TUNNELS_KEY, b"1")
         elif self._has_tunnels and not has_answer:

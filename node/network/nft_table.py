@@ -64,7 +64,7 @@ class FunctionPort(Struct, frozen=True, kw_only=True):
 
 
 class LeaderRoute(Struct, frozen=True, kw_only=True):
-    """Where the name and the site-wide ports of a workload with ``leader`` lead."""
+    """The replica that gets the traffic to a ``leader`` workload's name and site-wide ports."""
 
     slot: str = ""
     """The leader's replica ID, or "" while none is known."""
@@ -164,7 +164,7 @@ def _entries(state: NetworkState) -> Iterator[SetEntry]:
 
 
 def _may_publish(endpoint: ContainerEndpoint, state: NetworkState) -> bool:
-    """Return False for a replica whose site-wide ports belong to its workload's leader."""
+    """Return whether a replica may publish its ports. Site-wide ports go only to a ready leader."""
     key = endpoint.workload_key
     route = state.leaders.get(key)
     return route is None or key not in state.site_ports or route.backend == endpoint.slot

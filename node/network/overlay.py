@@ -198,7 +198,10 @@ class OverlayNetwork:
         return source, peers.tunnel_probe_targets(numbers, self._mesh.view)
 
     def tunnel_addresses(self) -> dict[str, tuple[str, ...]]:
-        """Return the tunnels in use: this end's address, and those of which one must answer."""
+        """Return the addresses for probing each tunnel that is in use.
+
+        The first address is this end's. At least one of the others must answer.
+        """
         source, _ = self.probe_addresses()
         numbers = peers.device_subnet_numbers(self._agent.ledger.plan)
         return gateways.tunnel_addresses(self._agent.ledger) | {

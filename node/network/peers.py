@@ -230,7 +230,7 @@ def remote_replicas(
 
 
 def _mark_last_resort(replica: RemoteReplica, owns: bool) -> RemoteReplica:
-    """Keep a replica on a sick device as a backend until another one, or its successor, serves."""
+    """Mark a replica on a sick device to get new connections only if no other replica serves."""
     return replace(
         replica,
         address="",
@@ -366,7 +366,7 @@ def lan_dns_records(
 
 
 def _current_address(planned: str, actual: Sequence[str]) -> str:
-    """Return the address in the site plan, unless the device now has another of that family."""
+    """Return the address in the failover plan, unless the device now has another of that family."""
     same_family = (each for each in actual if (":" in each) == (":" in planned))
     return planned if planned in actual else next(same_family, planned)
 

@@ -1,7 +1,7 @@
 """Chooses the revisions from which this device takes service names, ports and network policy.
 
 An older revision counts while this device runs it, or a neighbour has recorded that it does. The
-revision numbers in the hub's site plan never count. A revision without a rollout replaces all
+revision numbers in the hub's failover plan never count. A revision without a rollout replaces all
 others at once.
 """
 
@@ -21,7 +21,7 @@ RunningRevisions = dict[str, set[int]]
 
 
 class PolicyView(Struct, frozen=True, kw_only=True):
-    """The deployments to pass to `edge.services.policy`."""
+    """The revisions from which service names, ports and network policy are computed."""
 
     newest: Mapping[str, Deployment] = {}
     deployments: Mapping[str, Deployment] = {}
@@ -30,9 +30,9 @@ class PolicyView(Struct, frozen=True, kw_only=True):
     """The deployment and name of each workload that runs an older revision on this device."""
 
     def for_caller(self, deployment: str, workload: str) -> Mapping[str, Deployment]:
-        """Return the deployments as a local workload sees them.
+        """Return the deployments from which a local workload's network policy is computed.
 
-        An updated one sees only its own revision, so a canary is tested with its final policy.
+        An updated workload sees only its own revision, so a canary is tested with its final policy.
         """
         is_merged = self.deployments.get(deployment) is not self.newest.get(deployment)
         if not is_merged or (deployment, workload) in self.outdated:
@@ -78,7 +78,7 @@ def _merge(
 
 
 def _local_revisions(agent: Agent) -> Iterator[tuple[str, int]]:
-    """Yield replica ID and revision of the assigned replicas, and of the containers they replace.
+    """Yield (replica ID, revision) for the assigned replicas and the old containers still running.
 
     A container's own number does not suffice, because later revisions may have reused it.
     """

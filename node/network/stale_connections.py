@@ -103,9 +103,10 @@ def _superseded_addresses(state: NetworkState) -> Iterator[str]:
 
 
 def _standbys(state: NetworkState) -> Iterator[tuple[str, frozenset[str | int]]]:
-    """A replica keeps its connections until another one is known to lead.
+    """Yield each standby's address, with the service address and ports that belong to its leader.
 
-    So a daemon that has just started, and knows no leader, ends none.
+    A replica keeps its connections until another one is known to lead. So a daemon that has just
+    started, and knows no leader, ends none.
     """
     for key, route in state.leaders.items():
         if not route.slot:
@@ -122,7 +123,7 @@ def _standbys(state: NetworkState) -> Iterator[tuple[str, frozenset[str | int]]]
 
 
 def misses_leader(connection: Connection, backends: Backends) -> bool:
-    """Return whether a connection that was made to a workload's leader leads to a standby now."""
+    """Return whether a connection that was made to a workload's leader now ends at a standby."""
     entrances = backends.standbys.get(connection.backend, ())
     is_published = not connection.destination.startswith((CONTAINER_PREFIX, SERVICE_PREFIX))
     return (connection.port if is_published else connection.destination) in entrances

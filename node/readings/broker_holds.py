@@ -1,4 +1,4 @@
-"""Decides for how long the clients of a starting broker wait for the subscriptions of ``collect``.
+"""Decides how long a starting MQTT broker's clients wait for ``collect`` to subscribe.
 
 A broker acknowledges a message even if it has no subscriber yet, so the sensor would not repeat it.
 """
@@ -21,7 +21,7 @@ class _Hold(Struct):
 
 
 class BrokerHolds(Struct):
-    """The containers whose clients have to wait."""
+    """The starting MQTT brokers whose clients must wait until ``collect`` has subscribed."""
 
     by_address: dict[str, _Hold] = {}
 
@@ -29,7 +29,10 @@ class BrokerHolds(Struct):
         self.by_address[address] = _Hold(slot, _process_at(address, observed), now + HOLD_TIMEOUT)
 
     def release(self, observed: ObservedState, connecting: Collection[str], now: float) -> None:
-        """End the holds that are over; ``connecting`` has the processes that have not answered."""
+        """Let clients connect to the brokers that are subscribed to, or whose wait has timed out.
+
+        ``connecting`` has the broker processes that have not answered yet.
+        """
         for address, hold in list(self.by_address.items()):
             process = _process_at(address, observed)
             has_started = process not in {"", hold.previous_process}

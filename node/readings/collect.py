@@ -99,9 +99,9 @@ class ReadingCollector(Struct, OptionalService):
             self.wake()
 
     def skipped_topics(self) -> list[SkippedTopic]:
-        """Return the topics from which no subscription of their source has had a reading.
+        """Return the MQTT topics whose messages have produced no reading, with the reason.
 
-        So that one sensor hides no other on its topic, a recent fault in a payload counts too.
+        A topic with a recent invalid payload counts too, so that one sensor does not hide another.
         """
         reasons: dict[tuple[str, str], list[str]] = {}
         faults: dict[tuple[str, str], list[str]] = {}
@@ -217,7 +217,7 @@ class ReadingCollector(Struct, OptionalService):
 def _find_brokers(
     replica: Replica, containers: Sequence[Container]
 ) -> Iterator[tuple[Collect, Container | None]]:
-    """Yield each entry with each container to connect to directly, or with None.
+    """Yield each ``collect`` entry with each local broker container to connect to, or None.
 
     During an update, sensors are connected to both the old and the new container.
     """

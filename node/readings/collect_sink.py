@@ -97,7 +97,7 @@ ValueT = TypeVar("ValueT")
 
 
 class ReadingSink:
-    """The `MessageSink` of ``collect``."""
+    """Turns the MQTT messages of one ``collect`` subscription into readings."""
 
     def __init__(
         self, source: str, entry: Collect, recorder: CollectRecorder, clock: Callable[[], float]
@@ -132,7 +132,7 @@ class ReadingSink:
         self.set_entries([entry])
 
     def set_entries(self, entries: Sequence[Collect]) -> None:
-        """Use the rules of all entries that share the subscription."""
+        """Set the ``collect`` entries that share this subscription, whose rules all apply."""
         if entries != self._entries:
             self._entries = entries
             self._newest.clear()
@@ -169,7 +169,10 @@ class ReadingSink:
         return await broker.replace_subscription(topic, "", qos=self._qos)
 
     async def wait_for_new_options(self) -> None:
-        """Use QoS 0 during a flood, so that the filter can discard it."""
+        """Wait until the subscription's QoS must change: to 0 in a flood, and back to 1 later.
+
+        With QoS 0, the filter can discard the flood.
+        """
         if self._qos:
             await self._overloaded.wait()
             self._flooded_at = self._clock()
@@ -249,7 +252,7 @@ class ReadingSink:
             self._note_topic(message.topic, fault.reason)
 
     def _without_repeats(self, values: list[CollectedValue]) -> list[CollectedValue]:
-        """Leave out each series' last recorded value, and those before it.
+        """Return the values without each series' last recorded one and those before it.
 
         A bridge repeats retained messages as new ones, and a tag list its unchanged tags.
         """
@@ -309,7 +312,7 @@ class ReadingSink:
         self._incidents[problem] = _Incident(example, earlier.times + 1, self._clock())
 
     def partly_skipped_topics(self) -> dict[str, str]:
-        """Return the recent faults by topic. Other sensors on that topic may have had readings."""
+        """Return recent payload errors by topic. Other sensors on that topic may still work."""
         oldest = self._clock() - self.stale_after
         return {
             topic: f"{each.example} ({pluralise(each.times, 'fault')} on this topic)"

@@ -1,6 +1,7 @@
-"""The last value of each collected series, which shows whether a retained message is news.
+"""Stores the last value of each collected series, to detect a repeated retained MQTT message.
 
-The run folder has every change. The disk, which wears, is only for the time after a reboot.
+Every change is written to the run folder, a tmpfs. The copy on disk is only for use after a reboot,
+because writes wear the flash.
 """
 
 import math
@@ -21,7 +22,7 @@ KNOWN_SERIES_FACTOR = 4
 
 
 class LastValues:
-    """Passes the readings of ``collect`` to the recorder."""
+    """Passes the readings of ``collect`` to the recorder, and remembers each series' last value."""
 
     def __init__(self, recorder: Recorder, settings: Settings) -> None:
         self._recorder = recorder
@@ -41,7 +42,10 @@ class LastValues:
         return ReceiptTime(clock.now(), clock.sources.wall(), clock.is_known)
 
     def record(self, reading: Reading, *, is_retained: bool) -> str:
-        """Return any refusal. A retained reading counts only if it changes a known series."""
+        """Record a reading; return why it was refused, or "".
+
+        A retained MQTT message counts only if it changes a known series.
+        """
         if is_retained and self._values.get(reading.key, reading.value) == reading.value:
             return ""
         refusal = self._recorder.record([reading], is_retained=is_retained)
@@ -50,7 +54,7 @@ class LastValues:
         return refusal
 
     def flush(self) -> None:
-        """Write the changes of a message to the run folder."""
+        """Save the last values to the run folder if they have changed."""
         if self._has_changes:
             self._has_changes = False
             with suppress(StoreError):

@@ -52,7 +52,10 @@ class _WatchedSeries(Struct):
     has_urgent_crossing: bool = False
 
     def find_crossings(self, value: float, at: float, stale_after: float) -> Crossings:
-        """A first reading counts too, because the hub may know an earlier state."""
+        """Return the alert limits that a reading has crossed, in either direction.
+
+        A first reading counts too, because the hub may know an earlier state.
+        """
         if at < self.read_at:
             return {}
         before = self.is_beyond
@@ -159,7 +162,7 @@ class LocalAlerts:
         return msgspec.json.encode(alerts)
 
     def find_firing_rules(self, source: str, read_since: float) -> set[str]:
-        """Return a source's rules that fire for a series with a reading since that time."""
+        """Return a source's firing alert rules, for series with a reading since ``read_since``."""
         return {
             each.limit.rule
             for key, series in self._series.items()
@@ -173,7 +176,7 @@ class LocalAlerts:
         return next((name for name, _ in matching_rules(workload, key)), "") if workload else ""
 
     def _add_reading(self, reading: SeriesWindow) -> SeriesWindow:
-        """Return the window of a single reading with its crossings."""
+        """Check one reading against the alert limits; return it with the limits that it crossed."""
         workload = self._workloads.get(reading.key.source)
         if workload is None:
             return reading
@@ -188,7 +191,11 @@ class LocalAlerts:
         return reading
 
     def _report_readings(self, readings: Sequence[Reading]) -> None:
-        """A door reports only once that it is open, and the device may fail before ``for`` ends."""
+        """Report the alerts that readings have changed, and save urgent limit crossings at once.
+
+        A door sensor reports only once that it is open, and the device may fail before ``for``
+        ends.
+        """
         for key in sorted({each.key for each in readings} & self._series.keys()):
             series = self._series[key]
             if series.has_urgent_crossing and series.open_windows:

@@ -59,7 +59,7 @@ class ReadingPipeline:
         return self._uplink.is_connected and self.sender.is_hub_answering
 
     def record_crossing(self, key: SeriesKey) -> None:
-        """Secure a reading that has crossed a limit. Only a fast link sends it early."""
+        """Save a reading that has crossed an alert limit to disk. On a fast link, send it early."""
         self.store.protect(key)
         is_affordable = self.budget.days_in_debt < CROSSING_DEBT_DAYS_MAX
         if is_affordable and self._is_online and self.budget.normal.every <= MINUTE:

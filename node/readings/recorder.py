@@ -167,7 +167,10 @@ class Recorder:
                 del self._series[key]
 
     def _evict_series_without_rule(self, needed: set[SeriesKey]) -> None:
-        """Make room at the cost of the newest series, which have the shortest history."""
+        """Make room for the ``needed`` series by dropping series that have no alert rule.
+
+        The newest go first, because they have the shortest history.
+        """
         excess = len(needed | self._series.keys()) - self.series_max
         evictable = [
             key

@@ -21,7 +21,7 @@ FIRED_RULES_MAX = 3
 
 
 class RolloutReadings:
-    """Listens to the recorder and to the local alerts."""
+    """Passes readings and firing alert rules to the rollout's ``fail_on`` checks."""
 
     def __init__(self, agent: Agent, recorder: Recorder, alerts: LocalAlerts) -> None:
         self._agent = agent
@@ -40,7 +40,7 @@ class RolloutReadings:
         return conditions.add(status, *fired.values()) if fired else status
 
     def _forward_readings(self, readings: Sequence[Reading]) -> None:
-        """Forward one post or message, with its times in seconds since boot."""
+        """Pass one message's readings to the rollout checks, timed in seconds since boot."""
         rollouts = self._agent.rollouts
         self._senders.update((each.key.source, each.sender) for each in readings[:1])
         if not (readings and rollouts.on_reading and rollouts.bake.state.watched):
@@ -57,7 +57,11 @@ class RolloutReadings:
             rollouts.on_reading(reading.key, reading.value, at, container)
 
     def _find_firing_rules(self, source: str, since: float) -> set[str]:
-        """Silence ends no alert, so one may be left from a revision that was rolled back."""
+        """Return a source's firing alert rules with a reading since the wall time ``since``.
+
+        An alert does not end without readings, so one may be left from a revision that was rolled
+        back.
+        """
         offset = self._clock.now() - self._clock.sources.wall()
         return self._alerts.find_firing_rules(source, since + offset)
 

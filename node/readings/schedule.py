@@ -126,12 +126,15 @@ class SeriesBudget:
         self._daily = min(self.allowance, daily + extra * DAY / HOUR)
 
     def missing_budget(self, count: int) -> float:
-        """Return the ``telemetry_budget`` that so many typical series need; 0 if it suffices."""
+        """Return the ``telemetry_budget`` that ``count`` typical series need; 0 if they fit."""
         needed = self._needed_budget(count * TYPICAL_HEADER_BYTES, count * TYPICAL_POINT_BYTES)
         return needed if needed > self._total else 0.0
 
     def _needed_budget(self, headers: float, points: float) -> float:
-        """Round up to one digit, because each new number costs a status report."""
+        """Return the daily bytes that an upload of this size needs, rounded up to one digit.
+
+        The rounding avoids a status report for each small change.
+        """
         daily = self._upload_size(headers, points, self.normal) * DAY / self.normal.every
         needed = max(1.0, daily / self._share / SPEED_UP_MARGIN)
         step = 10.0 ** math.floor(math.log10(needed))

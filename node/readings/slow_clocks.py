@@ -1,8 +1,8 @@
 """Distinguishes a sensor whose clock is behind from one that sends old readings.
 
-Stale readings start no alert, so a wrong clock or time zone would hide every alarm. Only with such
-a clock does the age of the readings stay the same: a repeated message gets older, and a backlog
-catches up.
+Stale readings start no alert, so a wrong clock or time zone would hide every alarm. With a slow
+clock, the age of the readings stays the same. In contrast, a repeated message gets older, and a
+backlog catches up.
 """
 
 from collections import Counter
@@ -22,7 +22,7 @@ class _Lag(NamedTuple):
 
 
 class SlowClocks:
-    """The series of one subscription whose readings are stale when they arrive."""
+    """Finds the series of one MQTT subscription whose sensor's clock is behind."""
 
     def __init__(self) -> None:
         self._lags: dict[tuple[str, str], _Lag] = {}
@@ -30,7 +30,10 @@ class SlowClocks:
     def find(
         self, values: list[CollectedValue], now: float, stale_after: float, series_max: int
     ) -> set[tuple[str, str]]:
-        """Return the series of a message whose clock is behind. A series' history never counts."""
+        """Return the series in a message whose sensor's clock is behind.
+
+        A series with several values in the message is sending its history, and never counts.
+        """
         counts = Counter(each.series for each in values)
         slow = set()
         for value in values:

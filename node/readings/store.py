@@ -107,7 +107,7 @@ class ReadingStore:
             self._save_protected()
 
     def protect(self, *keys: SeriesKey) -> None:
-        """Make these series' windows survive a power cut, now or in a later call."""
+        """Save these series' buffered readings to disk, now or when the rate limit allows."""
         self._to_protect.update(keys)
         if self._to_protect and self._protections.take(self.clock.sources.uptime()):
             self._protected |= {e.id for e in self.buffer.values() if e.key in self._to_protect}

@@ -44,7 +44,7 @@ STOP_MARGIN = 30.0
 
 
 class Coordinator(Struct, kw_only=True):
-    """Agrees this device's downtime with its workloads and its neighbours.
+    """Coordinates this device's planned downtime with its workloads and its neighbours.
 
     Its state is in the failover loop and in files. A reboot is the remedy for a sick device, so it
     waits for nothing that needs the failed disk or Podman.
@@ -120,7 +120,7 @@ class Coordinator(Struct, kw_only=True):
 
     @property
     def is_recovering(self) -> bool:
-        """Return whether the device still starts its replicas after a boot.
+        """Return whether the device is still starting its replicas after a boot.
 
         The downtime does not show that if it could not be saved before the reboot.
         """
@@ -136,7 +136,7 @@ class Coordinator(Struct, kw_only=True):
 
     @property
     def has_failed_disk(self) -> bool:
-        """Return whether this is the reboot of a device whose disk has failed."""
+        """Return whether this downtime is a reboot of a device whose disk has failed."""
         return self._cause_to_repair in DISK_CAUSES
 
     @property
@@ -146,7 +146,7 @@ class Coordinator(Struct, kw_only=True):
 
     @property
     def _cause_to_repair(self) -> str:
-        """Return the cause of the sickness, or "". An upgrade makes no exception for one."""
+        """Return the cause of the sickness if this downtime is a reboot to repair it, or ""."""
         problem = self.sickness if self.purpose == "reboot" else None
         return sickness.cause_of(problem) if problem else ""
 
@@ -157,7 +157,10 @@ class Coordinator(Struct, kw_only=True):
 
     @property
     def _current_downtime(self) -> str:
-        """Return the purpose of the device's downtime. An upgrade cannot end on a failed disk."""
+        """Return the purpose of the device's current downtime, or "".
+
+        An upgrade's downtime is ignored on a failed disk, because it could never end.
+        """
         purpose = self.site.tracker.saved.purpose
         return "" if purpose == "upgrade" and self.has_failed_disk else purpose
 
@@ -205,20 +208,23 @@ class Coordinator(Struct, kw_only=True):
         return blocker or self._copies_blocker() or self._site_blocker()
 
     def _copies_blocker(self) -> str:
-        """Wait while a workload with ``leader`` cannot spare this device's replica."""
+        """Return why a ``leader`` workload cannot spare this device's replica yet, or ""."""
         agent = self.failover.agent
         leaders = {} if self._cause_to_repair else agent.site_decision.leaders
         blockers = (leader_updates.stop_blocker(slot, leaders) for slot in sorted(agent.assigned))
         return next(filter(None, blockers), "")
 
     def _resign(self) -> list[str]:
-        """Begin the handover of each lease that this device leads with; return those replicas."""
+        """Start handing over each leadership that this device holds; return those replicas."""
         leaders = self.failover.failover_loop.leaders
         slots = sorted(self.failover.agent.assigned)
         return [slot for slot in slots if leaders and leaders.hand_over(Slot(slot))]
 
     def _successor_blocker(self, resigned: list[str]) -> str:
-        """Stay up until the successors are ready, because their election may need this vote."""
+        """Return why the device must stay up until a new leader is ready, or "".
+
+        The election may need this device's vote.
+        """
         leaders = self.failover.agent.site_decision.leaders
         for slot in resigned:
             state = leader_updates.state_for(slot, leaders)
@@ -335,7 +341,7 @@ class Coordinator(Struct, kw_only=True):
         return rules.busy_blocker(limits, wait.waited)
 
     async def _is_busy(self, container: Container, replica: Replica) -> bool:
-        """Return whether the probe succeeds, or times out: a hard-working process may be slow.
+        """Return whether the ``busy`` probe succeeds or times out, as a busy process may be slow.
 
         Without a working Podman, a timeout says nothing about the process.
         """

@@ -229,7 +229,7 @@ class CallDispatcher(OptionalService):
             raise TrustError("not-authorised", f"remote call rejected: {problem}")
 
     def _check_support_request(self, allowed: VerifiedCommand) -> None:
-        """Refuse a support key's forbidden call before anything looks at its target."""
+        """Refuse a call that a support key may not make, before the call's target is looked up."""
         if not allowed.is_support:
             return
         try:

@@ -111,7 +111,10 @@ class JournalFile:
         return self._read(offset, size)[OBJECT_HEADER.size :]
 
     def _read(self, offset: int, size: int) -> bytes:
-        """Let the kernel copy the bytes. An unreadable page would kill this process with SIGBUS."""
+        """Return bytes of the mapped journal, copied by the kernel.
+
+        Reading an unreadable page directly would kill this process with SIGBUS.
+        """
         copied = os.pwrite(self._buffer, memoryview(self._content)[offset : offset + size], 0)
         return os.pread(self._buffer, copied, 0)
 

@@ -50,7 +50,7 @@ class FramePublisher:
                 await self._acknowledged.wait()
 
     def send(self, frame: RemoteCallFrame) -> Coroutine[object, object, bool]:
-        """Count a frame at once. The coroutine publishes it, and returns whether it arrived."""
+        """Count a frame as in flight; return a coroutine that publishes it and reports success."""
         payload = frames.encode(frame)
         self._frames_in_flight += 1
         return self._deliver(payload, self._window.add(len(payload), self._clock()))

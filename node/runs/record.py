@@ -62,7 +62,7 @@ class JobRun(
 
     @property
     def replacement(self) -> Literal["", "stopped", "abandoned"]:
-        """Return whether another revision stopped an attempt of this run, or abandoned a retry."""
+        """Return how a new revision ended this run: it stopped an attempt, or abandoned a retry."""
         if self.reason == REPLACED_REASON:
             return "stopped"
         return "abandoned" if self.reason.endswith(REPLACED_SUFFIX) else ""

@@ -202,7 +202,10 @@ class JobScheduler(Struct, kw_only=True):
             self._write(slot, started)
 
     def expect_stop(self, containers: Iterable[Container]) -> None:
-        """Record that containers will get their stop signal, on which a daemon may exit with 0."""
+        """Record that job containers are being stopped, so that exit code 0 is no success.
+
+        A job that is really a daemon may exit with 0 on its stop signal.
+        """
         jobs = self._stopping | self._jobs
         for slot in (Slot(each.slot) for each in containers if each.attempt and each.is_running):
             if slot in jobs and jobs[slot].may_run_until_stopped:
@@ -211,7 +214,7 @@ class JobScheduler(Struct, kw_only=True):
                     self._save_boot_id(slot, STOPPED_MARK)
 
     def _was_interrupted(self, slot: Slot, job: JobConfig) -> bool:
-        """Return whether a stop or a reboot may have ended a daemon, whatever its exit code."""
+        """Return whether a stop or reboot may have ended an endless job, whatever its exit code."""
         run = self.history(slot).unfinished_run
         if run is None or run.state != "running" or not job.may_run_until_stopped:
             return False
@@ -228,7 +231,7 @@ class JobScheduler(Struct, kw_only=True):
         return voter_notes.encode_attempt_started(run.name, run.attempts + 1, counts)
 
     def released_jobs(self, slots: Iterable[str]) -> tuple[ReleasedJob, ...]:
-        """Return the attempts of the jobs among some drained replicas, for their next devices."""
+        """Return the attempt counts of drained jobs, for the devices that run them next."""
         jobs = (ReleasedJob(slot=each, runs=self._count_attempts(Slot(each))) for each in slots)
         return tuple(each for each in jobs if each.runs)[-REPORTED_HANDOVERS_MAX:]
 
@@ -244,7 +247,10 @@ class JobScheduler(Struct, kw_only=True):
         return self._merge_attempts((*self._inherited_attempts(slot), *own))
 
     def _merge_attempts(self, counts: Iterable[RunAttempts]) -> tuple[RunAttempts, ...]:
-        """Drop the runs from a wrong clock, which would displace the last scheduled one."""
+        """Merge attempt counts, without the runs that a wrong clock has dated in the future.
+
+        Those would displace the last scheduled run.
+        """
         latest = max(self.wall(), self.floor()) + state_machine.MAX_CLOCK_BACKWARD_JUMP
         return attempts.merge(each for each in counts if each.run <= latest)
 
@@ -254,7 +260,7 @@ class JobScheduler(Struct, kw_only=True):
         return self._inherited[slot]
 
     def _inherit_attempts(self, job: Replica) -> tuple[RunAttempts, ...]:
-        """Return what other devices have counted, and store it if the disk allows."""
+        """Return the job's attempts on other devices, and store them if the disk allows."""
         if job.note is None or job.fills_volume or job.must_repeat:
             return ()
         note = voter_notes.parse_last_attempt(job.note)

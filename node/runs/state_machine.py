@@ -118,13 +118,13 @@ class JobConfig(Struct, frozen=True, kw_only=True):
 
     @property
     def may_run_until_stopped(self) -> bool:
-        """Return whether the job runs once, and has retries and no timeout."""
+        """Return whether the job could run endlessly: it runs once, with retries and no timeout."""
         is_endless = self.run.is_once and self.runs_once_per_revision and not self.run.has_timeout
         return is_endless and self.run.retries > 0
 
     @property
     def may_be_daemon(self) -> bool:
-        """Return whether interruptions use up none of the job's retries."""
+        """Return whether the job may really be a daemon, so interruptions use up no retries."""
         return self.may_run_until_stopped and not self.is_strict
 
 
@@ -303,7 +303,7 @@ class _StateMachine(Struct, kw_only=True):
             self._record_end(replace(run, state="failed", reason=FAILED_ELSEWHERE_REASON))
 
     def _forget_other_devices(self) -> None:
-        """Undo a merge from before this device learned of a restore."""
+        """Forget another device's run of this revision, because a restore makes the job rerun."""
         version = self.job.version
         has_run_here = any(e.version == version and e.began_at for e in self.record.runs)
         if self.record.ended == version and not (has_run_here or self.now.container):
@@ -521,7 +521,7 @@ class _StateMachine(Struct, kw_only=True):
             self._fail(run, INTERRUPTED_REASON, "interrupted")
 
     def _fail(self, run: JobRun, why: str, state: RunState = "failed") -> None:
-        """Record a failed attempt, and schedule a retry if any are left, or end in ``state``."""
+        """Record a failed attempt. Schedule a retry if any is left, or else end in ``state``."""
         if run.replacement == "stopped":
             self._emit_result(run, "interrupted", f"was interrupted: {run.reason}")
             self._close(replace(run, state="interrupted"))

@@ -1,4 +1,4 @@
-"""The capabilities that a device must not lose in an upgrade, by the kind of their problem."""
+"""The capabilities that a device must not lose in an upgrade, by the kind of problem reported."""
 
 from collections.abc import Iterable
 

@@ -154,7 +154,7 @@ def _outdated_reason(inputs: UpgradeInput, upgrade: Upgrade, release: Release) -
 
 
 def _too_large_reason(record: Record, release: Release) -> str:
-    """Return why a system does not fit into the device's slot, or ""."""
+    """Return why a firmware image does not fit into the device's system partition, or ""."""
     root = releases.find_blob(release, releases.ROOT_BLOB)
     if root is not None and 0 < record.capacity < root.size:
         sizes = f"needs {-(-root.size // MIB)} MiB, but its slot has {record.capacity // MIB} MiB"

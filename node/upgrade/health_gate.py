@@ -71,13 +71,16 @@ def _replica_regression(baseline: Health, health: Health) -> Regression | None:
 
 
 def _sync_regression(baseline: Health, health: Health) -> Regression | None:
-    """It is final, because a standby that has been replaced would pass a second attempt."""
+    """Return a regression if a volume that synced before the upgrade no longer does.
+
+    The failure is final, because a standby that has been replaced would pass a second attempt.
+    """
     broken = _first_broken(baseline.syncs, health.syncs)
     return Regression(f"the copy of {broken} is not being synced") if broken else None
 
 
 def _first_broken(before: dict[str, bool], now: dict[str, bool]) -> str:
-    """Return a check that passed, still applies and fails now, or ""."""
+    """Return the name of a check that passed before the upgrade and fails now, or ""."""
     return min((name for name in before if before[name] and not now.get(name, True)), default="")
 
 

@@ -77,7 +77,7 @@ class Reboot(Struct):
     progress: RebootProgress = RebootProgress(state="waiting")
 
     async def run(self) -> None:
-        """Start, confirm or only follow the reboot."""
+        """Start the reboot, or confirm it, and then report its progress."""
         is_known = self.is_requested or self.request.id in _load_requests(self._disk)
         if not (self.request.has_started or is_known):
             async with run_in_background(self.send_periodically()):
@@ -91,7 +91,7 @@ class Reboot(Struct):
 
     @property
     def is_requested(self) -> bool:
-        """Return whether the device has gone down for this request since the last boot."""
+        """Return whether this request has prepared the device for a reboot since the last boot."""
         return self.request.id in _load_requests(self._tmpfs)
 
     @property
@@ -100,7 +100,7 @@ class Reboot(Struct):
 
     @property
     def _is_unconfirmed(self) -> bool:
-        """Return whether the device is down, and waits for the client's confirmation."""
+        """Return whether the device is ready to reboot, but awaits the client's confirmation."""
         is_waiting = self._is_newest and self.coordinator.is_down
         return is_waiting and not _load_requests(self._tmpfs)[self.request.id]
 
@@ -176,7 +176,7 @@ class Reboot(Struct):
             self.coordinator.end()
 
     def _handle_timeout(self, even_if_taken: bool) -> None:
-        """Cancel a reboot that does not happen, or reset a device whose disk prevents it."""
+        """Cancel a reboot that has not happened in time, or force it if the disk has failed."""
         if not (self._is_newest and (even_if_taken or self.exchange.request_file.exists())):
             return
         if not even_if_taken:

@@ -323,7 +323,7 @@ class UpgradeService(OptionalService):
         self._can_download = True
 
     def _can_wait_for_sync(self) -> bool:
-        """Return whether a trial has the time to see how a running sync ends."""
+        """Return whether an upgrade's health check has time left to wait for a running sync."""
         record = self._record
         elapsed = self._context.clock() - (0.0 if self._reboots else self._started_at)
         spare = record.deadline - record.healthy_for - DEADLINE_MARGIN
@@ -382,7 +382,7 @@ class UpgradeService(OptionalService):
         )
 
     def _deployment_schemas(self) -> dict[str, int]:
-        """Return `UpgradeInput.schemas`."""
+        """Return the schema version that each deployment's assigned revisions require."""
         agent = self._context.agent
         assigned = {(each.deployment, each.version) for each in agent.assigned.values()}
         needed: dict[str, int] = {}

@@ -1,4 +1,4 @@
-"""Installs a system image into the slot that is not running, and starts it on trial.
+"""Installs a firmware image into the slot that is not running, and starts it on trial.
 
 The slot's boot entry is removed before the slot is written, and a new one is added only after
 everything has been read back. So a power cut never leaves an entry for an incomplete system.

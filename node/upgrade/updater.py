@@ -89,7 +89,10 @@ class Updater(Struct, kw_only=True):
         self._run_control()
 
     def _reboot_if_requested(self) -> bool:
-        """Handle a reboot ahead of all else: on a failed disk, a recovery or a trial never ends."""
+        """Handle a pending reboot request; return whether there was one.
+
+        This comes before all else, because on a failed disk a recovery or a trial never ends.
+        """
         request = self.exchange.read_request()
         if request is None or request.action != "reboot":
             return False

@@ -82,7 +82,10 @@ def enrol(device: Device, join: JoinFile, name: str, hubs: Iterator[str]) -> str
 
 
 def _relevance(error: errors.EdgeError) -> int:
-    """Rank an error. A proxy refuses the hub's other ports, which must not hide the real cause."""
+    """Rank an enrolment error; the one with the highest rank is reported.
+
+    A proxy refuses the hub's other ports, and that must not hide another error of the proxy.
+    """
     if not isinstance(error, errors.ProxyError):
         return 0
     return 1 if error.kind == "proxy-refused" else 2
@@ -222,9 +225,10 @@ def fetch_trusted_keys(device: Device, hub: HubApi, floor: int) -> None:
 
 
 def _needs_whole_chain(device: Device, key_lists: Iterable[bytes], floor: int) -> bool:
-    """Return whether the join file pins the first root keys, which changed before ``floor``.
+    """Return whether the key lists must be verified from the first one onwards.
 
-    Up to release 0.4.0, edgectl always pins those.
+    They must if the join file pins the first root keys, and those changed before version ``floor``.
+    Up to release 0.4.0, edgectl always pins the first ones.
     """
     ledger = Ledger(fleet=device.ledger.fleet, anchor=device.ledger.anchor, me=device.ledger.me)
     for data in key_lists:
@@ -260,7 +264,7 @@ def _expected_name(url: str, trust: Trust) -> str:
 
 
 def _verify_voucher(device: Device, join: JoinFile, hub: HubApi) -> Accepted | Known:
-    """Verify the join token; if its signer has left, use the hub's copy of the same content."""
+    """Verify the join token. If its signer's key has lapsed, use the hub's countersigned copy."""
     verdict = judge(join.voucher, device.ledger, device.clock())
     if isinstance(verdict, Refused) and verdict.reason in authority.LAPSED_KEY_REASONS:
         copy = judge(hub.fetch_token_copy(join.voucher), device.ledger, device.clock())

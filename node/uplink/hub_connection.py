@@ -608,7 +608,7 @@ class HubConnection(Struct, kw_only=True):
 
 
 def broker_address(site: HubSite) -> tuple[str, int]:
-    """Return the host and port of a signed entry's broker."""
+    """Return the host and port of a hub's MQTT broker."""
     parts = urlsplit(site.broker)
     return parts.hostname or "", parts.port or BROKER_PORT
 

@@ -21,7 +21,7 @@ UDP_ADVICE = (
 
 
 class ProxyLimitsService(OptionalService):
-    """Keeps two notices for `edgectl doctor` up to date."""
+    """Reports to `edgectl doctor` what may fail behind an HTTP proxy, which carries no UDP."""
 
     def __init__(
         self, agent: Agent, uptime: Callable[[], float], has_ntp_time: Callable[[], bool]

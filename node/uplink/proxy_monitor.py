@@ -18,7 +18,7 @@ SHORT_CLOSES_NEEDED = 4
 
 
 class ProxyMonitor(Struct, kw_only=True):
-    """Follows the MQTT connections that go through the proxy."""
+    """Watches the MQTT connections through the HTTP proxy for faults and idle timeouts."""
 
     problems: DeviceProblems
     keepalive: int = 0
@@ -40,7 +40,7 @@ class ProxyMonitor(Struct, kw_only=True):
         self.problems.resolve(self._fault_kind)
 
     def reset_keepalive(self) -> None:
-        """Forget the idle timeout, because it was that of another proxy."""
+        """Forget the learned idle timeout, after the device has changed to another proxy."""
         self.keepalive = 0
         self._last_idle = 0.0
         self.problems.resolve(IDLE_KIND)

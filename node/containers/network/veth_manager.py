@@ -77,7 +77,7 @@ class VethManager:
         return VethAttachment(endpoint=endpoint, folder=str(folder))
 
     def detach(self, name: str) -> None:
-        """Free the address and files of a helper container, which no listing has."""
+        """Free the address and files of a helper container, which the reconciler never lists."""
         self._addresses.taken.pop(name, None)
         _remove(self.folder / name)
 

@@ -27,7 +27,7 @@ async def remove_files(call: RemoteCall, stream: CallStream) -> None:
 
 
 def is_idle(context: HandlerContext, volume: VolumeRequest) -> bool:
-    """Return whether no process may be using a volume, without asking Podman."""
+    """Return whether a volume is certainly unused, judged from processes without asking Podman."""
     mounting = {each.slot for each in calls.replicas_using_volume(context, volume)}
     assigned = {each.slot for each in calls.assigned_replicas(context)}
     # Any replica may have a volume that no manifest names.
@@ -39,7 +39,7 @@ def is_idle(context: HandlerContext, volume: VolumeRequest) -> bool:
 async def back_up_idle_volume(
     context: HandlerContext, volume: VolumeRequest, stream: CallStream
 ) -> None:
-    """Send an archive without a snapshot, for which there is no space."""
+    """Send a tar archive of an unused volume without a snapshot, for which there is no space."""
     folder = await _find_folder(context, volume)
     before = await podman_api.run_in_thread(folder_tar.measure_folder, folder, math.inf)
     await copy_handler.send_archive(folder_tar.stream_folder(folder), stream)

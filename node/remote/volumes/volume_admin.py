@@ -53,7 +53,10 @@ async def check_repository(call: RemoteCall, stream: CallStream) -> None:
 
 
 async def _wait_for_secrets(device: Device, wanted: Mapping[str, int]) -> None:
-    """Wait for secrets that are on their way, because a test of the old values proves nothing."""
+    """Wait until the wanted secret versions have arrived, or raise `RuntimeFailure`.
+
+    A test of the repository with the old values would prove nothing.
+    """
     for _ in range(SECRET_POLLS):
         versions = device.secret_versions()
         if all(versions.get(name, 0) >= version for name, version in wanted.items()):

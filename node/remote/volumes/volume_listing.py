@@ -62,7 +62,7 @@ async def list_volumes(call: RemoteCall, stream: CallStream) -> None:
 
 
 async def _check_podman(context: HandlerContext) -> None:
-    """Raise if Podman hangs. Its list of volumes does not wait for a busy container."""
+    """Raise if Podman hangs. The test lists volumes, which a busy container does not block."""
     try:
         async with asyncio.timeout(PODMAN_TIMEOUT):
             await helper_containers.list_podman_volumes(context)

@@ -86,7 +86,7 @@ class SyncClient(Struct, kw_only=True):
         return (self._peer, self.request) if self.request else None
 
     def handle_timeout(self) -> None:
-        """End the sync, unless only the neighbour's release may keep it from answering."""
+        """End the sync after a timeout, unless an older release may have ignored the request."""
         if isinstance(self.request, VersionsRequest) and messages.has_long_names(self.request):
             self._pages.clear()
             self._ask_next()
