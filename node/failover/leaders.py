@@ -1,4 +1,4 @@
-"""Runs the leader elections of local replicas in the failover loop, and tracks the site's."""
+"""Runs the leader elections in the failover loop, and tracks which replicas lead at the site."""
 
 import asyncio
 from collections.abc import Callable, Iterable, Mapping

@@ -72,7 +72,7 @@ def gateway_routes(ledger: Ledger, deployments: Mapping[str, Deployment]) -> Gat
 
 
 def tunnel_addresses(ledger: Ledger) -> dict[str, tuple[str, ...]]:
-    """Return the tunnel addresses of a site gateway and its peers, for an upgrade's health check.
+    """Return the tunnel addresses of a site gateway and its peers, for an upgrade's health gate.
 
     All other sites share one entry, so that an outage of some of them does not fail the upgrade.
     """

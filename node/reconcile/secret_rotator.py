@@ -143,7 +143,7 @@ class SecretRotator(Struct, kw_only=True):
     def _restarting_values(self, newest: Replica) -> list[tuple[str, int]]:
         """Return the new secret versions that would restart a replica.
 
-        Return none if the current value has failed, because a corrected value never waits.
+        The result is empty if the current value has failed, because a corrected value never waits.
         """
         pin = self.rotation.pins.get(newest.slot)
         if pin is None or pin.problem or not rules.recreates_container(newest.workload):

@@ -323,7 +323,7 @@ class UpgradeService(OptionalService):
         self._can_download = True
 
     def _can_wait_for_sync(self) -> bool:
-        """Return whether an upgrade's health check has time left to wait for a running sync."""
+        """Return whether an upgrade's health gate has time left to wait for a running sync."""
         record = self._record
         elapsed = self._context.clock() - (0.0 if self._reboots else self._started_at)
         spare = record.deadline - record.healthy_for - DEADLINE_MARGIN

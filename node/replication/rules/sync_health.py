@@ -71,7 +71,7 @@ class SyncHealth(Struct):
     def is_working(self, inputs: UnitInput, now: float, *, can_wait: bool) -> bool:
         """Return whether a unit's syncs work: one has succeeded recently, or a long one progresses.
 
-        While the upgrade's health check ``can_wait``, at least one sync must have finished.
+        While the upgrade's health gate ``can_wait``, at least one sync must have finished.
         """
         unit_id = inputs.unit.id
         limit = inputs.settings.lag_limit if inputs.settings else 0.0
@@ -89,7 +89,7 @@ class SyncHealth(Struct):
 
 
 def expects_sync(inputs: UnitInput, *, may_have_old_primary: bool) -> bool:
-    """Return whether a unit has a reachable partner to sync with in an upgrade's health check."""
+    """Return whether a unit has a reachable partner to sync with in an upgrade's health gate."""
     record = inputs.record
     primary = inputs.primary
     if record is None or inputs.settings is None:

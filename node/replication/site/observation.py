@@ -393,7 +393,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
 def _finished_jobs(spec: UnitSpec, statuses: Mapping[str, ReplicaStatus]) -> dict[str, int]:
     """Return the revision at which each of a unit's run-once jobs has finished.
 
-    Return none if a job uses a host folder, because that output stays behind in a move.
+    The result is empty if a job uses a host folder, because that output stays behind in a move.
     """
     jobs = {slot: each for slot, each in spec.workloads.items() if each.run and each.run.is_once}
     if data_moves.host_folders(jobs.values()):
