@@ -123,7 +123,7 @@ def site_texts(tables: Mapping[str, ValueTable], site: str) -> dict[str, str]:
 
 
 def workload_at_site(workload: Workload, site: str) -> Workload:
-    """Return a workload with a site's program, alert limits, hours, schedule and time zones."""
+    """Return a workload as one site runs it: with its hold, and its per-site settings filled in."""
     workload = with_site_program(workload, site)
     if not workload.site_values:
         return workload

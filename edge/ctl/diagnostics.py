@@ -173,7 +173,7 @@ def _alerts(alerts: Iterable[AlertRow]) -> Iterator[Finding]:
 
 
 def _format_start(alert: AlertRow) -> str:
-    """Return when an alert's problems began. Those that started it may have ended since."""
+    """Format when an alert's current problems began, as a range if that is not known exactly."""
     first = tables.format_time(alert.began_at)
     if not alert.joined_at:
         return first

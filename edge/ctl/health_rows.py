@@ -84,7 +84,7 @@ def collect_rows(fleet: Fleet) -> FleetRows:
 
 
 def add_series(fleet: Fleet, rows: FleetRows) -> FleetRows:
-    """Add the series of this operator's deployments that have alert rules."""
+    """Return the rows with the metric series of this operator's deployments with alert rules."""
     series = {}
     with suppress(ConfigError):  # the hub is too old to have series
         for each in fleet.permitted_deployments():

@@ -57,7 +57,7 @@ def _fold_lost_devices(problems: Sequence[Problem]) -> Iterator[Problem]:
 
 
 def _unapproved_causes(rows: FleetRows, problem: Problem) -> set[str]:
-    """Return the unapproved devices that explain all of a problem, if any."""
+    """Return the devices whose missing approval is the only cause of a problem, if any."""
     devices: set[str] = set()
     if problem.kind is Kind.SECRET_UNDELIVERED:
         devices.update(rows.undelivered_secrets.get(problem.subject.name, ()))

@@ -25,7 +25,7 @@ It ignores the quota of a read-only operator, and keeps it when it signs the lis
 
 
 class RestrictedKey(model.Value, frozen=True):
-    """A deploy key, a read-only operator or a support key. None has a sealing key."""
+    """A deploy key, a read-only operator or a support key. None of them can decrypt secrets."""
 
     name: Short
     role: KeyRole

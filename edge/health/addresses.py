@@ -103,7 +103,7 @@ class SiteAddress(Struct, frozen=True):
 def site_address(
     site: str, address: str, devices: Iterable[NodeRow], fleet: Collection[NodeRow] = ()
 ) -> SiteAddress:
-    """Return the state of an address, given the approved devices of its site.
+    """Return the state of a site's floating address, given the site's approved devices.
 
     The other machine in a conflict is looked up among the devices of the ``fleet``.
     """

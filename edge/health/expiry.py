@@ -99,10 +99,10 @@ def _expiring_credential(credential: Credential, left: float) -> Problem:
 
 
 def check_join_tokens(rows: FleetRows) -> Iterator[Problem]:
-    """Yield the long-lived join tokens that expire with uses left, such as those in images.
+    """Yield a problem for each long-lived join token that expires with uses left.
 
-    Revoking a token also revokes its devices, so a newer token ends the alert too. Once it has
-    expired, a token matters only if devices have used it.
+    Firmware images contain such tokens. Revoking a token also revokes its devices, so a newer token
+    ends the alert too. Once it has expired, a token matters only if devices have used it.
     """
     ledger = rows.ledger
     if not ledger.counts_uses:  # only the hub sees every use

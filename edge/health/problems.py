@@ -180,7 +180,7 @@ class Kind(Enum):
 
     @property
     def alerts(self) -> tuple[AlertKind, ...]:
-        """Return `alert`, and the kind that an earlier release raised for the same problem."""
+        """Return the kinds of alert for this problem: the current one, and an earlier release's."""
         return tuple(each for each in (self.value.alert, self.value.former_alert) if each)
 
     @property

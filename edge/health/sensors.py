@@ -118,7 +118,7 @@ def format_heading(sites: Iterable[str], rules: Iterable[str]) -> str:
 
 
 def check_rules(rows: FleetRows) -> Iterator[Problem]:
-    """Yield the alert rules that match no series at any site, and so cannot fire."""
+    """Yield a problem for each alert rule that matches no series, and so cannot fire."""
     for workload in rows.workloads:
         deployment = rows.effective.get(workload.deployment.name, workload.deployment)
         spec = deployment.workloads_by_name.get(workload.replicas[0].workload)

@@ -11,7 +11,7 @@ from edge.util.text_utils import join_truncated
 
 
 def parse_entry(value: object) -> str:
-    """Return a volume's name, a path that begins with one, or a host folder."""
+    """Parse one ``backup.exclude`` entry: a volume, a path inside one, or a host folder."""
     text = scalars.parse_text(value)
     entry = text.rstrip("/") or text
     names = entry.removeprefix("/").split("/")

@@ -66,7 +66,7 @@ def read_values(root: TomlTable) -> dict[str, ValueTable]:
 
 
 def _site_patterns(key: str, overrides: Mapping[str, str], place: Place) -> dict[str, str]:
-    """Return a key's texts by pattern; raise if two could give one site different texts."""
+    """Return a placeholder's values by site pattern; raise if two could conflict at one site."""
     patterns = {name: text for name, text in overrides.items() if "*" in name}
     if len(patterns) > VALUE_PATTERNS_MAX:
         problem = f"cannot set {key} for {len(patterns)} patterns"

@@ -384,7 +384,7 @@ class ValueTable(Value, frozen=True, gc=True, dict=True):
     """The texts of the sites that `site` lacks. All patterns that match one site agree."""
 
     def for_site(self, site: str) -> str | None:
-        """Return a site's override, or None if it has none."""
+        """Return the value that a site overrides the default with, or None if it has none."""
         if site in self.site or not (site and self.site_patterns):
             return self.site.get(site)
         patterns = self.site_patterns
@@ -672,7 +672,7 @@ class Workload(Value, frozen=True):
 
     @property
     def can_delay_updates(self) -> bool:
-        """Return whether the workload's ``busy`` probe is asked before an update restarts it."""
+        """Return whether the workload has a ``busy`` probe that can delay its updates."""
         return self.busy is not None and self.busy.updates
 
     @property

@@ -89,7 +89,7 @@ class VolumeIndex:
 
     @cached_property
     def _versions(self) -> dict[tuple[str, ...], list[tuple[NodeName, VolumeStatus]]]:
-        """Index the volumes by deployment, name, and the number or site of their last user."""
+        """Index the volumes by deployment, name, and the number or site of their last replica."""
         versions: dict[tuple[str, ...], list[tuple[NodeName, VolumeStatus]]] = {}
         for (name, deployment), stored in self._named.items():
             for volume in (each for each in stored if each.slot):
@@ -207,7 +207,10 @@ class VolumeIndex:
         return own[0][0] if own else None
 
     def remounted_data_location(self, ask: Ask, slot: Slot) -> NodeName | None:
-        """Return the allowed device with the unreplicated volumes that a replica's own lacks."""
+        """Return the device that has a replica's unreplicated volumes, if it may run there.
+
+        Return None if the replica's last device already has one of them.
+        """
         name = self._find_device_with_volumes(_members(ask, slot))
         return name if name and _is_allowed(ask, self._nodes[name]) else None
 

@@ -131,6 +131,6 @@ def oldest_accepted(newest: Deployment) -> int:
 def superseded_in_plan(
     entries: Iterable[PlanSlot], newest: Mapping[str, Deployment]
 ) -> set[tuple[str, int]]:
-    """Return the superseded revisions that a site still runs, which a standby needs."""
+    """Return the superseded revisions in a site's failover plan, which its standbys need too."""
     planned = {(deployment_of(each.slot), each.version) for each in entries}
     return {(name, each) for name, each in planned if is_superseded(each, newest.get(name))}

@@ -50,7 +50,7 @@ def decode_digits(text: str) -> Iterator[RunAttempts]:
 
 
 def encode_names(slot: str, counts: Iterable[RunAttempts]) -> list[str]:
-    """Return a job's counts as reserved entries of `Assignment.former_deployments`."""
+    """Encode a job's attempt counts as reserved entries of `Assignment.former_deployments`."""
     return [_name_prefix(slot) + encode_digits([each]) for each in merge(counts)]
 
 

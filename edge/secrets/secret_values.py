@@ -48,7 +48,7 @@ def value_on_device(secret: str, per: str, site: str, node: str) -> str:
 def needed_values(
     deployment: str, workloads: Iterable[Workload], site: str, node: str
 ) -> frozenset[str]:
-    """Return the full names of the values that a device needs for these workloads."""
+    """Return the full names of the secret values that a device needs for these workloads."""
     return frozenset(
         value_on_device(f"{deployment}/{name}", per, site, node)
         for workload in workloads

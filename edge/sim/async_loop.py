@@ -61,7 +61,7 @@ class SimAsyncLoop(asyncio.BaseEventLoop):
         return result
 
     def start_task(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-        """Like `spawn`, for code in the loop that needs the task at once."""
+        """Start a task like `spawn`, but from inside the loop, and return it at once."""
 
         def finish(task: asyncio.Task[None]) -> None:
             self._tasks.remove(task)

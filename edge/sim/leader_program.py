@@ -51,7 +51,7 @@ class LeaderProgram:
 
     @property
     def key(self) -> tuple[str, str]:
-        """Return the site, and the workload with its deployment."""
+        """Return the site and the ``deployment/workload`` of this program's election."""
         slot = self.run.slot
         return self.device.spec.site, f"{deployment_of(slot)}/{workload_of(slot)}"
 

@@ -17,7 +17,7 @@ KeptRevisions = Mapping[int, Deployment]
 
 
 class RunningRevision(Struct, frozen=True, kw_only=True):
-    """What a replica runs. The texts are empty if the hub no longer has the revision."""
+    """The revision that a replica runs; its tags and note are empty if the hub has pruned it."""
 
     number: int
     tags: str = ""
@@ -56,7 +56,7 @@ def find_note(kept: KeptRevisions, number: int) -> str:
 
 
 def find_noted_revision(kept: KeptRevisions, number: int) -> Deployment | None:
-    """Return the last revision up to ``number`` that has a note and the same programs.
+    """Return the last revision up to ``number`` with a note and the same images and settings.
 
     Commands such as `scale` and `undo` sign earlier programs again, without their note.
     """

@@ -129,7 +129,7 @@ def find_items(document: object, path: str) -> Iterator[tuple[ItemKeys, object]]
 
 
 def to_number(value: object, words: Mapping[str, float]) -> float | None:
-    """Return a field's number, if it has one. ``words`` are in lower case."""
+    """Convert a field to a number, or None. ``words`` maps lower-case texts to numbers."""
     if isinstance(value, str | bool):
         text = str(value).strip().lower()
         if text in words:

@@ -92,7 +92,10 @@ def packet_max(entries: Iterable[Collect]) -> int:
 def apply_entry(
     entry: Collect, topic_name: str, document: object, time: ReceiptTime
 ) -> Iterator[list[CollectedValue | CollectFault]]:
-    """Yield the results for each item of a message, so that the caller can pause between them."""
+    """Apply a ``collect`` entry to a message, yielding each item's readings and faults.
+
+    The caller can pause between the items.
+    """
     count = 0
     for keys, content in collect_payloads.find_items(document, entry.each):
         item = _Item(topic_name, document, keys, content)
@@ -109,7 +112,7 @@ def apply_entry(
 
 
 def in_time_order(values: list[CollectedValue], now: float) -> list[CollectedValue]:
-    """Sort readings, because some batches begin with the newest."""
+    """Sort readings by their timestamps, because some batches begin with the newest."""
     return sorted(values, key=lambda each: now if each.stated_at is None else each.stated_at)
 
 

@@ -117,9 +117,10 @@ class ExcursionTracker(Struct):
         may_hold: bool = True,
         is_notified: bool = False,
     ) -> None:
-        """Add the next point. ``may_hold`` is false if points before it may be missing.
+        """Add a series' next point, and start, extend or end its excursion beyond the limit.
 
-        ``is_notified`` keeps an excursion that begins in this window, however short it was.
+        ``may_hold`` is false if points before it may be missing. ``is_notified`` keeps an excursion
+        that begins in this window, however short it was.
         """
         self.advance(point.at, may_hold=may_hold)
         if self.known_until(may_hold=may_hold) < point.at:

@@ -15,7 +15,7 @@ from edge.trust.ledger import Ledger, root_fingerprint
 
 
 def fingerprint(anchor: str, root: KeySet) -> str:
-    """Return the fleet's fingerprint while it has these root keys; at first it is ``anchor``."""
+    """Return the fleet's fingerprint for these root keys; for the first keys it is ``anchor``."""
     current = root_fingerprint(root)
     if current == anchor:
         return anchor

@@ -180,7 +180,7 @@ def _lapsed_names(ledger: Ledger, signers: frozenset[str], now: float) -> list[s
 def is_valid_as_new(
     document: Voucher | Secret, signers: frozenset[str], ledger: Ledger, now: float
 ) -> bool:
-    """Return whether a machine that has never seen a document would accept these signers."""
+    """Return whether a new machine, which has no earlier copy, would accept these signatures."""
     context = VerificationInput(
         document=document, digest="unseen", signers=signers, ledger=ledger, now=now
     )

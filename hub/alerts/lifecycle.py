@@ -201,7 +201,7 @@ def _without_repeats(
 def _superseded_keys(
     alerts: AlertList, current: Mapping[ProblemKey, DetectedProblem]
 ) -> Iterator[ProblemKey]:
-    """Yield the subjects whose problem has changed so much that it must notify again."""
+    """Yield the open alerts' problems that have changed enough to need a new notification."""
     for alert in alerts.open:
         for subject in alert.subjects:
             problem = current.get((alert.kind, subject))

@@ -143,7 +143,7 @@ class DashboardLinkRoutes(Struct):
         return tuple(sorted(keys))
 
     def _refilter(self, db_key: str, name: str, series: tuple[str, ...], _stored: str) -> str:
-        """Return one encoded list of dashboard links, with another filter for the named link."""
+        """Return an encoded list of dashboard links, with one link's series filter replaced."""
         listed = (each for each in self._retained_links() if each.db_key == db_key)
         changed = [structs.replace(e, series=series) if e.name == name else e for e in listed]
         return links.encode_share_links(changed)

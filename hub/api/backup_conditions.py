@@ -22,7 +22,7 @@ GRACE_MAX = 12 * HOUR
 
 
 def with_backups(rows: list[ReplicaRow], view: FleetView) -> list[ReplicaRow]:
-    """Return the rows with the condition `conditions.BACKUP` where it applies."""
+    """Return the replica rows, with the backup status added to those that have backups."""
     revisions = (*view.targets.deployments.values(), *view.targets.previous.values())
     owners = {(each.name, w.name) for each in revisions for w in each.workloads if w.backup}
     if not owners:

@@ -195,7 +195,7 @@ class RemoteCallRoutes:
 
 
 def open_record(signed: str, operator_key: str) -> audit.AuditRecord:
-    """Return an audit record; reject the request unless the caller has signed it."""
+    """Verify and parse a signed audit record; reject the request unless the caller signed it."""
     try:
         payload_type, body, signers = envelope.opened(signed.encode())
         if signers != {operator_key}:

@@ -25,7 +25,7 @@ RowT = TypeVar("RowT")
 
 
 class DeploymentRoutes(Struct):
-    """Serves the views of deployments."""
+    """The API routes that list deployments, with their replicas, revisions and rollouts."""
 
     writer: StateWriter
     poll: LongPoller

@@ -19,7 +19,7 @@ from hub.store.state import FleetView
 
 
 class DeviceRoutes(Struct):
-    """Serves the views of devices. The paginated ones share one snapshot of the fleet."""
+    """The API routes that list devices. The paginated ones share one snapshot of the fleet."""
 
     writer: StateWriter
     poll: LongPoller

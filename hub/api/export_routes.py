@@ -22,7 +22,7 @@ BODY_MAX_BYTES = 256 * KIB  # edgectl sends up to 100 records of about 1 KiB
 
 @dataclass(frozen=True, slots=True)
 class ExportRoutes:
-    """Logs exports. The operator's machine decrypts the values, so the hub sees none."""
+    """The API route that logs exports of secrets. The hub never sees their values."""
 
     writer: StateWriter
     bodies: ResourceQuota

@@ -24,7 +24,7 @@ from hub.keys import enrolment
 
 
 class FleetRoutes(Struct):
-    """Serves the views that belong to no single device or deployment."""
+    """The API routes for fleet-wide data, such as the mesh, join tokens and alerts."""
 
     writer: StateWriter
     poll: LongPoller

@@ -32,7 +32,7 @@ class ApiInfo(Struct, frozen=True, kw_only=True):
 
 
 class HubRoutes(Struct):
-    """Describes this hub and its followers."""
+    """The API routes that describe this hub and its followers."""
 
     writer: StateWriter
     info: ApiInfo
@@ -67,7 +67,7 @@ class HubRoutes(Struct):
 
 
 class BrokerRoutes(Struct):
-    """Runs the checks of the MQTT broker."""
+    """The API route that tests the MQTT broker."""
 
     writer: StateWriter
 

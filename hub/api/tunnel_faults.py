@@ -21,7 +21,7 @@ TUNNEL_PROBLEM = "tunnel-traffic"
 
 
 def with_unknown_reachability(rows: list[ReplicaRow], view: FleetView) -> list[ReplicaRow]:
-    """Mark the healthy replicas that some of their clients cannot reach as unknown."""
+    """Return the rows, with each healthy replica that some clients cannot reach set to unknown."""
     cut_off = {
         (device.name, slot)
         for device in view.statuses.values()

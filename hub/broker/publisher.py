@@ -302,7 +302,7 @@ def desired_retained_messages(
 
 
 def _report_requests(state: HubState, nodes: Iterable[str]) -> Iterator[tuple[str, bytes]]:
-    """Yield the messages that make devices report; they repeat any request for lost documents."""
+    """Yield the MQTT messages that ask devices for a full report, and for any lost documents."""
     fleet = FleetName(state.ledger.fleet)
     for node in sorted(nodes):
         streams = state.recovery.requested_document_names(state.ledger.names.get(node, ""))

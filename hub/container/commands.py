@@ -25,7 +25,7 @@ def require_supported(verb: str) -> None:
 
 
 def format_start_command(state: Path, *, is_installed: bool = False) -> str:
-    """Return the command that starts the hub; ``is_installed`` if it may have a systemd unit."""
+    """Return the command that starts the hub; ``is_installed`` adds the systemd variant."""
     if MARKER_FILE.exists():
         return "docker compose up --wait"
     run = settings.format_edge_hub_command("run", state)

@@ -139,10 +139,11 @@ class DocumentCache(Struct):
                 yield document
 
     def newest_trust_documents(self, count: int) -> tuple[CachedDocument, ...]:
-        """Return the key lists that changed the root keys, and the last ``count`` since then.
+        """Return the lists of trusted keys that a device needs: root key changes and recent ones.
 
-        A device can skip any other version. The lists are sorted oldest first, and limited to what
-        fits in one message.
+        Those are every list that changed the root keys, and the last ``count`` since then. A device
+        can skip any other version. The lists are sorted oldest first, and limited to what fits in
+        one message.
         """
         first = max(0, len(self.trust) - count, *self._root_changes)
         indexes = sorted({*self._root_changes, *range(first, len(self.trust))}, reverse=True)

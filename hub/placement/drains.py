@@ -106,7 +106,7 @@ def _removed_replicas(
 
 
 def _is_draining(inputs: DrainInput, status: DeviceStatus, now: float) -> bool:
-    """Return whether a device works and was drained recently."""
+    """Return whether a device is healthy, and its drain began too recently to have timed out."""
     if status.scheduling != "drained" or status.is_revoked:
         return False
     since = inputs.drained_at.get(status.device, 0.0)

@@ -22,7 +22,10 @@ from hub.placement.layout_edits import failover_changes, predecessor_fencing
 
 
 class FencedPlacement(Struct, frozen=True, kw_only=True):
-    """The replicas that may be assigned now. The other fields are those of `AssignmentChanges`."""
+    """The replicas that may be assigned now, and the ``strict`` ones that must wait.
+
+    The fields other than ``places`` are those of `AssignmentChanges`.
+    """
 
     places: dict[Slot, NodeName]
     waiting: Mapping[Slot, tuple[NodeName, str]]

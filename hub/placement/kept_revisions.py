@@ -33,7 +33,10 @@ def kept_revision(slot: str, source: DeviceStatus, target: DeviceStatus, plan: P
 def handover_target(
     slot: str, term: int, holder: DeviceStatus, plan: Plan | None
 ) -> NodeName | None:
-    """Return the neighbour to which a replica's owner in ``term`` has handed its data, if any."""
+    """Return the neighbour to which ``holder`` has handed a replica's data, if any.
+
+    Only a handover in ``term`` or a later term counts.
+    """
     if plan is None or plan.site != holder.site or not site_features.has_transitions(plan):
         return None
     current = (each for each in holder.data or () if each.term >= term)
@@ -71,7 +74,7 @@ def device_after_drain(
     places: Mapping[Slot, NodeName],
     current: CurrentPlacement,
 ) -> NodeName | None:
-    """Return where a drained replica without data runs until a rollout removes it.
+    """Return the device for a drained replica without data, which a rollout will remove.
 
     It follows its group, or else moves to a suitable neighbour. An ``available`` replica needs no
     target, because it runs until a neighbour has taken it over.

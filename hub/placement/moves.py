@@ -167,7 +167,7 @@ def replicas_without_port(node: DeviceStatus) -> list[Slot]:
 
 
 def awaiting_ports(nodes: Iterable[DeviceStatus], current: Mapping[Slot, Held]) -> dict[Slot, Held]:
-    """Return the current placement of each replica that waits for a port, without its ports.
+    """Return the placement of each replica that waits for a host port, with its ports removed.
 
     The scheduler then treats that replica as changed. It keeps the running replica in place, and
     moves the waiting one.

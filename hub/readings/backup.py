@@ -31,7 +31,7 @@ def back_up_history(state: Path, target: Path) -> None:
 
 
 def restore_history(source: Path, state: Path) -> bool:
-    """Restore a snapshot; return False if the folder has a history already."""
+    """Restore the metrics database from a backup; return False if the hub already has one."""
     target = state / METRICS_FILE
     if target.exists():
         return False

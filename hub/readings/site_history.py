@@ -31,7 +31,7 @@ def next_site_since(
 
 
 def readable_since(series: StoredSeries | None, site: str) -> int | None:
-    """Return the time from which a site may see a series' points; None hides even its name."""
+    """Return the time from which a site may see a series; None if it may not see it at all."""
     if series is None or series.site != site:
         return None
     if _is_per_site(series):

@@ -57,7 +57,7 @@ class DeletedRange(NamedTuple):
 
 
 class Checkpoint(NamedTuple):
-    """A reading, with its period's total up to it. A calculation can resume from here."""
+    """A counter reading with its period's total so far, from which summing can resume."""
 
     reading: Reading
     value: float
@@ -79,7 +79,7 @@ class PeriodTotal(Struct, gc=False):
 
 
 class Calendar(NamedTuple):
-    """The hours or days of a time zone."""
+    """Divides time into the local hours or days of a time zone."""
 
     per: Period
     name: str
@@ -224,7 +224,7 @@ def _has_lasted(points: Sequence[SeriesPoint]) -> bool:
 
 
 def skip_leading_zeros(points: Iterable[SeriesPoint], earlier: float) -> Iterator[SeriesPoint]:
-    """Leave out the first zeros if the counter then continues from the value ``earlier``.
+    """Yield a counter's points, without leading zeros if it then continues from ``earlier``.
 
     This is for a calculation that cannot start at the reading before the zeros.
     """
@@ -244,7 +244,10 @@ def skip_leading_zeros(points: Iterable[SeriesPoint], earlier: float) -> Iterato
 def mark_deleted(
     increases: Iterable[Increase], ranges: Sequence[DeletedRange]
 ) -> Iterator[Increase]:
-    """Make each increase across a deleted range an estimate, which is 0 for a new meter."""
+    """Yield the increases, marking those that span a deleted range as estimated.
+
+    An increase that spans the replacement of a meter becomes 0.
+    """
     for increase in increases:
         crossed = [e for e in ranges if e.since < increase.reading.at and increase.start < e.until]
         if crossed:

@@ -25,7 +25,7 @@ Points = Sequence[QueuedPoint]
 
 
 class Refusal(NamedTuple):
-    """Why the receiver will never accept a request."""
+    """The reason why a remote write receiver has permanently refused a request."""
 
     cause: Literal["too-large", "too-old", "out-of-order", "duplicate", "other"]
     summary: str
@@ -55,7 +55,7 @@ def is_backlog(points: Points, refusal: Refusal, now: float, *, is_late: bool) -
 
 
 def move_to_window_ends(points: Points, now: float) -> dict[QueuedPoint, QueuedPoint]:
-    """Map each point whose window ended recently to a copy with the time of that end.
+    """Map each recent point to a copy that is timestamped at the end of its window.
 
     The first window of an hourly batch starts a few seconds too early for Prometheus.
     """

@@ -203,7 +203,7 @@ def _standby_rollouts(sources: HealthReportSources, status: DeviceStatus) -> lis
 
 
 def _is_unreported(sources: HealthReportSources, entry: PlanSlot) -> bool:
-    """Return whether a replica is so new that its owner may not have announced its revision."""
+    """Return whether a replica in a failover plan is still missing from its device's report."""
     latest = sources.reports.get(entry.device)
     return latest is None or all(each.slot != entry.slot for each in latest.report.replicas)
 

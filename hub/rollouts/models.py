@@ -145,7 +145,7 @@ class RolloutReplica(Struct, frozen=True, kw_only=True, gc=False):
 
 
 class Delay(Struct, frozen=True, kw_only=True, gc=False):
-    """Why a replica's update waits."""
+    """The reason why a replica's update is delayed, and when its update window opens."""
 
     cause: str
     """One of `edge.conditions.DELAY_HOLDS`."""

@@ -54,7 +54,7 @@ def with_standbys(units: tuple[RolloutReplica, ...]) -> tuple[RolloutReplica, ..
 
 
 def _with_dependants_waves(units: Sequence[RolloutReplica]) -> tuple[RolloutReplica, ...]:
-    """Move each held or stopped replica forward to the earliest wave of those that need it."""
+    """Move each held or stopped replica to the earliest wave of the replicas that need it."""
     earliest: dict[str, int] = {}
     for unit in units:
         for slot in unit.needs:

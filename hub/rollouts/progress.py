@@ -288,7 +288,7 @@ def _unschedulable_canaries(inputs: RolloutInput) -> list[str]:
 
 
 def _untested_workloads(inputs: RolloutInput, wave: int) -> set[str]:
-    """Return the workloads of later waves that have passed on none of their canaries.
+    """Return the workloads that later waves would update, but that no canary has passed yet.
 
     A site's devices run different workloads, so health reports from half of the devices may not
     cover every workload.
@@ -379,9 +379,10 @@ def health_results_by_device(units: Iterable[RolloutReplica]) -> tuple[Seen, ...
 
 
 def abstentions_by_device(units: Iterable[RolloutReplica]) -> dict[str, str]:
-    """Return why each device cannot test the revision, as a code of `evidence.abstention`.
+    """Return, for each device that cannot test the revision, the code of the reason.
 
-    A device is left out if all its replicas can test it.
+    The codes are those of `evidence.abstention`. A device is left out if all its replicas can test
+    the revision.
     """
     codes: dict[str, str] = {}
     for unit in (each for each in units if each.abstention):

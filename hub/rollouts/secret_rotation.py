@@ -110,7 +110,7 @@ class _Device(Struct, frozen=True, kw_only=True):
 
     @property
     def is_starting_up(self) -> bool:
-        """Return whether the device's report lacks a replica, as just after a daemon start."""
+        """Return whether an online device has not reported all its replicas, as after a restart."""
         is_able = self.is_online and not self.status.not_ready_reason
         return is_able and any(each.slot not in self.reported for each in self.users)
 
@@ -355,7 +355,7 @@ class _Step:
         return None
 
     def _time_older_device(self, device: _Device, turn: Turn) -> Turn | None:
-        """Track the bake time for a device with an older release; return None once it passed."""
+        """Time an older device's bake time with new secrets; return None once it has passed."""
         slots = {each.slot for each in device.users}
         down = [e for e in device.down if e[1] in slots and self.down_since.get(e) != -math.inf]
         if down:

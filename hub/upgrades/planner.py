@@ -204,7 +204,7 @@ class _Planner:
                 entry.is_blocked = True
 
     def _block_broken_gateways(self) -> bool:
-        """Mark the upgraded gateways that have lost their tunnels; return whether there are any.
+        """Block the upgrade at upgraded gateways that lost their tunnels; return whether any did.
 
         A device hands its gateway over before it reboots, so its trial cannot test these tunnels.
         """

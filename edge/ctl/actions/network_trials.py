@@ -72,7 +72,7 @@ def _start_trial(fleet: Fleet, name: str, request: NetworkRequest) -> None:
 
 
 def _confirm_trial(fleet: Fleet, name: str, request: NetworkRequest) -> NetworkProgress:
-    """Call the device until it reports the end of the trial."""
+    """Poll a device until it reports that it kept or reverted the new network settings."""
     deadline = time.monotonic() + request.timeout + RETURN_TIMEOUT
     while time.monotonic() < deadline:
         try:

@@ -32,7 +32,7 @@ MAX_POLL_INTERVAL = 5.0  # seconds; the wait for new hardware can take days
 def wait_for_nodes(
     fleet: Fleet, subject: str, obstacle: Callable[[Sequence[NodeRow]], str], timeout: float | None
 ) -> Sequence[NodeRow]:
-    """Return the devices once ``obstacle`` returns "" for them."""
+    """Poll the hub's devices until ``obstacle`` returns "" for them, and return them."""
     condition = Precondition(name=subject, obstacle=obstacle, max_interval=MAX_POLL_INTERVAL)
     return loop.wait(condition, loop.periodic(fleet.hub.nodes), timeout)
 

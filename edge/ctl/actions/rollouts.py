@@ -103,7 +103,7 @@ def prepare_undo(
 
 
 def _with_emergency_plan(draft: PreparedDeploy) -> PreparedDeploy:
-    """Return an undo whose plan has one wave and no window, as ``--now`` rolls it out."""
+    """Return an undo with its preview changed to one wave and no update window, for ``--now``."""
     if (rollout := draft.deployment.rollout) is None:
         return draft
     after = replace(draft.deployment, rollout=replace(rollout, waves=(EVERY_DEVICE,), window=None))

@@ -86,7 +86,7 @@ def prepare(fleet: Fleet, target: str, site: str, *, is_stop: bool) -> PreparedS
 
 
 def _check_devices(stop: SiteStop, devices: list[NodeRow]) -> None:
-    """Raise if a device at the site would ignore the stop; any of them may take a replica over."""
+    """Raise if any device at the site is too old to obey a stop order, even a standby."""
     required = schemas.required_schema(stop)[0]
     if old := join_truncated(each.name for each in devices if 0 < each.schema < required):
         raise ConfigError(f"edge-node on {old} is too old for --site; upgrade it first")
@@ -170,7 +170,7 @@ def _stored_document(fleet: Fleet, prepared: PreparedStop) -> SiteStop | None:
 def _wait_for_receipt(
     fleet: Fleet, start: SiteStop, workloads: frozenset[str], timeout: float | None
 ) -> float | None:
-    """Wait until the devices have received a start; return what is left of the timeout."""
+    """Wait until the devices have received a start order; return what is left of the timeout."""
     began_at = time.monotonic()
     received = StartReceived(start=start, workloads=workloads)
     hub = fleet.hub

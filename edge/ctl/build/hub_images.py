@@ -44,7 +44,7 @@ def make_image(name: Reference, variants: Iterable[PlatformImage]) -> Image:
 
 
 def for_mount(image: Image) -> Image:
-    """Return the form of an image that is signed for a mount.
+    """Return an image in the form that is signed when it is mounted into a container.
 
     If the image has only one platform, devices of any architecture may mount it.
     """

@@ -75,7 +75,7 @@ class ScaleRequest(Struct, frozen=True, kw_only=True):
 
     @property
     def explicit_timeout(self) -> float | None:
-        """Return ``--timeout``, or None to allow for the workloads' start periods."""
+        """Return ``--timeout`` if it was given, or None so that it adapts to the start periods."""
         source = click.get_current_context().get_parameter_source("timeout")
         return None if source is ParameterSource.DEFAULT else self.timeout
 

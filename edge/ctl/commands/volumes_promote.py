@@ -171,7 +171,7 @@ def refuse_kept_replicas(nodes: Iterable[NodeRow], slots: Sequence[str], problem
 
 
 def _without_unrestored(listing: FleetVolumes, replicas: Sequence[ReplicaRow]) -> FleetVolumes:
-    """Leave out the empty volumes of replicas that wait for their backup."""
+    """Return the listing without the empty volumes of replicas that await their backup."""
     waiting = {row.slot for row in replicas if conditions.find(row, conditions.RESTORE)}
     with_data = (row for row in listing.volumes if waiting.isdisjoint(row.used_by))
     return replace(listing, volumes=tuple(with_data))

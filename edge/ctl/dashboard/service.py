@@ -15,7 +15,7 @@ from edge.remote.support import SUPPORT_SCHEMA
 
 
 def serve(fleet: Fleet, dashboard: ProxiedAddress, console: ProxiedAddress) -> None:
-    """Serve both until the process ends; raise unless the fleet has a valid support key."""
+    """Serve the dashboard and the console for ever; raise without a valid support key."""
     _require_support_key(fleet)
     _ = fleet.operator_key  # threads cannot prompt for a passphrase
     if fleet.hub.info().schema < SUPPORT_SCHEMA:

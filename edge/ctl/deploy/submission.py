@@ -72,7 +72,7 @@ def _with_grant(fleet: Fleet, document: Document) -> Document:
 
 
 def upload_images(fleet: Fleet, draft: PreparedDeploy) -> None:
-    """Upload the images that the hub lacks. Only warn about those that no manifest supplies."""
+    """Upload the images that the hub lacks, and warn of missing ones that cannot be uploaded."""
     workloads = draft.deployment.workloads
     if draft.uploader is not None:
         own = held_sites.without_holds(workloads)

@@ -72,7 +72,7 @@ class Review(Struct, frozen=True, kw_only=True):
         return succession.lapsed_documents(self.ledger, now, (*unused, *deletions))
 
     def lapsed_documents_of(self, operator: str, now: float) -> list[CountersignedDocument]:
-        """Return one operator's documents, with the join tokens that they had countersigned."""
+        """Return a former operator's documents, including join tokens that they countersigned."""
         keys = {key for key, entry in self.ledger.operators.items() if entry.name == operator}
         return [
             document

@@ -433,7 +433,7 @@ class Fleet(Struct, kw_only=True, dict=True):
         return self._reload_tls_context()
 
     def _trust_rekeyed_hub(self) -> None:
-        """Look up a new hub key that the handshake did not reveal, because of a cross-signed CA."""
+        """Fetch the keys of a rekeyed hub, whose cross-signed CA passed the TLS handshake."""
         self._trust_replacement_hub()
         self._reload_tls_context()
 

@@ -43,7 +43,7 @@ def inherited_labels(device: EnrolledDevice) -> Mapping[str, str]:
 
 
 def was_unschedulable(former: Sequence[EnrolledDevice]) -> bool:
-    """Return whether the last device that had any settings was cordoned or drained."""
+    """Return whether the most recent replaced device with settings was cordoned or drained."""
     settings = [each.node for each in former if each.node]
     return bool(settings) and settings[-1].scheduling != "active"
 

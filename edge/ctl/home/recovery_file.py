@@ -59,7 +59,7 @@ class RecoveryFile:
 
     @property
     def entry(self) -> Operator:
-        """Return the file's entry for the fleet's list of operators."""
+        """Return the operator entry that stands for this file in the fleet's trusted keys."""
         return recovery.build_entry(self.root.public, self.record.entry_key, self.opener.public)
 
     def belongs_to(self, context: Context) -> bool:
@@ -68,7 +68,7 @@ class RecoveryFile:
 
 
 def create(path: Path, passphrase: str, context: Context, chain: list[bytes]) -> RecoveryFile:
-    """Write a file with new keys; raise `StoreError` if the path exists."""
+    """Write a recovery file with new keys; raise `StoreError` if the path exists."""
     entry_key = SigningKey(secrets.token_bytes(SEED_BYTES)).public
     record = _build_record(entry_key, context, chain)
     seeds = secrets.token_bytes(2 * SEED_BYTES)

@@ -202,7 +202,10 @@ def _regain(fleet: Fleet, file: RecoveryFile, options: RecoveryOptions) -> None:
 
 
 def _read_local_keys(fleet: Fleet) -> dict[KeyKind, KeyFile]:
-    """Return the keys that were not lost, or that an interrupted recovery has created."""
+    """Return the root and operator key files that this machine already has.
+
+    They were not lost, or an interrupted recovery has created them.
+    """
     local: dict[KeyKind, KeyFile] = {}
     fleet_wide = {each.key for each in fleet.trusted_keys.operators if not each.scope.name}
     unfit = {*fleet.ledger.operators, *fleet.snapshot.restricted_keys()} - fleet_wide

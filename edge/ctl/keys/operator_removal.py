@@ -104,7 +104,7 @@ def _is_late(copy: SecretCopy, removals: Mapping[str, float]) -> bool:
 
 
 def _report_tokens(fleet: Fleet, review: Review, operator: str) -> None:
-    """Name the join tokens that stay closed, and those that it is too late to close."""
+    """Print the former operator's join tokens that stay closed, and those already reopened."""
     theirs = {each.stream for each in review.lapsed_documents_of(operator, fleet.now())}
     closed = []
     adopted = []

@@ -106,7 +106,7 @@ def _with_new_backup(fleet: Fleet, document: Trust, signer: SigningKey) -> Trust
 
 
 def _next_restricted_keys(fleet: Fleet) -> tuple[RestrictedKeys, ...]:
-    """Return the unchanged list of restricted keys in its next version, if there is one."""
+    """Return the list of deploy and read-only keys with its next version number, if it exists."""
     fleet.snapshot.restricted_keys()
     stream = RESTRICTED_KEYS_STREAM
     lists = fleet.ledger.newest(RestrictedKeys).values()

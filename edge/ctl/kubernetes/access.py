@@ -60,7 +60,7 @@ def _grants_api_access(deployment: DeploymentDraft, reference: ObjectField) -> b
 
 
 def _allows_all_peers(policy: KubernetesObject) -> bool:
-    """Return whether a policy at most limits incoming ports, as `serves` does."""
+    """Return whether a NetworkPolicy restricts nothing but incoming ports, as `serves` does."""
     spec = policy.spec
     directions = spec["policyTypes"].texts() or ["Ingress", *(["Egress"] if spec["egress"] else [])]
     ingress = spec["ingress"].items()

@@ -69,7 +69,7 @@ class DataObjects:
         return self._by_name.get((kind, name))
 
     def has_password(self, text: str) -> bool:
-        """Return whether a text outside the Secrets repeats one of their passwords."""
+        """Return whether a text contains the value of a password from one of the Secrets."""
         return credentials.contains_secret_value(text, self._passwords)
 
     def redact(self, text: str) -> str:

@@ -141,7 +141,7 @@ class ScannedText(Struct, frozen=True, kw_only=True):
 
 
 class DeploymentDraft:
-    """Everything that the steps of a translation read and add to."""
+    """The shared state of an import: the input objects, and what is generated from them."""
 
     def __init__(
         self, name: str, namespace: str, objects: Iterable[KubernetesObject], report: ImportReport

@@ -105,7 +105,7 @@ class ObjectField(Struct, frozen=True):
         return self.node.text if self and isinstance(self.node, ScalarNode) else ""
 
     def raw_text(self) -> str:
-        """Return a scalar's text, which may be a template of the program that reads it."""
+        """Return a scalar's text as it is, even if it looks like a template."""
         if not isinstance(self.node, ScalarNode):
             raise self.error("cannot read this: write a single value")
         self.mark_handled()

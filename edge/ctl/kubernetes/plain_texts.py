@@ -11,7 +11,10 @@ from edge.util.text_utils import join_truncated
 
 
 def warn_of_credentials(deployment: DeploymentDraft, workload: WorkloadDraft) -> None:
-    """Warn once for each key of a workload's table. `projections` checks the mounted files."""
+    """Warn of each setting of a workload that may contain a password in plain text.
+
+    `projections` checks the mounted files.
+    """
     exposed: dict[str | int, list[UserText]] = defaultdict(list)
     for item in user_texts.find_user_texts(workload.table):
         if _looks_secret(item) or deployment.data.has_password(item.text):

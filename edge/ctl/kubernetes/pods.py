@@ -120,7 +120,7 @@ def _make_pod(
 
 
 def _other_service_names(deployment: DeploymentDraft, labels: Mapping[str, str]) -> set[str]:
-    """Return the names of the Services for other pods, which a workload's name would hide."""
+    """Return the names of the Services that select other pods, which a workload must not take."""
     services = deployment.of_kind("Service")
     return {e.name for e in services if not matches_labels(e.spec["selector"].text_map(), labels)}
 

@@ -182,7 +182,7 @@ def _container_path(mount: VolumeMount, path: str) -> str:
 
 
 def mount_init_files(pod: PodDraft) -> None:
-    """Mount the files of init jobs in their service too, so that an edit replaces its container."""
+    """Mount the init jobs' files in the main container too, so that editing them restarts it."""
     if pod.is_job:
         return
     for job in pod.init_jobs:

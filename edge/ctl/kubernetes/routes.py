@@ -191,7 +191,7 @@ def _read_traefik_routes(item: KubernetesObject) -> Iterator[_Route]:
 def _format_block(
     deployment: str, host: str, routes: list[_Route], targets: Mapping[str, ServiceTarget]
 ) -> str:
-    """Return a site block. Within `route`, Caddy keeps the order: the longest path is first."""
+    """Return the Caddyfile block for a host. Longer paths come first, as Caddy keeps the order."""
     address = f"http://{host}, https://{host}" if host else "http://"
     if any(route.is_tls_only for route in routes):
         address = host

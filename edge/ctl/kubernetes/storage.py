@@ -223,7 +223,7 @@ def _free_volumes(
 def _translate_static_volume(
     deployment: DeploymentDraft, volume: KubernetesObject, mounts: list[VolumeMount]
 ) -> bool:
-    """Translate a host folder or a share. Return False for a disk, which becomes a volume."""
+    """Translate a PersistentVolume that is a host folder or a share; return False for a disk."""
     spec = volume.spec
     folder = spec["hostPath"] or spec["local"]
     is_shared_driver = _SHARE_DRIVER.search(spec["csi"]["driver"].text())

@@ -166,7 +166,7 @@ def last_wave_to_force_start(
 
 
 def _only_ends_wait(rollout: RolloutView) -> bool:
-    """Return whether a promote has no wave to start, but ends a wait for readings."""
+    """Return whether a promote would start no wave, but end a wait for ``fail_on`` readings."""
     return rollout.wave >= rollout.waves and bool(replicas_awaiting_readings(rollout))
 
 

@@ -89,7 +89,7 @@ def fetch_running_fallback(
 def fetch_lagging(
     fleet: Fleet, newest: Deployment | None, rows: Iterable[ReplicaRow]
 ) -> Iterator[Deployment]:
-    """Yield the revisions that waiting sites run, other than the newest and its rollback target."""
+    """Yield the old revisions that lagging sites still run, apart from the rollback target."""
     if newest is None or not newest.lets_sites_wait:
         return
     running = {row.revision for row in rows if row.deployment == newest.name}

@@ -70,7 +70,7 @@ def _format_remedy(
 def _format_commands(
     verb: str, workloads: Collection[str], replicas: Sequence[ReplicaRow], slots: Collection[str]
 ) -> str:
-    """Return the commands for those replicas of the workloads that are in ``slots``."""
+    """Return the `edgectl VERB` commands for those of the workloads' replicas in ``slots``."""
     targets = []
     for name in sorted(workloads):
         rows = [row for row in replicas if row.workload == name]

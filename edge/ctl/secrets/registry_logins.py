@@ -142,7 +142,7 @@ def preview_login(
 def _undelivered_login(
     distributor: SecretDistributor, registry: str, devices: Iterable[EnrolledDevice]
 ) -> RegistryAccess | None:
-    """Return a login that this operator can send, if one of the devices or an operator lacks it."""
+    """Return a registry login that this operator can send, if a device or operator lacks it."""
     fleet = distributor.holders.fleet
     name = access.login_secret_name(registry)
     box = fleet.snapshot.boxes.get(name)

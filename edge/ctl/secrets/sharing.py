@@ -143,7 +143,7 @@ def _encrypt(
 
 
 def format_remedy(fleet: Fleet, value: StoredValue) -> str:
-    """Return how to make a value available to all operators of its scope again."""
+    """Return advice on how to make a secret readable for all operators of its scope again."""
     holders = [each for each in fleet.trusted_keys.operators if value.copy_for(each.key)]
     if holders and value.lapsed_operators:
         return f"run `edgectl operator countersign {value.lapsed_operators[0]}`"

@@ -50,7 +50,7 @@ def _describe_role(row: ReplicaRow) -> str:
 def describe_promotion(
     request: PromoteVolumeRequest, node: NodeRow, replicas: Sequence[ReplicaRow]
 ) -> Iterator[str]:
-    """Yield what the promotion of a copy loses; raise if it is not needed, or not possible.
+    """Yield lines that say what promoting a copy loses; raise if it cannot be promoted.
 
     ``replicas`` has the workload's replicas at the device's site.
     """

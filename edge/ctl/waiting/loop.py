@@ -79,7 +79,7 @@ def wait(
     show: Callable[[Rows, Progress], None] | None = None,
     last_seen: Callable[[Progress], Sequence[str]] = lambda progress: progress.lines,
 ) -> Rows:
-    """Return the rows with which an operation succeeded; raise `CommandExit` on any other end.
+    """Poll until an operation succeeds and return the last rows; otherwise raise `CommandExit`.
 
     ``show`` replaces the printing of the status lines, and ``last_seen`` those of a timeout.
     """

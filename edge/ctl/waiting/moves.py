@@ -153,7 +153,7 @@ class MoveTracker(Struct, kw_only=True):
     def _sick_sources(
         self, nodes: Iterable[NodeRow], replicas: Iterable[ReplicaRow]
     ) -> dict[str, str]:
-        """Return replica ID → problem, for the moves whose source has become sick meanwhile."""
+        """Return an error for each moving replica whose source device has become sick."""
         sick = {e.name: e for e in nodes if e.has_resigned and e.name in self.requests}
         return {
             row.slot: f"{row.node} is sick: {sick[row.node].trouble}"

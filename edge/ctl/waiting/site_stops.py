@@ -40,7 +40,7 @@ class _SiteStep(RevisionStep, kw_only=True):
 
     @property
     def _target(self) -> str:
-        """Return the deployment's name, or the workloads if the command affects only some."""
+        """Return the name to print: the deployment, or the workloads if only some are affected."""
         name = self.deployment.name
         workloads = self.deployment.workloads
         local = {e.name for e in workloads if e.every and matches_site(e.sites, self.site)}
@@ -171,7 +171,7 @@ class SiteStarted(_SiteStep, kw_only=True):
         return join_truncated(f"{slot}: {failures[slot]}" for slot in new)
 
     def _is_idle_job(self, row: ReplicaRow) -> bool:
-        """Return whether a job waits for its trigger. Its last run may have failed long ago."""
+        """Return whether a replica is an idle job whose last run failed, perhaps long ago."""
         is_awaited = row.workload in all_at_once.awaited_jobs(self.deployment.workloads)
         return row.job is not None and not is_awaited and row.state == "failed"
 

@@ -42,7 +42,7 @@ def find_unreported(
 def with_assumed_volumes(
     nodes: Iterable[NodeView], unreported: Mapping[Slot, Held]
 ) -> list[NodeView]:
-    """Return the devices as if they had reported the volumes of these replicas."""
+    """Return the scheduler's devices, with these replicas' unreported volumes added."""
     assumed: dict[NodeName, list[VolumeStatus]] = {}
     for slot, held in unreported.items():
         for name in sorted(volumes.named_volumes(held.workload)):

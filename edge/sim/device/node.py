@@ -248,7 +248,7 @@ class SimDevice:
                     volume.files = remains
 
     def destroy(self) -> None:
-        """Lose the device and its volumes for good."""
+        """Simulate the permanent loss of the device and its volumes."""
         self.cut_power()
         self.is_destroyed = True
         with self.environment.oracle.allow_loss(self.name):

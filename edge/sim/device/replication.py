@@ -89,7 +89,7 @@ class SimDriver(OptionalService):
             self._after_step(partial(self._begin_job, unit, order, perform))
 
     def _begin_job(self, unit: Unit, order: Order, perform: Callable[[], None]) -> None:
-        """Perform an order, or let it wait or fail if the device is sick."""
+        """Perform a replication order; on a sick device, make it wait or fail instead."""
         sickness = self.context.sickness
         is_remote_sync = isinstance(order, SendOrder) and not order.local
         retry = partial(self._begin_job, unit, order, perform)

@@ -105,7 +105,7 @@ class ContainerRun:
 
     @property
     def has_lease(self) -> bool:
-        """Return whether the container may depend on a lease, so that only the daemon starts it."""
+        """Return whether the container may need a lease, in which case Podman never restarts it."""
         return self.is_strict or bool(self.workload and self.workload.leader)
 
 

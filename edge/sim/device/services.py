@@ -107,7 +107,7 @@ class SimFailoverService(FailoverService):
 
 
 class SimServices(ServiceRegistry):
-    """Runs the services that need no files; with a real folder, also bundles and upgrades."""
+    """The daemon's optional services; those that need files run only with a real folder."""
 
     def __init__(self, daemon: DaemonParts, context: DaemonContext, thread: SimMainThread) -> None:
         super().__init__(daemon, context.exchange)

@@ -283,7 +283,7 @@ def _is_alertmanager(receiver: Receiver) -> bool:
 
 
 def _skips(receiver: Receiver, notification: Notification) -> bool:
-    """Return whether a notification is a duplicate, and its receiver is email or chat."""
+    """Return whether a receiver skips a notification; email and chat get no duplicates."""
     is_program = isinstance(receiver, Webhook) and (
         webhook_formats.detect_format(receiver) in {"tutti", "alertmanager"}
     )

@@ -22,7 +22,7 @@ FailoverModes = Mapping[int, str]
 
 
 def with_exclusivity(rows: Iterable[ReplicaRow], view: FleetView) -> Iterator[ReplicaRow]:
-    """Add the condition `conditions.NOT_EXCLUSIVE` to the rows that need it."""
+    """Yield the rows, marking each ``strict`` replica whose old copy may run without a lease."""
 
     @cache
     def failover_modes(deployment: str, workload: str) -> FailoverModes:
@@ -69,7 +69,7 @@ def with_exclusivity(rows: Iterable[ReplicaRow], view: FleetView) -> Iterator[Re
 
 
 def _may_lack_lease(status: ReplicaStatus, modes: FailoverModes) -> bool:
-    """Return whether a reported replica, or its previous container, may not be ``strict``."""
+    """Return whether a reported replica, or its previous container, may run without a lease."""
     if modes.get(status.version, "strict") != "strict":
         return True
     if not status.old_running:
@@ -82,7 +82,7 @@ def _may_lack_lease(status: ReplicaStatus, modes: FailoverModes) -> bool:
 def _may_have_taken_over(
     view: FleetView, device: DeviceStatus, row: ReplicaRow, modes: FailoverModes
 ) -> bool:
-    """Return whether a device may have started an ``available`` copy since its last report."""
+    """Return whether a device may have taken a replica over, without a lease, since it reported."""
     stream = f"deployment/{row.deployment}"
     known = next((each.version for each in device.held if each.stream == stream), 0)
     if known < row.wanted and modes.get(known) == "available":

@@ -37,7 +37,7 @@ ROW_FIELDS = {"sites": "site", "nodes": "node", "site": "site"}
 
 
 class ChartSelection(Struct, frozen=True, kw_only=True):
-    """One page of the series of a metric."""
+    """The series that one chart shows: one page of those of a metric."""
 
     deployment: str
     metric: str

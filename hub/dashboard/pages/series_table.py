@@ -39,7 +39,7 @@ class TableRow(Struct, frozen=True, kw_only=True):
 
 
 class TableColumn(Struct, frozen=True, kw_only=True):
-    """A column's heading."""
+    """A column heading of the series table, with its sort link."""
 
     name: str
     order: str
@@ -61,7 +61,7 @@ class SeriesCounts(Struct, frozen=True, kw_only=True):
 
 
 class SeriesTable(Struct, frozen=True, kw_only=True):
-    """One page of the table."""
+    """One page of the Metrics page's table of series."""
 
     filters: PageFilters
     columns: Sequence[TableColumn]

@@ -30,7 +30,7 @@ DEVICE_STATES: dict[Badge, str] = {
 
 
 class StatusRow(Struct, frozen=True, kw_only=True):
-    """A device or a replica."""
+    """The name and state of one device or replica, as a site's dashboard link shows them."""
 
     name: str
     badge: Badge
@@ -41,7 +41,7 @@ class StatusRow(Struct, frozen=True, kw_only=True):
 
 
 class SiteLinkPage(Struct, frozen=True, kw_only=True):
-    """All data of the page."""
+    """All the data that the page behind a site's dashboard link shows."""
 
     name: str
     title: str

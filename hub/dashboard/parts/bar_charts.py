@@ -27,7 +27,7 @@ VALUE_INTERVALS_MAX = 3
 
 
 class BarPlot(Struct, frozen=True, kw_only=True):
-    """One counter, as SVG paths in a box of 100 by 100."""
+    """The bar chart of one counter, as SVG paths in a box of 100 by 100."""
 
     series: ChartSeries
     zone: str

@@ -22,7 +22,7 @@ class SiteRevision(Struct, frozen=True, kw_only=True):
 
 
 class FleetRevision(Struct, frozen=True, kw_only=True):
-    """The sites whose oldest running revision is ``oldest``."""
+    """The number of sites whose oldest running revision of a deployment is ``oldest``."""
 
     oldest: SiteRevision
     newest: int

@@ -25,7 +25,7 @@ class UpdateMark(Struct, frozen=True, kw_only=True):
 
 
 class UpdateLog(Struct, frozen=True, kw_only=True):
-    """The updates that a page's charts may mark."""
+    """The deployment updates that a page's charts may show as vertical marks."""
 
     events: Sequence[Event] = ()
     notes: Mapping[tuple[str, int], str] = {}

@@ -82,7 +82,7 @@ class NewVolumes:
         return not is_in_transit and (place.slot, place.version) not in self._assigned
 
     def _is_first_use(self, slot: Slot, revision: Deployment, names: Collection[str]) -> bool:
-        """Return whether no earlier revision can have left the volumes on a device.
+        """Return whether volumes are used for the first time, so no device can have them already.
 
         An operator may have removed the volumes of a deleted deployment. So a revision from before
         a deletion counts only if a device that could have its volumes is not reporting.

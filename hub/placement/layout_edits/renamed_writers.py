@@ -104,7 +104,7 @@ def _is_new_writer(desired: DesiredPlacement, slot: Slot, source: str, old: Depl
 
 
 def _same_workload(slot: Slot, revision: Deployment | None) -> Workload | None:
-    """Return a replica's workload in another revision. A change of ``every`` is like a rename."""
+    """Return a replica's workload in another revision; None if it is gone or ``every`` differs."""
     workload = revision.workloads_by_name.get(workload_of(slot)) if revision else None
     is_same = workload and slot_kinds.replica_id_separator(workload) == parts_of(slot)[1]
     return workload if is_same else None

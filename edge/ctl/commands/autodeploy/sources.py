@@ -29,7 +29,7 @@ class Source(msgspec.Struct, frozen=True, order=True):
 
 
 def build_sources(parsed: Manifest) -> Iterator[Source]:
-    """Yield the folders that images are made from, and the ignored files that a builder reads."""
+    """Yield the folders and files to watch because images are built from them."""
     for folder in drafts.mounted_folders(parsed).values():
         yield Source(str((Path(parsed.file).parent / folder).resolve()))
     for build in filter(None, (each.build for each in parsed.workloads)):

@@ -43,7 +43,7 @@ def keep_released_images(request: DeployRequest, fleet: Fleet) -> StepResult:
 
 
 def add_backup_fleet_id(request: DeployRequest, fleet: Fleet) -> StepResult:
-    """Set `Backup.fleet_id`. It is stored in repositories, so its form must not change."""
+    """Add the fleet's ID to each backup; repositories store it, so its form must not change."""
     workloads = tuple(
         replace(each, backup=replace(each.backup, fleet_id=fleet.context.anchor[-FLEET_ID_LENGTH:]))
         if each.backup

@@ -39,7 +39,7 @@ def with_image_defaults(workload: Workload, draft: Draft, config: OciStartupConf
 
 
 def release_warning(workload: Workload, draft: Draft) -> str:
-    """Return a warning if a command that was copied from the image limits later releases."""
+    """Warn if the HEALTHCHECK or CMD copied from an image will restrict `edgectl release`."""
     copied = ["HEALTHCHECK"] if workload.health and workload.health.from_image else []
     copied += ["CMD"] if workload.entrypoint != draft.template.entrypoint else []
     if not (copied and workload.deploy_keys):

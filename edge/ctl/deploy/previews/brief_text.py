@@ -16,7 +16,7 @@ from edge.util.text_utils import join_truncated, names_by_reason, pluralise
 
 
 def format_changes(plan: DeployPlan, *, lists_replicas: bool = False) -> str:
-    """Return the preview of `plan` and `undo`; ``lists_replicas`` includes the unchanged ones."""
+    """Return a plan's short preview; ``lists_replicas`` also lists the unchanged replicas."""
     brief = _without_known_notes(plan)
     if not lists_replicas:
         changes = (each for each in plan.changes if each.kind != "unchanged" or each.wave)

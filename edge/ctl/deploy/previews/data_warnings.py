@@ -126,7 +126,7 @@ def missing_data_warnings(inputs: ImpactInput, changes: Collection[ReplicaChange
 
 
 def _move_effect(inputs: ImpactInput, source: NodeName, target: NodeName) -> str:
-    """Describe the downtime of a replica that an edit takes away from its replicated data."""
+    """Describe a replica's downtime when an edit moves it away from its replicated data."""
     if len({inputs.nodes[each].site for each in (source, target) if each in inputs.nodes}) > 1:
         return f"stays down on {target}, because its data on {source} does not move to another site"
     effect = f"is down while its data moves from {source} to {target}"

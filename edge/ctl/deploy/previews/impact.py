@@ -160,7 +160,7 @@ def _short_deadline(deployment: Deployment) -> Iterator[str]:
 
 
 def _empty_first_wave(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
-    """Warn if a percentage selects no canary. A later wave may be empty without harm."""
+    """Warn if the first wave's percentage selects no device. Later waves may be empty."""
     rollout = inputs.after.rollout
     nodes = {each.node for each in plan.changes if each.node}
     if rollout is None or rollout.waves[0].nodes or not nodes:

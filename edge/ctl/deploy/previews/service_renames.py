@@ -8,7 +8,7 @@ from edge.services import policy
 
 
 def lost_name_warnings(before: Deployment | None, after: Deployment) -> Iterator[str]:
-    """Yield a warning for each likely rename.
+    """Warn of each likely rename of a service that other workloads call by its name.
 
     Devices add no alias themselves, because a wrong guess would send data to another program.
     """

@@ -35,7 +35,7 @@ FIXED_SETTINGS: Mapping[str, Callable[[Workload], object]] = {
 
 
 def site_workloads(workloads: Sequence[Workload], site: str) -> dict[str, Workload]:
-    """Return the workloads with replicas that belong to a site, even if `edgectl stop` ran."""
+    """Return the per-site and per-device workloads that may run at a site, even stopped ones."""
     local = (each for each in workloads if matches_site(each.sites, site))
     return {each.name: each for each in local if overrides.start_workload(each).every}
 

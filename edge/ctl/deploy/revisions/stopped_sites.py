@@ -72,6 +72,6 @@ def revision_problem(before: Deployment, after: Deployment, stop: SiteStop) -> s
 
 
 def describe_stop(stop: SiteStop) -> str:
-    """Name a stop's site, with its workloads unless it covers all: ``hotel (web)``."""
+    """Format a stop order as its site, with its workloads unless it covers all: ``hotel (web)``."""
     is_whole = ALL_WORKLOADS in stop.workloads
     return stop.site if is_whole else f"{stop.site} ({', '.join(stop.workloads)})"

@@ -12,7 +12,7 @@ from edge.placement import colocation, locality, replicated, slot_kinds, volumes
 
 
 def separated_volume_problem(inputs: ImpactInput, changes: Collection[ReplicaChange]) -> str:
-    """Return why a single replica or a group cannot get all of its volumes, or ""."""
+    """Return an error if a replica's or group's volumes are on different devices, or ""."""
     units: dict[str, list[ReplicaChange]] = {}
     for change in changes:
         workload = inputs.new_workloads.get(change.workload)

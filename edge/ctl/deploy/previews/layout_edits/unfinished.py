@@ -185,7 +185,7 @@ def _at(rows: Collection[ReplicaRow]) -> str:
 
 
 def _edit_condition(progress: EditProgress) -> str:
-    """Return what the operator must do until the earlier edit has finished."""
+    """Return the advice on what to do, or wait for, before deploying another layout edit."""
     name = progress.newest.name
     phase = progress.phase
     watch = f"wait until `edgectl rollout watch {name}` ends"

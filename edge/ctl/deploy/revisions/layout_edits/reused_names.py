@@ -96,7 +96,7 @@ def _changed_programs(revision: Deployment, other: Deployment) -> list[Workload]
 
 
 def may_reuse_name(newest: Deployment, after: Deployment) -> bool:
-    """Return whether the older revisions have to be fetched for `reused_name_problem`."""
+    """Return whether ``after`` adds a workload, and so may reuse a ``strict`` one's old name."""
     has_strict = any(each.failover == "strict" for each in after.workloads)
     return has_strict and bool(_only_in(after, newest))
 
