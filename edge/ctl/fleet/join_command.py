@@ -25,6 +25,11 @@ APT_HELPER = "/usr/lib/apt/apt-helper"
 APT_TLS_OPTIONS = ("https::Verify-Peer=false", "https::Verify-Host=false")
 APT_PROXY_FILE = "apt.conf"
 HTTPS_PORT = 443
+FIND_PIP_INSTALLATION = f"PATH=$PATH:{DEFAULT_VENV}/bin"
+NO_PACKAGE = (
+    "no package for $m; install edge-node with pip, as docs/start/install.md describes,"
+    " and run this command again"
+)
 
 
 def parse_checksums(sums: str) -> Mapping[str, tuple[str, str]]:
@@ -38,8 +43,8 @@ def render(
     """Return the shell command that installs edge-node and joins a device to the fleet.
 
     The command contains the join file, so it is a secret. The file goes through a pipe to keep it
-    out of the process list. If no package is ``offered``, edge-node must already be installed.
-    A ``proxy`` goes through the same pipe, because of its password.
+    out of the process list. If no package is ``offered`` for the device, edge-node must already be
+    installed. A ``proxy`` goes through the same pipe, because of its password.
     """
     content = _archive(join, proxy) if proxy else join.encode()
     packed = base64.b64encode(gzip.compress(content, mtime=0)).decode()
@@ -49,7 +54,7 @@ def render(
         'd=$(mktemp -d); gone() { rm -rf "$d"; }; trap gone EXIT',
         'trap "exit 1" HUP INT TERM; cd "$d"',
         *(_unpack_steps(proxy) if proxy else ("base64 -d | gzip -d >join.toml",)),
-        *(_install_steps(hub, offered, proxy) if offered else (f"PATH=$PATH:{DEFAULT_VENV}/bin",)),
+        *(_install_steps(hub, offered, proxy) if offered else (FIND_PIP_INSTALLATION,)),
         f"edge-node install --yes --join join.toml{proxy_option}",
     )
     return f"echo {packed} | $(command -v sudo) sh -ec {shlex.quote('; '.join(steps))}"
@@ -103,11 +108,18 @@ def _install_steps(
     # Debian recommends 16 more packages with Podman, for users and for building images.
     install = f"apt-get -qy --no-install-recommends {as_root} install"
     url = f"{shlex.quote(hub)}/v1/packages/$f"
-    return (
-        "m=$(dpkg --print-architecture)",
-        f'case $m in {cases} *) echo "no package for $m" >&2; exit 1;; esac',
+    with_package = (
         f"{APT_HELPER} {as_root} {options} download-file {url} $f SHA256:$s",
         # The proxy may allow only the hub, which is enough if the dependencies are installed.
         "apt-get -q update || true" if proxy else "apt-get -q update",
         f"DEBIAN_FRONTEND=noninteractive {install} ./$f",
+    )
+    without_package = (
+        FIND_PIP_INSTALLATION,
+        f'command -v edge-node >/dev/null || {{ echo "{NO_PACKAGE}" >&2; exit 1; }}',
+    )
+    return (
+        "m=$(dpkg --print-architecture 2>/dev/null || uname -m)",
+        f"case $m in {cases} *) f=;; esac",
+        f'if [ "$f" ]; then {"; ".join(with_package)}; else {"; ".join(without_package)}; fi',
     )

@@ -7,6 +7,7 @@ import subprocess
 import pytest
 
 from edge.ctl.fleet import join_command
+from edge.install.steps import DEFAULT_VENV
 
 ARM, PC = "a" * 64, "b" * 64
 SUMS = f"""\
@@ -66,6 +67,29 @@ def test_without_a_package_uses_the_installed_edge_node():
     line = join_command.render("", HUB, {})
     assert "apt" not in line
     assert "PATH=$PATH:/opt/tutti/bin; edge-node install --yes --join join.toml" in line
+
+
+@pytest.mark.parametrize("is_installed", [True, False])
+@pytest.mark.parametrize("dpkg", ["echo armhf", "exit 127"], ids=["32-bit", "not Debian"])
+def test_a_system_without_a_package_needs_a_pip_installation(tmp_path, dpkg, is_installed):
+    venv = tmp_path / "venv"
+    (venv / "bin").mkdir(parents=True)
+    programs = {tmp_path / "sudo": 'exec "$@"', tmp_path / "dpkg": dpkg}
+    if is_installed:
+        programs[venv / "bin/edge-node"] = "cat join.toml"
+    for path, script in programs.items():
+        path.write_text(f"#!/bin/sh\n{script}\n")
+        path.chmod(0o755)
+    line = join_command.render("seed = 1\n", HUB, join_command.parse_checksums(SUMS))
+    done = subprocess.run(
+        ["sh", "-c", line.replace(DEFAULT_VENV, str(venv))],
+        env={"PATH": f"{tmp_path}:/usr/bin:/bin", "TMPDIR": str(tmp_path)},
+        check=False,
+        capture_output=True,
+        text=True,
+    )
+    assert (done.returncode, done.stdout) == ((0, "seed = 1\n") if is_installed else (1, ""))
+    assert ("docs/start/install.md" in done.stderr) is not is_installed
 
 
 @pytest.mark.parametrize("hub", ["https://a$(echo b)", "https://a 'b';c", "https://[::1]"])
