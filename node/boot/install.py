@@ -22,7 +22,7 @@ from edge.services import firewalls
 from edge.util import files
 from edge.util.settings import FILE_BYTES_MAX, update_settings_text
 from edge.util.text_utils import decode_text
-from node.boot import selftest
+from node.boot import host_warnings, selftest
 from node.containers.container_spec import FLEET_LABEL
 from node.device import nft, proxy_store
 from node.device.device import has_enrolled, joined_fleet_name
@@ -86,6 +86,7 @@ def install(options: InstallOptions) -> int:
     if options.dry_run:
         planned = (*before, *reset, *reload, SELFTEST_STEP_DESCRIPTION, *starts)
         runner.print_install_steps(planned, as_json=options.as_json)
+        _print_host_warnings()
         return 0
     runner.perform_install_steps(before, assume_yes=options.assume_yes)
     if reset:
@@ -102,9 +103,15 @@ def install(options: InstallOptions) -> int:
         command = firewalls.allow_containers_command(blocker)
         runner.print_progress(f"{problem}; to allow them: {command}")
     runner.perform_install_steps(starts, assume_yes=True)
+    _print_host_warnings()
     if system.SYSTEMD_RUN_DIR.exists():
         runner.print_progress(_wait_for_enrolment(options.settings.state, options.status))
     return 0
+
+
+def _print_host_warnings() -> None:
+    for warning in host_warnings.find_warnings(Path("/")):
+        runner.print_progress(f"warning: {warning}")
 
 
 def _read_join_file(options: InstallOptions) -> str:
