@@ -248,11 +248,11 @@ def add_system_files(package: DebianPackage, root: Path) -> None:
 
 
 def add_control_files(package: DebianPackage, root: Path, control: str) -> None:
-    """Add dpkg's control file, maintainer scripts and list of conffiles."""
+    """Add dpkg's control file, maintainer scripts, triggers and list of conffiles."""
     if package is NODE_PACKAGE:
         control += f"{debian.FORMAT_FIELD}: {STATE_FORMAT_VERSION}\n"
         control += f"{debian.SCHEMA_FIELD}: {schemas.newest_schema()}\n"
-    files = {"control": control, **debian.maintainer_scripts(package)}
+    files = {"control": control, "triggers": debian.TRIGGERS, **debian.maintainer_scripts(package)}
     if in_etc := sorted(filter(Path.is_file, root.glob("etc/**/*"))):
         files["conffiles"] = "".join(f"/{path.relative_to(root)}\n" for path in in_etc)
     (root / "DEBIAN").mkdir()

@@ -28,6 +28,8 @@ names for each version.
 """
 FIRST_UNSUPPORTED_PYTHON = "3.15"
 """The first Python version for which the Debian packages contain no compiled modules."""
+TRIGGERS = "interest-noawait /usr/bin/python3\n"
+"""Makes dpkg run postinst after an upgrade of Python, which needs its own bytecode."""
 FORMAT_FIELD, SCHEMA_FIELD = "Tutti-State-Format", "Tutti-Schema"
 """The control fields of tutti-node from which `edgectl upgrade` fills in a `Release`."""
 PROXY_FILE = "/etc/tutti/proxy.toml"
@@ -62,6 +64,7 @@ class DebianPackage:
     ``remove_script``. A purge runs ``purge_command`` and removes ``purge_paths``.
     ``after_upgrade`` is a module that runs after each installation on a booted system.
     ``reset_script`` runs before an upgrade or removal, so that dpkg's files apply again.
+    ``releases`` is the folder of the releases that Tutti's own upgrades install.
     """
 
     name: str
@@ -76,6 +79,7 @@ class DebianPackage:
     purge_command: str = ""
     after_upgrade: str = ""
     reset_script: str = ""
+    releases: str = ""
 
     @property
     def venv(self) -> str:
@@ -102,6 +106,7 @@ NODE_PACKAGE = DebianPackage(
     f"{{\n{REMOVE_NETWORK_SCRIPT}}}",
     after_upgrade="node.boot.selftest",
     reset_script=release_paths.RESET_NODE_SCRIPT,
+    releases=release_paths.NODE_RELEASES,
 )
 HUB_PACKAGE = DebianPackage(
     name="tutti-hub",
@@ -114,6 +119,7 @@ HUB_PACKAGE = DebianPackage(
     purge_paths=("/var/lib/tutti-hub", "/var/lib/private/tutti-hub"),
     remove_script=f"rm -rf {release_paths.HUB_RELEASES}\n",
     reset_script=release_paths.RESET_HUB_SCRIPT,
+    releases=release_paths.HUB_RELEASES,
 )
 EDGECTL_PACKAGE = DebianPackage(
     name="tutti-edgectl",
@@ -161,13 +167,16 @@ def _postinst(package: DebianPackage) -> str:
         f"        deb-systemd-invoke restart {unit}\n    fi\n"
         for unit in package.units
     )
+    venvs = (package.venv, f"{package.releases}/*") if package.releases else (package.venv,)
+    libraries = " ".join(f"{venv}/lib/python3" for venv in venvs)
     # Bytecode only speeds up starts, so a failure here must not fail the installation.
-    compile_all = f"{package.venv}/bin/python -m compileall -q {package.venv}/lib/python3"
+    compile_all = f"{package.venv}/bin/python -m compileall -q {libraries} >/dev/null || true"
     # It prints its own warning. A failure must not keep the old daemon running.
     module = package.after_upgrade
     check = f"    {package.venv}/bin/python -Pm {module} || true\n" if module else ""
     return (
-        f'[ "$1" = configure ] || exit 0\n{compile_all} >/dev/null || true\n'
+        f'case "$1" in configure | triggered) {compile_all} ;; esac\n'
+        '[ "$1" = configure ] || exit 0\n'
         "if [ -d /run/systemd/system ]; then\n"
         f"    systemctl daemon-reload\n{check}{restarts}fi\n"
     )

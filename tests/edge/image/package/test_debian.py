@@ -1,6 +1,8 @@
 import itertools
 import re
 import subprocess
+import sys
+from dataclasses import replace
 
 import pytest
 
@@ -45,6 +47,21 @@ def test_upgrade_restarts_the_daemon_without_stopping_it():
     prerm = debian.maintainer_scripts(NODE_PACKAGE)["prerm"]
     assert prerm.index('[ "$1" = remove ] || exit 0') < prerm.index("stop edge-node")
     assert "restart edge-node" in debian.maintainer_scripts(NODE_PACKAGE)["postinst"]
+
+
+def test_a_new_python_gets_bytecode_for_every_release(tmp_path, monkeypatch):
+    monkeypatch.setattr(debian, "LIB_DIR", str(tmp_path))
+    package = replace(NODE_PACKAGE, releases=str(tmp_path / "releases"))
+    venvs = [tmp_path / name for name in (package.name, "releases/new", "releases/previous")]
+    for venv in venvs:
+        (venv / "lib/python3").mkdir(parents=True)
+        (venv / "lib/python3/module.py").touch()
+    (venvs[0] / "bin").mkdir()
+    (venvs[0] / "bin/python").symlink_to(sys.executable)
+    script = debian.maintainer_scripts(package)["postinst"]
+    # The empty PATH keeps the script away from this machine's systemd.
+    subprocess.run(("/bin/sh", "-c", script, "postinst", "triggered"), env={"PATH": ""}, check=True)
+    assert all(any(venv.rglob("module.*.pyc")) for venv in venvs)
 
 
 def test_only_a_purge_removes_state():
