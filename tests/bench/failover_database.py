@@ -18,6 +18,7 @@ OUTAGE = "database: outage after a power cut of the primary"
 LOST = "database: acknowledged writes lost"
 LATENCY = "database: latency of a commit"
 MEMORY = "database: memory on each device"
+PSS = f"{MEMORY}, PSS"
 TIMES_PATRONI_AT_MOST = 1 / 3
 COMMITS = 500
 SINGLE_PORT = 5433
@@ -47,7 +48,7 @@ def run_trials(count: int) -> Report:
         figures = _measure_single(fleet)
         figures += _measure_leader(fleet, shop, count)
         figures += _measure_patroni(shop, count)
-    figures.sort(key=lambda figure: (OUTAGE, LOST, LATENCY, MEMORY).index(figure.what))
+    figures.sort(key=lambda figure: (OUTAGE, LOST, LATENCY, MEMORY, PSS).index(figure.what))
     ours, theirs = (figure.median for figure in figures if figure.what == OUTAGE)
     lost = sum(figure.most for figure in figures if figure.what == LOST)
     ratio = f"{OUTAGE}, relative to Patroni"
@@ -76,7 +77,7 @@ def _measure_single(fleet: Fleet) -> list[Measurement]:
         connection.execute(CREATE_TABLE)
     figures = [
         _measure_commits("one server", address, SINGLE_PORT),
-        _measure_memory("one server", _container_processes(fleet, "single", "postgres")),
+        *_measure_memory("one server", _container_processes(fleet, "single", "postgres")),
     ]
     fleet.remove("single")
     return figures
@@ -87,7 +88,7 @@ def _measure_leader(fleet: Fleet, shop: LeaderShop, count: int) -> list[Measurem
     shop.wait_for_redundancy()
     figures = [
         _measure_commits("tutti", fleet.lab.address(shop.leader()), 5432),
-        _measure_memory("tutti", _container_processes(fleet, "shop", "db")),
+        *_measure_memory("tutti", _container_processes(fleet, "shop", "db")),
     ]
     results = []
     with shop.selling():
@@ -113,7 +114,7 @@ def _measure_patroni(shop: LeaderShop, count: int) -> list[Measurement]:
         connection.execute(CREATE_TABLE)
     figures = [
         _measure_commits("patroni", address, patroni.PORT),
-        _measure_memory("patroni", map(cluster.processes, shop.devices)),
+        *_measure_memory("patroni", map(cluster.processes, shop.devices)),
     ]
     writers = [DirectWriter(name, host, patroni.PORT) for name, host in cluster.addresses.items()]
 
@@ -164,9 +165,12 @@ def _measure_commits(who: str, address: str, port: int) -> Measurement:
     return Measurement(what=LATENCY, who=who, unit="µs", values=tuple(latencies))
 
 
-def _measure_memory(who: str, members: Iterable[set[int]]) -> Measurement:
-    sizes = tuple(usage.memory(processes).alone for processes in members)
-    return Measurement(what=MEMORY, who=who, unit="MiB", values=sizes)
+def _measure_memory(who: str, members: Iterable[set[int]]) -> list[Measurement]:
+    sizes = [usage.memory(processes) for processes in members]
+    return [
+        Measurement(what=MEMORY, who=who, unit="MiB", values=tuple(each.alone for each in sizes)),
+        Measurement(what=PSS, who=who, unit="MiB", values=tuple(each.pss for each in sizes)),
+    ]
 
 
 def _summarise(who: str, outages: list[float], lost: int) -> list[Measurement]:

@@ -179,11 +179,12 @@ def _control_plane_memory(fleet: Fleet, peer: Swarm) -> list[Measurement]:
     if len(hub) == 1:
         raise BenchFailed("cannot find the hub's broker")
     return [
-        Measurement(what=what, who=who, unit="MiB", values=(usage.memory(pids).alone,))
-        for what, who, pids in (
-            ("hub and broker memory, shared pages counted once", "tutti", hub),
-            ("manager memory, shared pages counted once", "swarm", swarm.pids(peer, MANAGER)),
+        Measurement(what=f"{what}, {method}", who=who, unit="MiB", values=(size,))
+        for what, who, memory in (
+            ("hub and broker memory", "tutti", usage.memory(hub)),
+            ("manager memory", "swarm", usage.memory(swarm.pids(peer, MANAGER))),
         )
+        for method, size in (("PSS", memory.pss), ("shared pages counted once", memory.alone))
     ]
 
 

@@ -183,6 +183,8 @@ class Meter:
         for who, group in (pids | {"both": [self.hub, self.broker]}).items():
             size = usage.memory(group).rss * usage.MIB
             self.note(f"{what}, memory of {who}", size / MEGA, "MB")
+        proportional = usage.memory([self.hub, self.broker]).pss * usage.MIB
+        self.note(f"{what}, memory of both, PSS", proportional / MEGA, "MB")
 
     def settle(self) -> None:
         """Wait until the hub has caught up."""

@@ -158,10 +158,11 @@ def _observe(
     for site, release in sites.items():
         members = [node for node in nodes if node.site == site]
         shares = (sum(each[node] for each in used) / (minutes * WINDOW) for node in members)
-        memory = (usage.memory(pids[node]).alone for node in members)
+        memory = [usage.memory(pids[node]) for node in members]
         figures += [
             release.figure(f"{title}: CPU", "%", *(each * idle.PER_CENT for each in shares)),
-            release.figure(f"{title}: memory", "MiB", *memory),
+            release.figure(f"{title}: memory", "MiB", *(each.alone for each in memory)),
+            release.figure(f"{title}: memory, PSS", "MiB", *(each.pss for each in memory)),
         ]
         site_totals.append([sum(each[node] for node in members) for each in used])
     ratios = (new / old for new, old in zip(*site_totals, strict=True))

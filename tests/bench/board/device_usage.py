@@ -21,7 +21,7 @@ def measure_usage(release: Release, machines: dict[str, LabMachine]) -> list[Mea
     """Watch the machines for a minute. Their keys begin the names of the measurements."""
     cpu = {title: _cpu_seconds(machine) for title, machine in machines.items()}
     written = {title: disk.written_bytes(machine) for title, machine in machines.items()}
-    samples: dict[str, list[tuple[float, float]]] = {title: [] for title in machines}
+    samples: dict[str, list[tuple[float, float, float]]] = {title: [] for title in machines}
     started_at = time.monotonic()
     for _ in range(SAMPLES):
         time.sleep(SAMPLE_INTERVAL)
@@ -30,11 +30,12 @@ def measure_usage(release: Release, machines: dict[str, LabMachine]) -> list[Mea
     seconds = time.monotonic() - started_at
     figures = []
     for title, machine in machines.items():
-        own, total = zip(*samples[title], strict=True)
+        own, own_pss, total = zip(*samples[title], strict=True)
         cores = (_cpu_seconds(machine) - cpu[title]) / seconds
         write_rate = (disk.written_bytes(machine) - written[title]) / seconds
         figures += [
             release.figure(f"{title}: memory of Tutti and Podman", "MiB", *own),
+            release.figure(f"{title}: memory of Tutti and Podman, PSS", "MiB", *own_pss),
             release.figure(f"{title}: memory with the containers", "MiB", *total),
             release.figure(f"{title}: Tutti and Podman, of a host core", "%", cores * 100),
             release.figure(f"{title}: all disk writes in a minute", "MB", write_rate * 60 / 1e6),
@@ -46,9 +47,10 @@ def _cpu_seconds(machine: LabMachine) -> float:
     return sum(cgroups.cpu_seconds(machine, group) for group in limits.CPU_CORES)
 
 
-def _memory(machine: LabMachine) -> tuple[float, float]:
-    """Return MiB without and with the containers' processes."""
+def _memory(machine: LabMachine) -> tuple[float, float, float]:
+    """Return the MiB without the containers' processes, the same as PSS, and the MiB with them."""
     own = {pid for group in limits.CPU_CORES for pid in cgroups.member_pids(machine, group)}
     is_in_container = processes.match_container_processes(podman.container_ids(machine))
     contained = set(filter(is_in_container, usage.find_processes()))
-    return usage.memory(own).alone, usage.memory(own | contained).alone
+    memory = usage.memory(own)
+    return memory.alone, memory.pss, usage.memory(own | contained).alone

@@ -58,13 +58,15 @@ def measure_release(release: Release) -> list[Measurement]:
         before = usage.cpu(pids)
         time.sleep(CPU_SECONDS)
         cpu = (usage.cpu(pids) - before) / CPU_SECONDS * idle.PER_CENT
-        five = usage.memory(pids).alone
+        five = usage.memory(pids)
         fleet.edgectl("node", "approve", *(each.name for each in fleet.layout.nodes))
         _deploy(fleet, "features", FEATURES)
-        everything = usage.memory(_primary_pids(fleet)).alone
+        everything = usage.memory(_primary_pids(fleet))
     return [
-        release.figure(FIVE, "MiB", five),
-        release.figure(EVERYTHING, "MiB", everything),
+        release.figure(FIVE, "MiB", five.alone),
+        release.figure(f"{FIVE}, PSS", "MiB", five.pss),
+        release.figure(EVERYTHING, "MiB", everything.alone),
+        release.figure(f"{EVERYTHING}, PSS", "MiB", everything.pss),
         release.figure("idle CPU, five workloads", "%", cpu),
     ]
 
