@@ -163,7 +163,7 @@ class RolloutRow(Struct, frozen=True, kw_only=True):
     phase: Annotated[
         str,
         Meta(
-            description="`waiting` for busy applications, or for maintenance windows, of which the "
+            description="`waiting` for busy applications, or for update windows, of which the "
             "first opens at `deadline`; `promotable` when "
             "a blue-green rollout runs both revisions and awaits the operator; `idle` "
             "without rollout limits",

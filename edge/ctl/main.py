@@ -87,7 +87,7 @@ COMMAND_GROUPS = {
         "token": ("token:token", "Manage join tokens for new devices."),
         "site": ("site:site", "Manage a site's address, DNS, quorum and time zone."),
         "upgrade": ("upgrade:upgrade", "Upgrade edge-node or the system of devices."),
-        "image": ("image:image", "Build and flash bootable device images."),
+        "image": ("image:image", "Build and flash bootable firmware images."),
         "bundle": ("bundle:bundle", "Update an offline site, or create a support bundle."),
         "lab": ("lab:lab", "Run a test fleet on this machine."),
         "simulate": ("simulate:simulate", "Test a manifest against failures."),

@@ -14,7 +14,7 @@ DOCUMENTS = {
     "control": "an order for the rollout of {name}",
     "deployment": "revision {version} of {name}",
     "integration": "the settings of integration {name}",
-    "maintenance": "the maintenance window of site {name}",
+    "maintenance": "the maintenance of site {name}",
     "member": "the enrolment of device {name}",
     "network": "the network settings of site {name}",
     "node": "the settings of device {name}",

@@ -257,7 +257,7 @@ def _connected_state(reports: list[PeerObservation], others: Sequence[str]) -> C
     if not (reports or others):
         return CONNECTED  # the common case
     if leaving := _observers(reports, {"leaving"}):
-        text = f"device is handing its replicas to peers, according to {_join_names(leaving)}"
+        text = f"device is handing over its replicas, according to {_join_names(leaving)}"
         return Connectivity(state="leaving", reason=text)
     if not others:
         return CONNECTED

@@ -279,7 +279,7 @@ def test_a_secret_reaches_the_devices_that_need_it(scenario):
 
 def test_sync_sends_a_secret_to_a_newly_matching_device(scenario):
     scenario.ec("node", "label", "n3", "role=sensor")
-    assert "sealed sensor/token for 1 device" in scenario.ec("secret", "sync").stderr
+    assert "encrypted sensor/token for 1 device" in scenario.ec("secret", "sync").stderr
     scenario.site.until("n3 holds it", lambda: scenario.device("n3").secrets)
     done = scenario.ec("secret", "sync")
     assert done.stderr == "every device has the secrets that it needs\n"

@@ -102,12 +102,12 @@ def test_a_login_is_tried_before_it_is_sealed(shop):
 def test_deploy_sends_the_login_to_the_devices_that_need_it(shop):
     """`edgectl` also uses it if this machine has no login of its own."""
     output = shop.ec("deploy", shop.manifest()).stderr
-    assert f"sealed the login for {shop.host} for 1 device" in output
+    assert f"encrypted the login for {shop.host} for 1 device" in output
     shop.site.until("n1 has it", lambda: shop.held("n1"))
     login = shop.held("n1")
     assert (login.username, login.password) == (NAME, PASSWORD)
     assert login.ca == (shop.site.folder / "ca.pem").read_text()
-    assert "sealed" not in shop.ec("deploy", shop.manifest()).stderr
+    assert "encrypted the login" not in shop.ec("deploy", shop.manifest()).stderr
 
 
 def test_init_uses_the_fleet_login(shop, tmp_path):
@@ -159,7 +159,7 @@ def test_sync_sends_the_login_to_a_new_device(shop):
     shop.stage.join("n2", shop.join)
     assert "n2" in shop.ec("plan", shop.manifest(), "--exit-code", code=2).stdout
     output = shop.ec("secret", "sync", "--yes").stderr
-    assert f"sealed the login for {shop.host} for 1 device" in output
+    assert f"encrypted the login for {shop.host} for 1 device" in output
     shop.site.until("n2 has it", lambda: shop.held("n2"))
     shop.ec("plan", shop.manifest(), "--exit-code")
 
@@ -182,7 +182,7 @@ def test_repository_path_can_have_its_own_login(shop):
     """It inherits the registry's CA."""
     place = f"{shop.host}/till"
     output = shop.ec("registry", "login", place, *LOGIN, given=b"renewed").stderr
-    assert f"sealed the login for {place} for 2 devices" in output
+    assert f"encrypted the login for {place} for 2 devices" in output
     known = {each["registry"] for each in shop.rows("registry", "list")}
     assert known == {shop.host, place}
     shop.site.until("n1 has it", lambda: shop.held("n1", place))
@@ -226,7 +226,7 @@ def test_a_mirror_is_asked_first(shop):
     image = f'image = "{UNREACHABLE}/till:1"'
     path.write_text(f'name = "far"\n[workload.w]\n{image}\nevery = "*"\n')
     output = shop.ec("deploy", str(path)).stderr
-    assert f"sealed the mirror of {UNREACHABLE} for 2 devices" in output
+    assert f"encrypted the mirror of {UNREACHABLE} for 2 devices" in output
     shop.site.until("n2 has it", lambda: shop.held("n2", UNREACHABLE))
     mirror = shop.held("n2", UNREACHABLE).mirror
     assert (mirror.registry, mirror.password) == (shop.host, "renewed")

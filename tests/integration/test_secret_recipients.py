@@ -110,7 +110,7 @@ def test_label_by_a_scoped_operator_does_not_block_rotation(shop):
     bob = shop.operator("bob", "--site", "lab", "--scope", "bobs")
     bob.edgectl("node", "label", "n1", "shelf=3")
     done = shop.ec(*SET, given=b"4")
-    assert "sealed till/card for 1 device" in done.stderr
+    assert "encrypted till/card for 1 device" in done.stderr
     shop.site.until("n1 holds it", lambda: shop.held("n1")["n1"] == {"till/card": b"4"})
 
 
@@ -275,7 +275,7 @@ def test_device_approved_by_a_removed_operator_can_be_approved_again(shop):
     assert "approved already" in shop.ec("node", "approve", "n6").stderr
     shop.ec("operator", "remove", "ivan")
     assert "n6: approved (" in shop.ec("node", "approve", "n6").stderr
-    assert "sealed till/card for 2 devices" in shop.ec(*SET, given=b"5").stderr
+    assert "encrypted till/card for 2 devices" in shop.ec(*SET, given=b"5").stderr
 
 
 @pytest.mark.long

@@ -29,7 +29,7 @@ from edge.util.text_utils import pluralise, replace_unprintable
 CONTENTS_FILE = "CONTENTS.txt"
 DEPLOYMENTS_FILE = "deployments.json"
 EXPORT_NOTE = (
-    "At the site, run `edge-node import DIR` on one device. Waves, bake times, maintenance\n"
+    "At the site, run `edge-node import DIR` on one device. Waves, bake times, update\n"
     "windows and rollback apply there; a later pause or abort needs a new bundle."
 )
 IMPORT_RESULTS = {

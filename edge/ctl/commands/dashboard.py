@@ -61,13 +61,13 @@ class _ServerOptions(NamedTuple):
 @click.option("--wall", "kind", flag_value="wall", help="Create a link for a wall display.")
 @click.option("--phone", "kind", flag_value="phone", help="Create a phone link.")
 @click.option("--site", type=NAME_PARAM, help="With --phone: show only a page about this site.")
-@click.option("--name", help="Name of the share link (default: wall, phone or the site).")
-@click.option("--for", "lasts", type=LIFETIME_PARAM, help="How long the share link is valid.")
+@click.option("--name", help="Name of the dashboard link (default: wall, phone or the site).")
+@click.option("--for", "lasts", type=LIFETIME_PARAM, help="How long the dashboard link is valid.")
 @click.option(
     "--series",
     multiple=True,
     metavar="PATTERN|none",
-    help="Application metrics that the share link shows, such as temp_c or 'cold/*'; repeatable "
+    help="Application metrics that the link shows, such as temp_c or 'cold/*'; repeatable "
     "(default: all).",
 )
 @global_options
@@ -93,9 +93,9 @@ def dashboard(  # noqa: PLR0913 - one parameter for each option
     edgectl proxies the pages from the hub. Their buttons lead to the console, which follows logs
     and signs changes with your key. A login link works once, and only on this machine.
 
-    --wall and --phone instead create a share link for a wall display or a phone. It points directly
-    at the hub, so the hub must be configured with an address and a certificate for its dashboard. A
-    wall link is valid for 365 days and a phone link for 30, unless it is revoked.
+    --wall and --phone instead create a dashboard link for a wall display or a phone. It points
+    directly at the hub, so the hub must be configured with an address and a certificate for its
+    dashboard. A wall link is valid for 365 days and a phone link for 30, unless it is revoked.
 
     --listen serves the dashboard and the console to the users of your own login proxy, which names
     them in the header X-Forwarded-User. It needs a support key.
@@ -103,7 +103,7 @@ def dashboard(  # noqa: PLR0913 - one parameter for each option
     if click.get_current_context().invoked_subcommand:
         return
     if series and not kind:
-        raise click.UsageError("--series applies to a share link; add --wall or --phone")
+        raise click.UsageError("--series applies to a dashboard link; add --wall or --phone")
     if site and kind != "phone":
         raise click.UsageError(f"--site applies to a phone link; write --phone --site {site}")
     patterns = _parse_series(series)
@@ -130,7 +130,7 @@ def dashboard(  # noqa: PLR0913 - one parameter for each option
 @dashboard.command("links")
 @global_options
 def list_links(opts: GlobalOptions) -> None:
-    """List the dashboard's share links for wall displays, phones and sites."""
+    """List the dashboard links for wall displays, phones and sites."""
     with open_fleet(opts.context) as fleet:
         links = fleet.hub.list_dashboard_links()
     rows = (
@@ -150,7 +150,7 @@ def list_links(opts: GlobalOptions) -> None:
 @click.argument("name")
 @global_options
 def revoke(opts: GlobalOptions, name: str) -> None:
-    """Revoke dashboard share link NAME; anyone using it loses access."""
+    """Revoke dashboard link NAME; anyone using it loses access."""
     with open_fleet(opts.context) as fleet:
         fleet.hub.revoke_dashboard_link(name)
     terminal.print_message(f"revoked the link {name}")
@@ -161,7 +161,7 @@ def revoke(opts: GlobalOptions, name: str) -> None:
 @click.argument("patterns", nargs=-1, required=True)
 @global_options
 def set_series(opts: GlobalOptions, name: str, patterns: tuple[str, ...]) -> None:
-    """Change which application metrics share link NAME shows. Its URL stays the same.
+    """Change which application metrics dashboard link NAME shows. Its URL stays the same.
 
     PATTERNS are as for --series: '*' shows all, and none shows none.
     """

@@ -363,7 +363,7 @@ def _warn_of_share_links(fleet: Fleet, leaving: Operator, *, is_yes: bool) -> No
     """Warn of the dashboard links that removing an operator revokes, while they are listed."""
     if leaving.scope.name or not fleet.trusted_keys.hubs:
         return
-    warning = f"warning: the share links that {leaving.name} created stop working"
+    warning = f"warning: the dashboard links that {leaving.name} created stop working"
     links = None
     with suppress(EdgeError):  # the removal needs only the root key
         links = fleet.hub.list_dashboard_links() if _local_key(fleet) else None
@@ -374,7 +374,7 @@ def _warn_of_share_links(fleet: Fleet, leaving: Operator, *, is_yes: bool) -> No
         terminal.print_message(f"{warning}; afterwards, create new ones and send out their URLs:")
         for link in revoked:
             terminal.print_message(f"  {leftovers.share_link_command(link)}")
-        question = f"Remove {leaving.name}, and revoke {pluralise(len(revoked), 'share link')}?"
+        question = f"Remove {leaving.name}, and revoke {pluralise(len(revoked), 'dashboard link')}?"
         terminal.confirm_or_abort(question, is_yes=is_yes)
 
 

@@ -78,7 +78,7 @@ class LocalServer(ThreadingHTTPServer, ABC):
             self.address_family = socket.AF_UNIX
         elif not PROC_NET_TCP.exists() and not LSOF.exists():
             problem = f"cannot identify the browser's user without {PROC_NET_TCP} or {LSOF}"
-            raise ConfigError(f"{problem}; create a share link with `edgectl dashboard --phone`")
+            raise ConfigError(f"{problem}; create a link with `edgectl dashboard --phone`")
         super().__init__((LISTEN_HOST, address if isinstance(address, int) else 0), handler)
         self.auth = DashboardAuth(link=new_secret(), allowed_uid=allowed_uid)
         self.lock = Lock()

@@ -367,7 +367,7 @@ def describe_copies(documents: Iterable[Document]) -> Iterator[str]:
 
 def _sealed_note(title: str, receivers: Iterable[str]) -> str:
     count = sum(not each.startswith(sealed.OPERATOR_PREFIX) for each in receivers)
-    return f"sealed {title} for {pluralise(count, 'device')}"
+    return f"encrypted {title} for {pluralise(count, 'device')}"
 
 
 def _require_verified_hosts(fleet: Fleet, deployment: str) -> None:

@@ -30,7 +30,7 @@ WINDOW_HOLD = Hold(
     "blocks update",
     "waiting for the update window; `edgectl deploy --now` ends the wait",
 )
-PERMIT_HOLD = Hold("permit", "blocks update", "waiting for the site's disruption budget")
+PERMIT_HOLD = Hold("permit", "blocks update", "waiting for the site's disruption limits")
 FAILED_NEED_HOLD = Hold("needs", "blocks update", "a dependency has failed in the new revision")
 HANDOVER_HOLD = Hold("handover", "blocks update", "waiting until its data has moved")
 
