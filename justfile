@@ -252,6 +252,11 @@ pictures:
     cp .dev/pictures/*.png docs/images
     pngquant --force --ext .png --strip --speed 1 128 docs/images/*.png
 
+# Record the demo again for the README, as root; with --redraw, draw the last recording
+demo-recording *ARGS:
+    mkdir -p .dev
+    {{ root }} python -m tests.demo_recording {{ ARGS }}
+
 # Run one benchmark of docs/reference/benchmarks.md; without NAME, list them
 bench NAME="" *ARGS:
     {{ root }} python -m tests.bench {{ NAME }} {{ ARGS }}

@@ -36,6 +36,7 @@ STILL_ENDS_BEFORE = "7. "
 STYLES = {"\033[1;36m": "step", "\033[1m": "command"}
 COLOUR_CODE = re.compile(r"\033\[[\d;]*m")
 DEMO_FOLDER = re.compile(r"/\S*/tutti-demo-\w+")
+LOGIN_TOKEN = re.compile(r"(?<=/enter/)\S+")
 LOCAL_PATH = re.compile(r"(?<![\w.:/])/(?:home|root|tmp|var/tmp)/\S*")
 
 TEMPLATE = """\
@@ -105,6 +106,7 @@ def lay_out(lines: Iterable[tuple[float, str]]) -> Iterator[Row]:
     for wait, line in lines:
         style = next((name for code, name in STYLES.items() if line.startswith(code)), "output")
         text = DEMO_FOLDER.sub("$DEMO", COLOUR_CODE.sub("", line))
+        text = LOGIN_TOKEN.sub("…", text)
         if str(ROOT) in text or LOCAL_PATH.search(text):
             raise ValueError(f"the demo printed a path of this machine: {text}")
         shown_at += min(wait, LONGEST_WAIT) + READING_TIME[style]

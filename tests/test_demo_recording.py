@@ -25,6 +25,10 @@ def test_the_temporary_folder_is_hidden():
     assert shown_text(draw("in /scratch/tutti-demo-x_1/labs"))[1:] == ["in $DEMO/labs"]
 
 
+def test_the_login_token_is_hidden():
+    assert "c4uT" not in draw("dashboard  http://127.0.0.1:8440/enter/c4uT-k_o  (one-time login)")
+
+
 @pytest.mark.parametrize("path", [demo_recording.ROOT, "/home/anna/.config"])
 def test_any_other_local_path_is_refused(path):
     with pytest.raises(ValueError, match="path"):
