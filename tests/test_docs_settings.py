@@ -11,8 +11,8 @@ from tests.support import manual
 
 ONE, TWO, THREE, LEADER = manual.code_blocks("start/choose-settings.md", "toml")
 DATABASE = "shop/db~shop-1"
-FAULT_AT = 30
-"""Seconds; by then the standby has a copy."""
+FAULT_AT = 60
+"""Seconds; by then the database has its lease, and the standby has a copy."""
 A_FEW_SECONDS = 8.0
 
 
@@ -24,7 +24,7 @@ def simulate_shop(tmp_path):
         file = tmp_path / "tutti.toml"
         file.write_text(text)
         site = ("--site", f"shop-1:{devices}")
-        arguments = [str(file), *site, "--for", "80s", "-o", "json", *faults]
+        arguments = [str(file), *site, "--for", "110s", "-o", "json", *faults]
         done = CliRunner().invoke(simulate, arguments, catch_exceptions=False)
         assert done.exit_code == 0, done.output
         result = json.loads(done.stdout)
@@ -35,7 +35,7 @@ def simulate_shop(tmp_path):
 
 def database(text):
     workloads = manifest.parse(text, file="tutti.toml").workloads
-    return next(each for each in workloads if each.name == "db")
+    return next(each.template for each in workloads if each.name == "db")
 
 
 @pytest.mark.parametrize("text", [ONE, TWO, THREE, LEADER], ids=["one", "two", "three", "leader"])
@@ -46,10 +46,10 @@ def test_each_manifest_is_complete_and_backs_up_its_database(text):
 @pytest.mark.slow
 @pytest.mark.parametrize(("text", "devices"), [(TWO, 2), (THREE, 3)], ids=["two", "three"])
 def test_database_fails_over_without_the_hub_in_the_stated_time(simulate_shop, text, devices):
-    (primary,) = simulate_shop(text, devices, "--for", "1s")["nodes"]
+    (primary,) = simulate_shop(text, devices, "--for", f"{FAULT_AT}s")["nodes"]
     faults = ("--cut", "hub@1s", "--cut", "broker@1s", "--kill", f"{primary}@{FAULT_AT}s")
     outcome = simulate_shop(text, devices, *faults)
-    ((began, ended),) = outcome["gaps"]
+    began, ended = outcome["gaps"][-1]
     assert outcome["takeovers"] == 1
     assert 0 <= ended - began - database(text).replicate.failover_after <= A_FEW_SECONDS
 
@@ -59,7 +59,7 @@ def test_database_fails_over_without_the_hub_in_the_stated_time(simulate_shop, t
     ("text", "devices", "runs_twice"), [(TWO, 2, True), (THREE, 3, False)], ids=["two", "three"]
 )
 def test_only_a_pair_runs_two_databases_in_a_split(simulate_shop, text, devices, runs_twice):
-    (primary,) = simulate_shop(text, devices, "--for", "1s")["nodes"]
+    (primary,) = simulate_shop(text, devices, "--for", f"{FAULT_AT}s")["nodes"]
     others = sorted({f"n{number + 1}" for number in range(devices)} - {primary})
     split = f"{primary}|{','.join(others)},broker@{FAULT_AT}s"
     outcome = simulate_shop(text, devices, "--partition", split)

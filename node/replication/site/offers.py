@@ -83,7 +83,7 @@ def _capacity_problem(
     node = failover.nodes.get(inputs.me)
     is_rebooting = offer.mode != "snapshot" and inputs.me in failover.in_downtime
     if node is None or site.is_leaving or is_rebooting:
-        return "is shutting down or not in the site's plan"
+        return "is shutting down or not in the site's failover plan"
     owners = site.rules.ownership.owner_device_ids()
     load = takeover_order.loads_by_device(owners, failover.movable).get(inputs.me)
     sealed = frozenset(agent.device.secret_versions())
