@@ -90,7 +90,7 @@ def record() -> list[tuple[float, str]]:
     ) as demo:
         assert demo.stdout is not None
         for line in demo.stdout:
-            print(line, end="", flush=True)
+            sys.stdout.write(line)
             now = time.monotonic()
             lines.append((now - last_at, line.rstrip()))
             last_at = now
@@ -156,7 +156,6 @@ def main() -> None:
         TRANSCRIPT.parent.mkdir(exist_ok=True)
         TRANSCRIPT.write_text(json.dumps(record()))
     PICTURE.write_text(draw(list(lay_out(json.loads(TRANSCRIPT.read_text())))))
-    print(f"wrote {PICTURE.relative_to(ROOT)}")
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 """The README's recording shows what the demo printed, and nothing about the machine."""
 
-from xml.etree import ElementTree
+import xml.etree.ElementTree as ET
 
 import pytest
 
@@ -8,7 +8,7 @@ from tests import demo_recording
 
 
 def shown_text(picture):
-    texts = ElementTree.fromstring(picture).findall(".//{*}text")  # noqa: S314 - our own file
+    texts = ET.fromstring(picture).findall(".//{*}text")  # noqa: S314 - our own file
     return [each.text for each in texts]
 
 
