@@ -33,8 +33,8 @@ from tests.bench.board import releases
 from tests.bench.board.releases import Release
 from tests.bench.fleet import Fleet
 from tests.bench.measure import BenchFailed, Measurement, Report, Target
-from tests.integration.test_upgrade import RELEASE_0_5
 from tests.support.disks_and_cgroups import LoopDisk
+from tests.support.release_commits import RELEASE_0_5
 
 PARTS = ("probe", "idle")
 PROBED_TIME = 6 * HOUR

@@ -15,6 +15,7 @@ from edge.api.nodes import ReplicaRow
 from edge.documents import schemas
 from node.desired.report_size import fit_report
 from tests.support import builders as a
+from tests.support.release_commits import RELEASE_0_1, RELEASE_0_2, RELEASE_0_3, RELEASE_0_5
 
 N1 = a.Device("n1")
 PROMOTION = conditions.Promotion("db/data", "n2", "--empty")
@@ -59,10 +60,10 @@ def test_an_oversized_report_gives_up_its_conditions_and_says_so():
 @pytest.mark.parametrize(
     ("commit", "schema", "status_module"),
     [
-        ("b0045ad", 1, "edge.ctl.shapes"),
-        ("ce474095", 10, "edge.api.deployments"),
-        ("d4bdac93", 11, "edge.api.deployments"),
-        ("7e23ebf62", 13, "edge.api.deployments"),
+        (RELEASE_0_1, 1, "edge.ctl.shapes"),
+        (RELEASE_0_2, 10, "edge.api.deployments"),
+        (RELEASE_0_3, 11, "edge.api.deployments"),
+        (RELEASE_0_5, 13, "edge.api.deployments"),
     ],
 )
 def test_a_release_reads_current_reports_and_rows(tmp_path, commit, schema, status_module):

@@ -1,4 +1,4 @@
-"""Programs written for release b0045ad import the rollout code from `edge.staging`."""
+"""Programs written for release 0.1.0 import the rollout code from `edge.staging`."""
 
 from typing import get_args
 

@@ -21,8 +21,9 @@ from edge.image.layout import fat, gpt
 from tests.support import debian, firmware, image_device, images, labs, systems, upgrade_guide
 from tests.support.image_device import DATA_FILE, IDENTITY_FILES, STORE, ImageDevice
 from tests.support.labs import ROOT, wait
+from tests.support.release_commits import RELEASE_0_2
 
-OLD_RELEASE = "ce474095"
+OLD_RELEASE = RELEASE_0_2
 OLD_ENTRY = "loader/entries/tutti-a+3.conf"
 OLD_EDGECTL = "import sys; from edge.ctl.commands.image import image; image(sys.argv[1:])"
 ROLLOUT = '[rollout]\nhealthy_for = "10s"\nprogress_deadline = "15m"\n'

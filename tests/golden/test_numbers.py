@@ -1,6 +1,6 @@
 """Each field of a signed shape has a schema number, and keeps it.
 
-`numbers.txt` has those up to `FROZEN`; number 1 is what release b0045ad has.
+`numbers.txt` has those up to `FROZEN`; number 1 is what release 0.1.0 has.
 """
 
 from collections.abc import Iterator

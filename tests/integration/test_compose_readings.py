@@ -12,9 +12,10 @@ from pathlib import Path
 import pytest
 
 from tests.support import fake_devices, hubs, registries
+from tests.support.release_commits import RELEASE_0_2, RELEASE_0_3, RELEASE_0_4, RELEASE_0_5
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
-COMMITS = {"0.2.0": "ce474095", "0.3.0": "d4bdac93", "0.4.0": "1c9293b6", "0.5.0": "7e23ebf62"}
+COMMITS = {"0.2.0": RELEASE_0_2, "0.3.0": RELEASE_0_3, "0.4.0": RELEASE_0_4, "0.5.0": RELEASE_0_5}
 PROJECT = """\
 services:
   db:

@@ -20,11 +20,10 @@ import pytest
 from tests.support import fake_devices, hubs, programs
 from tests.support.labs import wait
 from tests.support.packaged_fleet import export_commit
+from tests.support.release_commits import RELEASE_0_4, RELEASE_0_5
 from tests.support.series_batches import encode_batch
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
-RELEASE_0_4 = "1c9293b6"
-RELEASE_0_5 = "7e23ebf62"
 BERLIN = ZoneInfo("Europe/Berlin")
 HOUR = 3600
 WINDOW = 600

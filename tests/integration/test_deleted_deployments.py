@@ -9,9 +9,10 @@ from msgspec.structs import replace
 
 from edge.ctl.fleet.fleet import open_fleet
 from tests.integration.test_replication_upgrade import received_bytes
-from tests.integration.test_upgrade import RELEASE_0_3, Mixed, release  # noqa: F401 - a fixture
+from tests.integration.test_upgrade import Mixed, release  # noqa: F401 - a fixture
 from tests.support import labs
 from tests.support.labs import Lab, wait
+from tests.support.release_commits import RELEASE_0_3
 
 pytestmark = [
     pytest.mark.long,

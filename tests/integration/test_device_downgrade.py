@@ -20,8 +20,6 @@ from tests.adversary import victim, world
 from tests.integration.test_builds import project
 from tests.integration.test_pipelines import Runner
 from tests.integration.test_upgrade import (
-    RELEASE_0_2,
-    RELEASE_0_3,
     SECRET,
     Mixed,
     check_out,
@@ -29,6 +27,7 @@ from tests.integration.test_upgrade import (
 )
 from tests.support import builders, image_builders, labs, podman_box
 from tests.support.labs import Lab, wait
+from tests.support.release_commits import RELEASE_0_2, RELEASE_0_3
 
 pytestmark = [
     pytest.mark.long,

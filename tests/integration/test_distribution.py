@@ -16,10 +16,10 @@ from pathlib import Path
 import pytest
 
 from tests.support.labs import ROOT
+from tests.support.release_commits import RELEASE_0_1
 from tests.test_pages import BLOCK
 
 pytestmark = pytest.mark.long
-FIRST_RELEASE = "b0045ad"
 FIRST_RELEASE_PAGE = "docs/operations.md"
 PAGE = "docs/guides/upgrade.md"
 PACKAGES = ("edge", "hub", "netmesh", "node")
@@ -80,7 +80,7 @@ def wheels(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A folder with both wheels."""
     old, output_folder = (tmp_path_factory.mktemp(name) for name in ("old", "wheels"))
     git = ("git", "-c", "safe.directory=*", "-C", ROOT)
-    packed = subprocess.run([*git, "archive", FIRST_RELEASE], capture_output=True, check=True)
+    packed = subprocess.run([*git, "archive", RELEASE_0_1], capture_output=True, check=True)
     subprocess.run(["tar", "x", "-C", old], input=packed.stdout, check=True)
     for checkout in (old, ROOT):
         build = (sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", output_folder)
@@ -94,7 +94,7 @@ def machine(wheels: Path, tmp_path: Path) -> Machine:
     machine = Machine(shutil.copytree(wheels, tmp_path / "opt"))
     git = ("git", "-c", "safe.directory=*", "-C", ROOT)
     page = subprocess.run(
-        [*git, "show", f"{FIRST_RELEASE}:{FIRST_RELEASE_PAGE}"],
+        [*git, "show", f"{RELEASE_0_1}:{FIRST_RELEASE_PAGE}"],
         capture_output=True,
         text=True,
         check=True,

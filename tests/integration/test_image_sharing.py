@@ -13,6 +13,7 @@ import pytest
 from tests.integration.test_upgrade import Mixed, release  # noqa: F401 - fixture
 from tests.support import labs, manual_node, registry_front, sites
 from tests.support.labs import Lab, wait
+from tests.support.release_commits import RELEASE_0_2
 
 pytestmark = pytest.mark.long
 NODES = ("n1", "n2", "n3")
@@ -92,7 +93,7 @@ def layer_downloads(lab: Lab, node: str) -> Counter[str]:
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("release", ["ce474095"], indirect=True)
+@pytest.mark.parametrize("release", [RELEASE_0_2], indirect=True)
 def test_old_device_pulls_alone_while_the_others_share(release: Path, tmp_path: Path) -> None:  # noqa: F811
     with labs.subnet() as octet:
         lab = Lab(name=f"t{octet}", prefix=f"10.{octet}.0", folder=tmp_path)

@@ -81,20 +81,20 @@ async def contents(device: Device) -> list[str]:
 
 
 def create_as_before(device: Device, replica: Replica) -> str:
-    """Create a container as release ce474095 did: Podman adds an anonymous volume."""
+    """Create a container as release 0.2.0 did: Podman adds an anonymous volume."""
     spec = container_spec.build_podman_spec(replica, device.host)
     PodmanApi(device.box.url).send_request(PodmanRequest("POST", "/containers/create", body=spec))
     return spec["name"]
 
 
 async def start_as_before(device: Device, replica: Replica, text: str) -> None:
-    """Run a container of release ce474095, and write its data."""
+    """Run a container of release 0.2.0, and write its data."""
     await device.runtime.start(create_as_before(device, replica))
     write(device, replica, text)
 
 
 def remove_as_before(device: Device, replica: Replica) -> None:
-    """Remove a container as release ce474095 did: with its anonymous volumes."""
+    """Remove a container as release 0.2.0 did: with its anonymous volumes."""
     query = {"force": "true", "timeout": "0", "volumes": "true"}
     path = f"/containers/{container_spec.container_name(replica)}"
     PodmanApi(device.box.url).send_request(PodmanRequest("DELETE", path, query))

@@ -21,9 +21,10 @@ from edge.ctl.home import keys
 from edge.ctl.output.exits import ExitCode
 from edge.util.units import DAY
 from hub.keys import authority, identity
-from tests.integration.test_upgrade import FIRST_RELEASE, RELEASE_0_4, check_out
+from tests.integration.test_upgrade import check_out
 from tests.support import builders, manual, runbooks
 from tests.support.labs import wait
+from tests.support.release_commits import RELEASE_0_1, RELEASE_0_4
 from tests.support.runbooks import Laptop, RunbookFleet
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
@@ -54,7 +55,7 @@ class Baseline:
 def fleet(tmp_path_factory) -> Iterator[RunbookFleet]:
     """A fleet with a recovery file, whose devices and secrets were set up later, by Anna."""
     with (
-        contextmanager(check_out)(FIRST_RELEASE, tmp_path_factory) as release_0_1,
+        contextmanager(check_out)(RELEASE_0_1, tmp_path_factory) as release_0_1,
         contextmanager(check_out)(RELEASE_0_4, tmp_path_factory) as release_0_4,
         runbooks.blank_machines(tmp_path_factory.mktemp("keys")) as fleet,
     ):

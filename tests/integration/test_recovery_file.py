@@ -30,9 +30,9 @@ from edge.util import files
 from edge.util.units import DAY, MIB
 from tests.integration.test_departures import boot_card
 from tests.support import fake_devices, hubs, programs, registries
+from tests.support.release_commits import RELEASE_0_4
 from tests.support.remote_access import Terminal
 
-RELEASE_0_4 = "1c9293b6"
 EDGECTL = (sys.executable, "-c", "from edge.ctl.main import main; main()")
 PASSPHRASE = "correct horse"
 SECRETS = {"shop/early": b"before"}

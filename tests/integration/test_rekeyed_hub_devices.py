@@ -9,6 +9,7 @@ import pytest
 from tests.integration.test_moved_hub import Hub
 from tests.support import lan
 from tests.support.lan import Fleet, wait
+from tests.support.release_commits import RELEASE_0_1, RELEASE_0_4
 
 HUB, DEVICE = (f"tutti-{name}-{os.getpid()}" for name in ("rekey", "old"))
 URL, SPARE_URL = "https://10.0.0.5:8443", "https://10.0.0.7:8443"
@@ -59,7 +60,7 @@ def released_device(fleet, commit):
 def test_the_first_release_follows_two_rekeys(hub):
     fleet = hub.fleet
     version = adopt(hub, URL)
-    run_until = released_device(fleet, "b0045ad")
+    run_until = released_device(fleet, RELEASE_0_1)
     run_until(version)
     fleet.said(HUB, "cp", "-a", "home", "colleague")
     for _ in range(2):
@@ -74,7 +75,7 @@ def test_the_first_release_follows_two_rekeys(hub):
 
 def test_a_device_finds_a_rekeyed_hub_at_its_spare_url(hub):
     version = adopt(hub, URL, "--also", SPARE_URL)
-    run_until = released_device(hub.fleet, "1c9293b6")
+    run_until = released_device(hub.fleet, RELEASE_0_4)
     run_until(version)
     hub.stop()
     lan.ip("-n", HUB, "address", "delete", "10.0.0.5/24", "dev", "eth0")

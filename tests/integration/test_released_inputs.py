@@ -17,7 +17,8 @@ from pathlib import Path
 import pytest
 
 from tests.compose.case_files import parse_case
-from tests.integration.test_upgrade import RELEASE_0_3, check_out
+from tests.integration.test_upgrade import check_out
+from tests.support.release_commits import RELEASE_0_3
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 READER = Path(__file__).parent / "released/read_inputs.py"

@@ -13,8 +13,9 @@ from pathlib import Path
 import pytest
 
 from tests.compose.case_files import FILE_MARKER
-from tests.integration.test_upgrade import RELEASE_0_3, check_out
+from tests.integration.test_upgrade import check_out
 from tests.support import labs
+from tests.support.release_commits import RELEASE_0_3
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
 STEP = re.compile(r"^(\d+) (.) (.+)", re.MULTILINE)

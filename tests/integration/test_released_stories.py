@@ -20,8 +20,8 @@ from tests.integration.test_released_script import (
     run_script,
 )
 from tests.integration.test_upgrade import check_out
-from tests.night.exhaustive import LAST_RELEASE
 from tests.support import labs
+from tests.support.release_commits import LAST_RELEASE
 
 STORIES = read_parts("stories.txt", "--site shop:2,kiosk:1")["stories"]
 CORRECTIONS: dict[str, str] = {}

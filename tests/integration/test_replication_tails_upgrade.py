@@ -4,7 +4,8 @@ import pytest
 
 from edge.lab.layout import HUB_MACHINE_NAME
 from tests.integration.test_replication_upgrade import mixed, upgrade, wait_for_answer  # noqa: F401
-from tests.integration.test_upgrade import RELEASE_0_4, Mixed, release  # noqa: F401 - fixture
+from tests.integration.test_upgrade import Mixed, release  # noqa: F401 - fixture
+from tests.support.release_commits import RELEASE_0_4
 from tests.support.replicated_databases import NODES, Database, deployed, write_and_sync
 
 # ruff: noqa: F811 - the imported fixture

@@ -8,9 +8,10 @@ import pytest
 from edge.lab.layout import HUB_MACHINE_NAME
 from node.replication.engine.points.catalogue import BASE_CHANGED
 from node.replication.model.problem_codes import NO_POINT
-from tests.integration.test_upgrade import RELEASE_0_3, Mixed, release  # noqa: F401 - fixture
+from tests.integration.test_upgrade import Mixed, release  # noqa: F401 - fixture
 from tests.support import labs, postgres_image
 from tests.support.labs import Lab, wait
+from tests.support.release_commits import RELEASE_0_3
 from tests.support.replicated_databases import (
     NODES,
     TIMEOUT,

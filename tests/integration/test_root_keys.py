@@ -26,10 +26,10 @@ from node.device.device import open_device_state
 from node.settings import Settings
 from node.uplink import enrol
 from tests.support import fake_devices, hubs, programs, registries, replication
+from tests.support.release_commits import RELEASE_0_4
 
 ROTATE = ("root", "rotate", "--no-passphrase")
 ADD = ("root", "add", "--no-passphrase")
-RELEASE_0_4 = "1c9293b6"
 
 
 @pytest.fixture

@@ -32,9 +32,9 @@ from tests.hub.dashboard.test_certificate import self_signed
 from tests.support import browser, fake_devices, hubs, programs, registries
 from tests.support.packaged_fleet import export_commit
 from tests.support.receivers import receiving
+from tests.support.release_commits import RELEASE_0_4
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
-RELEASE_0_4 = "1c9293b6"
 READINGS = {"quince": 731.937, "walnut": 842.648}
 """By site. Three decimals do not occur in a chart's coordinates."""
 ROVER = "rover"

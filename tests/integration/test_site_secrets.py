@@ -8,11 +8,11 @@ import pytest
 
 from tests.integration import test_secret_recipients
 from tests.support import hubs
+from tests.support.release_commits import RELEASE_0_3
 
 pytestmark = pytest.mark.long
 shop = test_secret_recipients.shop
 
-RELEASE_0_3 = "d4bdac93"
 MANIFEST = """name = "shop"
 [secret]
 pw = {{ per = "site" }}

@@ -9,9 +9,10 @@ import pytest
 
 from edge.documents import schemas
 from edge.model import Failure
-from tests.integration.test_upgrade import RELEASE_0_3, Mixed, release  # noqa: F401 - fixture
+from tests.integration.test_upgrade import Mixed, release  # noqa: F401 - fixture
 from tests.support import builders, labs
 from tests.support.labs import Lab, wait
+from tests.support.release_commits import RELEASE_0_3
 
 pytestmark = [
     pytest.mark.long,

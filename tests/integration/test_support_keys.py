@@ -11,9 +11,10 @@ from edge.ctl.output.exits import ExitCode
 from edge.ctl.remote.stream import HubFrameTransport
 from edge.remote import frames
 from tests.integration import test_recovery_file
-from tests.integration.test_recovery_file import EDGECTL, RELEASE_0_4
+from tests.integration.test_recovery_file import EDGECTL
 from tests.support import fake_devices
 from tests.support.packaged_fleet import export_commit
+from tests.support.release_commits import RELEASE_0_4
 
 pytestmark = pytest.mark.long
 unprotected = test_recovery_file.unprotected

@@ -9,9 +9,10 @@ import pytest
 
 from edge.lab.layout import HUB_MACHINE_NAME
 from tests.integration.test_replication_upgrade import wait_for_answer
-from tests.integration.test_upgrade import RELEASE_0_4, Mixed, release  # noqa: F401 - fixture
+from tests.integration.test_upgrade import Mixed, release  # noqa: F401 - fixture
 from tests.support import labs, transfers
 from tests.support.labs import Lab
+from tests.support.release_commits import RELEASE_0_4
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 

@@ -16,9 +16,10 @@ from tests.integration.test_transitions import (
     deploy,
     wait_for_replicas,
 )
-from tests.integration.test_upgrade import RELEASE_0_4, Mixed, release  # noqa: F401 - fixture
+from tests.integration.test_upgrade import Mixed, release  # noqa: F401 - fixture
 from tests.support import labs, writer_log
 from tests.support.labs import Lab
+from tests.support.release_commits import RELEASE_0_4
 
 pytestmark = [
     pytest.mark.long,

@@ -27,14 +27,9 @@ from node.settings import Settings
 from node.uplink.enrol import enrol
 from tests.support import builders, labs
 from tests.support.labs import ROOT, Lab, wait
+from tests.support.release_commits import RELEASE_0_1, RELEASE_0_2, RELEASE_0_3, RELEASES
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
-FIRST_RELEASE = "b0045ad"
-RELEASE_0_2 = "ce474095"
-RELEASE_0_3 = "d4bdac93"
-RELEASE_0_4 = "1c9293b6"
-RELEASE_0_5 = "7e23ebf62"
-RELEASES = (FIRST_RELEASE, RELEASE_0_2, RELEASE_0_3, RELEASE_0_4, RELEASE_0_5)
 SECRET = "correct-horse-battery-staple-7151"
 HUB_FIRST, DEVICES_FIRST = (
     (HUB_MACHINE_NAME, "n1", "n2", "n3"),
@@ -232,7 +227,7 @@ def test_a_fleet_goes_over_machine_by_machine(mixed: Mixed, order: tuple[str, ..
     for version, machine in enumerate(order, 2):
         if machine == order[-1]:  # n1 is new by now; the hub, if it goes last, is not
             wait(lambda: heard in mixed.told("accepted"), "an event of a new device")
-            if mixed.old.name == FIRST_RELEASE:  # later releases support --host
+            if mixed.old.name == RELEASE_0_1:  # later releases support --host
                 said = lab.edgectl(*ADD_WITH_HOST, code=1).stderr
                 assert (
                     f"--host: {'the hub' if machine == HUB_MACHINE_NAME else machine} would" in said

@@ -12,9 +12,9 @@ from tests.night.steps import (
     on_debian,
     stock,
 )
+from tests.support.release_commits import LAST_RELEASE
 
 RANDOM_CUTS = "upgrade_random_cuts"
-LAST_RELEASE = "7e23ebf62"
 
 FAILOVER = ("node/failover", "netmesh")
 LEADER = ("docs/examples/shop", "node/leader", "node/lease")

@@ -5,6 +5,7 @@ of a fault belong in the simulator, or in an exhaustive part.
 """
 
 from tests.night.steps import Part, firmware_with
+from tests.support.release_commits import LAST_RELEASE
 
 
 def on_labs(*tests: str) -> tuple[str]:
@@ -141,9 +142,9 @@ RELEASE_PARTS = {
             "hub_upgrade::release_that_migrates_and_crashes_is_rolled_back_with_the_backup",
             "hub_upgrade::good_release_is_committed_although_the_command_is_killed",
             "hub_container::the_fleet_survives_a_new_image",
-            "upgrade::a_fleet_goes_over_machine_by_machine[7e23ebf62-hub]",
-            "upgrade::a_fleet_goes_over_machine_by_machine[7e23ebf62-devices]",
-            "upgrade::the_way_back[7e23ebf62]",
+            f"upgrade::a_fleet_goes_over_machine_by_machine[{LAST_RELEASE}-hub]",
+            f"upgrade::a_fleet_goes_over_machine_by_machine[{LAST_RELEASE}-devices]",
+            f"upgrade::the_way_back[{LAST_RELEASE}]",
             "log_forwarding::logs_arrive_once_both_manifests_allow_it",
         ),
     ),

@@ -21,6 +21,7 @@ from edge.image.package.debian import NODE_PACKAGE
 from tests.stock.device import Device
 from tests.support import debian, nspawn
 from tests.support.labs import ROOT, Lab, lab
+from tests.support.release_commits import RELEASE_0_2, RELEASE_0_3, RELEASE_0_5
 
 BUILD_RELEASED = """\
 import sys
@@ -30,9 +31,9 @@ from edge.image.package import build, debian
 build.{}(debian.{}, "amd64", wheels.{}(Path.cwd(), Path(sys.argv[1])))
 """
 RELEASES = {
-    "0.2.0": ("ce474095", BUILD_RELEASED.format("make", "NODE", "build")),
-    "0.3.0": ("d4bdac93", BUILD_RELEASED.format("build_deb", "NODE_PACKAGE", "build_wheel")),
-    "0.5.0": ("7e23ebf62", BUILD_RELEASED.format("build_deb", "NODE_PACKAGE", "build_wheel")),
+    "0.2.0": (RELEASE_0_2, BUILD_RELEASED.format("make", "NODE", "build")),
+    "0.3.0": (RELEASE_0_3, BUILD_RELEASED.format("build_deb", "NODE_PACKAGE", "build_wheel")),
+    "0.5.0": (RELEASE_0_5, BUILD_RELEASED.format("build_deb", "NODE_PACKAGE", "build_wheel")),
 }
 """Each release's commit, and the script that builds its package."""
 DAEMON = "node/daemon.py"

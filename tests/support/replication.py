@@ -18,12 +18,13 @@ from node.replication.engine.jobs import Job, JobRequest, JobResult, PauseNotice
 from node.replication.model.lineage import Lineage, Position
 from node.replication.model.models import Marks, Snapshot, SyncMode, Unit, VolumeSpec
 from node.replication.runtime import process
+from tests.support.release_commits import RELEASE_0_3, RELEASE_0_4
 
 KEY, VOLUME, COPY_NAME = bytes(range(32)), "data", "unit"
 EXPORT_NAME = f"{jobs.STAGED_FOLDER}/{COPY_NAME}"
-BEFORE_POINTS = "d4bdac93"
+BEFORE_POINTS = RELEASE_0_3
 """A commit with the engine of release 0.3.0."""
-BEFORE_SPARES = "1c9293b6"
+BEFORE_SPARES = RELEASE_0_4
 """Release 0.4.0."""
 ENDED = "the process ended"
 JOB_TIMEOUT = 600.0

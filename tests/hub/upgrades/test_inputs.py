@@ -24,6 +24,7 @@ from hub.intake.writer import StateWriter
 from hub.relay import supervisor
 from tests.support import builders, offline_hub
 from tests.support.builders import NOW, Device, signed
+from tests.support.release_commits import RELEASE_0_2
 
 N1, N2, OLD = Device("n1"), Device("n2"), Device("old")
 CAPABILITIES = schemas.encode_capabilities(11, "0.3.0", [releases.FEATURE])
@@ -255,7 +256,7 @@ async def test_previous_release_opens_the_database_of_a_running_upgrade(
         await writer.flush()
         nodes = sorted(set(writer.state.placement.places.values()))
     old = tmp_path_factory.mktemp("release")
-    export = ["git", "-c", "safe.directory=*", "archive", "-o", old / "source.tar", "ce474095"]
+    export = ["git", "-c", "safe.directory=*", "archive", "-o", old / "source.tar", RELEASE_0_2]
     subprocess.run(export, cwd=Path(__file__).parents[3], check=True)
     subprocess.run(["tar", "xf", "source.tar"], cwd=old, check=True)
     output = subprocess.check_output([sys.executable, "-c", OPEN_WITH_RELEASE, tmp_path], cwd=old)
