@@ -1,10 +1,17 @@
 """A metered device sends successful runs in batches, which a hub of 0.3.0 also understands."""
 
+import pytest
+
 from tests.integration import test_site_version_skew, test_upgrade
 from tests.support import function_calls
 from tests.support.labs import Lab, wait
+from tests.support.release_commits import RELEASE_0_3
 
-pytestmark = test_site_version_skew.pytestmark
+pytestmark = [
+    pytest.mark.long,
+    pytest.mark.timeout(900),
+    pytest.mark.parametrize("release", [RELEASE_0_3], indirect=True),
+]
 release = test_upgrade.release
 mixed = test_site_version_skew.mixed
 

@@ -8,8 +8,10 @@ import pytest
 
 from edge.model import Run
 from node.runs.scheduler import JobScheduler
-from tests.node.runs.test_scheduler import SLOT, WALL, a_replica, a_workload
+from tests.support.replicas import a_replica, a_workload
 
+SLOT = "web/web.1"
+WALL = 1_800_000_000.0
 JOB = a_workload(run=Run(retries=2), failover="strict")
 
 
