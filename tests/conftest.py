@@ -26,6 +26,20 @@ for name in ("crypto_scalarmult", "crypto_sign", "crypto_sign_open", "crypto_sig
     setattr(nacl.bindings, name, functools.lru_cache(512)(getattr(nacl.bindings, name)))
 
 pytest_plugins = ["tests.timing"]
+# Pytest prints the values of a failed assertion only in test modules and in these.
+pytest.register_assert_rewrite(
+    "tests.edge",
+    "tests.hub",
+    "tests.node.remote",
+    "tests.node.upgrade",
+    "tests.sim.backup_sites",
+    "tests.sim.canaries",
+    "tests.sim.inspection_lines",
+    "tests.sim.north_and_south",
+    "tests.sim.sites",
+    "tests.sim.strict_group",
+    "tests.support",
+)
 
 INTEGRATION = Path(__file__).parent / "integration"
 TMPFS = "/dev/shm"

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.test_layout import PACKAGES, ROOT, SOURCES
+from tests.support.repository import PACKAGES, ROOT, SOURCES
 
 TEST_FUNCTION = re.compile(r"^(async )?def test_", re.MULTILINE)
 

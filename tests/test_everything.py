@@ -11,7 +11,7 @@ import pytest
 from tests import everything, night
 from tests.everything import Result
 from tests.support import lab_pool
-from tests.test_layout import ROOT, SOURCES
+from tests.support.repository import ROOT, SOURCES
 
 PYTEST = "....F\n== FAILURES ==\nE  boom\nFAILED tests/x.py::test_a - boom\n1 failed\n"
 NIGHT_STEPS = [step for part in night.EXHAUSTIVE_PARTS.values() for step in part.steps]

@@ -2,15 +2,24 @@
 
 import ast
 import re
-import subprocess
 import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parent.parent
-PACKAGES = ("edge", "hub", "netmesh", "node")
+from tests.support import release_commits
+from tests.support.repository import (
+    FILES,
+    PACKAGES,
+    ROOT,
+    SOURCES,
+    dotted,
+    imported_names,
+    own_modules,
+    statements,
+    syntax_tree,
+)
 
 # Our packages, then what tools and readers expect at the top.
 TOP_LEVEL = {
@@ -40,61 +49,11 @@ RELEASED = {
     ("edge", "Problem"),  # the one in `edge.api` names a component in /openapi.json
 }
 PUBLIC_CLASS = re.compile(r"^class ([A-Za-z]\w*)[(:]", re.MULTILINE)
+TEST_MODULE = re.compile(r"tests(\.\w+)*?\.test_\w+")
+TEST_NAME_OUTSIDE_DEFINITION = re.compile(r"test_(?<!def test_)")
+"""Only a file with a match needs parsing."""
 
 LAYOUT = tomllib.loads((ROOT / "tests/layout.toml").read_text())
-
-
-def committed() -> list[Path]:
-    """Return all files tracked by git, even if another user owns the clone."""
-    listed = subprocess.run(
-        ["git", "-c", "safe.directory=*", "ls-files", "-z"],
-        cwd=ROOT,
-        capture_output=True,
-        check=True,
-        text=True,
-    ).stdout
-    paths = (ROOT / name for name in listed.split("\0") if name)
-    return sorted(path for path in paths if path.is_file())
-
-
-FILES = committed()
-SOURCES = [path for path in FILES if path.suffix == ".py"]
-
-
-def syntax_tree(path: Path) -> ast.Module:
-    """Parse a file. Keeping all trees in memory would be slower than parsing again."""
-    return ast.parse(path.read_text())
-
-
-def dotted(path: Path) -> str:
-    """Return the file's module name."""
-    parts = path.relative_to(ROOT).with_suffix("").parts
-    return ".".join(parts[:-1] if parts[-1] == "__init__" else parts)
-
-
-def own_modules() -> list[str]:
-    """Modules of the four packages that hold code; migrations are data."""
-    return [
-        dotted(path)
-        for path in SOURCES
-        if path.relative_to(ROOT).parts[0] in PACKAGES
-        and "migrations" not in path.parts
-        and (path.name != "__init__.py" or has_code(path))
-    ]
-
-
-def has_code(path: Path) -> bool:
-    """Return whether a package's __init__ defines a function or class."""
-    body = syntax_tree(path).body
-    return any(isinstance(node, ast.FunctionDef | ast.ClassDef) for node in body)
-
-
-def statements(inside: ast.AST) -> Iterator[ast.AST]:
-    """Each statement at any depth; nothing here looks into expressions."""
-    for field in ("body", "handlers", "orelse", "finalbody", "cases"):
-        for node in getattr(inside, field, ()):
-            yield node
-            yield from statements(node)
 
 
 def long_definitions(text: str) -> str:
@@ -182,6 +141,44 @@ def _races_the_clock(test: ast.expr) -> bool:
         and isinstance(test.comparators[-1], ast.Constant)
         and test.comparators[-1].value < SLOW
     )
+
+
+def imported_test_modules(text: str) -> list[str]:
+    """Return the test modules that source code imports, also within a function."""
+    names = imported_names(ast.parse(text))
+    return sorted({match[0] for name in names if (match := TEST_MODULE.match(name))})
+
+
+@pytest.mark.slow
+def test_no_module_imports_a_test_module() -> None:
+    """Shared set-up belongs in tests/support, or in a module beside the tests that use it."""
+    texts = {dotted(path): path.read_text() for path in SOURCES}
+    found = {
+        module: imported_test_modules(text)
+        for module, text in texts.items()
+        if TEST_NAME_OUTSIDE_DEFINITION.search(text)
+    }
+    assert {module: imported for module, imported in found.items() if imported} == {}
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "import tests.sim.test_data",
+        "from tests.sim.test_data import simulate",
+        "from tests.sim import (\n    sites,\n    test_data as data,\n)",
+        "def load():\n    from tests.sim import test_data",
+    ],
+)
+def test_each_form_of_import_is_found(text) -> None:
+    assert TEST_NAME_OUTSIDE_DEFINITION.search(text)
+    assert imported_test_modules(text) == ["tests.sim.test_data"]
+
+
+def test_the_commits_of_the_releases_are_named_once() -> None:
+    commit = re.compile("|".join(each[:7] for each in release_commits.RELEASES))
+    found = [dotted(path) for path in SOURCES if commit.search(path.read_text())]
+    assert [name for name in found if name.startswith("tests.")] == [release_commits.__name__]
 
 
 def test_every_locked_requirement_has_a_hash() -> None:

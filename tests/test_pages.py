@@ -17,6 +17,7 @@ from edge.ctl.upgrade import upgrade_file
 from hub import settings
 from hub.alerts.notifications import receivers
 from tests.support import manual
+from tests.support.manual import FENCED_BLOCK
 
 ROOT = Path(__file__).parent.parent
 MANUAL = set(ROOT.glob("docs/**/*.md")) - set(ROOT.glob("docs/adr/*.md"))
@@ -26,7 +27,6 @@ PAGES = (
     ROOT / "tests/soak/README.md",
     *sorted(MANUAL),
 )
-BLOCK = re.compile(r"^```(\w*)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 INLINE = re.compile(r"`((?:edgectl|edge-hub|edge-node) [^`]+)`")
 OURS = ("edgectl", "edge-hub", "edge-node")
 BEFORE = {"sudo", "./dev"}
@@ -41,7 +41,7 @@ def blocks(*languages: str) -> Iterator[tuple[str, str]]:
     """Yield the location and text of each code block."""
     for page in PAGES:
         text = page.read_text()
-        for found in BLOCK.finditer(text):
+        for found in FENCED_BLOCK.finditer(text):
             if found[1] in languages:
                 line = text.count("\n", 0, found.start()) + 1
                 yield f"{page.name}:{line}", found[2]

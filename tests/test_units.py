@@ -9,14 +9,14 @@ import pytest
 
 from edge.ctl.lab.lab_fleet import NODE_UNIT_ENVIRONMENT
 from node.boot import firstboot, network_config
-
-ROOT = Path(__file__).parent.parent
-UNITS = {
-    "edge-hub.service": ROOT / "hub/systemd/edge-hub.service",
-    "edge-node.service": ROOT / "node/systemd/edge-node.service",
-    "edge-guard.service": ROOT / "node/systemd/edge-guard.service",
-    "edge-leave.service": ROOT / "node/systemd/edge-leave.service",
-}
+from tests.support.systemd_units import (
+    ALL_UNITS,
+    HIGHEST_IN_IMAGE,
+    HIGHEST_WITH_DROP_INS,
+    IMAGE,
+    ROOT,
+    UNITS,
+)
 
 # Exposure on systemd's scale, 0 (closed) to 10 (open), as version 252 counts it.
 HIGHEST_EXPOSURE = {
@@ -32,22 +32,7 @@ HIGHEST_EXPOSURE = {
 UPDATER = ROOT / "node/systemd/edge-upgrade.service"
 """The only unit that may write other units."""
 ROUTER = ROOT / "hub/router/edge-hub-router.service"
-ON_DEMAND = ("edge-wireguard@.service", "edge-replication.service")
-ALL_UNITS = {**UNITS, **{name: ROOT / "node/systemd" / name for name in ON_DEMAND}}
-"""The manual has a table of directives only for those in `UNITS`."""
 
-IMAGE = ROOT / "firmware-images/common/tree/usr/lib/systemd/system"
-"""Units that exist only in a firmware image; tests/firmware checks them at run time."""
-HIGHEST_IN_IMAGE = {
-    "edge-boot-ok.service": 2.2,
-    "edge-console.service": 1.7,
-    "edge-firstboot.service": 1.6,
-    "edge-import@.service": 1.2,
-    "edge-network.service": 1.4,
-    "edge-wifi@.service": 2.7,
-}
-HIGHEST_WITH_DROP_INS = 3.0
-"""In an image, edge-node.service may also read the system's partitions."""
 PROGRAM = re.compile(
     r"^(ExecStart|ExecStop|ExecStopPost)=-?/(opt/tutti|sbin|usr/lib/tutti)/.*$", re.MULTILINE
 )

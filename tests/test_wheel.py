@@ -9,7 +9,7 @@ import pytest
 from hatchling.builders.sdist import SdistBuilder
 from hatchling.builders.wheel import WheelBuilder
 
-from tests.test_layout import FILES, PACKAGES, ROOT
+from tests.support.repository import FILES, PACKAGES, ROOT
 
 PLACES = {
     "firmware-images": "edge/image/recipes",

@@ -21,8 +21,8 @@ from tests.adversary import attack, victim, world
 from tests.adversary.fuzzer import DocumentFuzzer
 from tests.adversary.oracle import DeviceOracle, LedgerOracle
 from tests.adversary.world import STOLEN, THIRD, VICTIM, VICTIM_ID, Fleet
-from tests.node.failover.test_loop import FakeMesh
 from tests.support import builders as a
+from tests.support.failover_loop import FakeMesh
 
 PART = 0.1
 OURS = ("shop/shop.1", "shop/till.1")

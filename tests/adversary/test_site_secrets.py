@@ -2,8 +2,6 @@
 
 from contextlib import suppress
 from random import Random
-from types import SimpleNamespace
-from typing import Any
 
 import pytest
 from msgspec.structs import replace
@@ -13,43 +11,17 @@ from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES, FleetStatus
 from edge.ctl.output.exits import CommandExit
 from edge.ctl.secrets import eligibility, new_values, scope_change, targets
 from edge.ctl.secrets.distribution import SecretDistributor
-from edge.documents import Secret, SecretValue, schemas
+from edge.documents import Secret, SecretValue
 from edge.errors import TrustError
-from tests.adversary import attack, test_edgectl, world
+from tests.adversary import attack, malicious_hub, world
 from tests.adversary.fuzzer import DocumentFuzzer
-from tests.adversary.world import FAR, STOLEN, THIRD, VICTIM
+from tests.adversary.malicious_hub import OPERATORS, OWN_VALUES, VALUES, MisreportingHub
+from tests.adversary.world import VICTIM
 from tests.support import builders as a
 
 DB = a.workload("db", every="site", secrets={"pw": "$PW"}, secrets_per={"pw": "site"})
 TILL = a.workload("till", every="*", secrets={"key": "$KEY"}, secrets_per={"key": "node"})
 SHOP = a.deployment("shop", workloads=(DB, replace(DB, name="web", every="", replicas=3), TILL))
-OWN_VALUES = {
-    VICTIM: {"shop/pw~home", "shop/key@n1"},
-    THIRD: {"shop/pw~home", "shop/key@n3"},
-    FAR: {"shop/pw~store-7", "shop/key@n7"},
-    STOLEN: set(),
-}
-VALUES = ("shop/pw", *sorted({name for names in OWN_VALUES.values() for name in names}))
-OPERATORS = {world.OPERATOR: a.OPERATOR_SEAL.public}
-
-
-class MisreportingHub(test_edgectl.MaliciousHub):
-    """Also claims that each device is at any site, has every value, and runs every replica."""
-
-    def info(self) -> Any:
-        return SimpleNamespace(schema=schemas.newest_schema())
-
-    def nodes(self):
-        rows = self.rows([*(each.name for each in OWN_VALUES), *test_edgectl.ROGUES])
-        return tuple(replace(row, sealed=VALUES, labels={"site": row.site}) for row in rows)
-
-    def replicas(self, deployment):
-        (row,) = super().replicas(deployment)
-        return tuple(
-            replace(row, workload="db", replica=f"db~{site}", site=site, node=device.name)
-            for site in ("home", "store-7")
-            for device in OWN_VALUES
-        )
 
 
 @pytest.fixture
@@ -64,15 +36,15 @@ def fleet():
 def connect(fleet, folder, seed, forgeries=0):
     """Return a hub, and the distributor of a command that has fetched everything from it."""
     if not folder.exists():
-        test_edgectl.create_trust_store(fleet, folder)
+        malicious_hub.create_trust_store(fleet, folder)
     enemy = DocumentFuzzer(rng=Random(seed), corpus=fleet.envelopes(""))
     hub = MisreportingHub(enemy, fleet, forgeries)
     if not forgeries:
         hub.honesty = 1.0
-    command = test_edgectl.run(folder, hub)
+    command = malicious_hub.run(folder, hub)
     command.snapshot.fetch(*DEVICE_DOCUMENT_PREFIXES, "secret/", "deployment/")
     rows = FleetStatus(nodes=hub.nodes(), replicas=hub.replicas("shop"))
-    holders = eligibility.load_eligibility(command, rows, test_edgectl.confirm_devices)
+    holders = eligibility.load_eligibility(command, rows, malicious_hub.confirm_devices)
     return hub, SecretDistributor(holders=holders)
 
 
@@ -114,7 +86,7 @@ def test_forged_and_hidden_documents_give_no_device_another_value(fleet, tmp_pat
             continue  # a forged list of keys ends the command before it seals anything
         completed += 1
         documents = sync_and_rotate(distributor)
-        for device in (*OWN_VALUES, *map(a.Device, test_edgectl.ROGUES)):
+        for device in (*OWN_VALUES, *map(a.Device, malicious_hub.ROGUES)):
             assert opened_by(device, documents) <= OWN_VALUES.get(device, set())
     assert completed >= 10
 

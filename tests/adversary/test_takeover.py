@@ -12,9 +12,9 @@ from edge.ctl.commands import countersign, operator, secret
 from edge.ctl.secrets import sealed, sharing
 from edge.documents import Secret, Trust, Voucher, codec
 from edge.errors import TrustError
-from tests.adversary import test_edgectl, world
+from tests.adversary import malicious_hub, world
 from tests.adversary.fuzzer import DocumentFuzzer
-from tests.adversary.test_site_secrets import OPERATORS, MisreportingHub
+from tests.adversary.malicious_hub import OPERATORS, MisreportingHub
 from tests.adversary.world import EXPIRED, NOW, REMOVED, SEVEN, VICTIM
 from tests.support import builders as a
 
@@ -64,14 +64,14 @@ class ShiftingHub(MisreportingHub):
 @pytest.fixture
 def hub(tmp_path):
     fleet = world.initial_fleet()
-    test_edgectl.create_trust_store(fleet, tmp_path / "home")
+    malicious_hub.create_trust_store(fleet, tmp_path / "home")
     (tmp_path / "home/operator.key").touch()
     return ShiftingHub(DocumentFuzzer(rng=Random(0), corpus=fleet.envelopes("")), fleet, 0)
 
 
 @pytest.fixture
 def connect(hub, tmp_path):
-    return lambda _=None: replace(test_edgectl.run(tmp_path / "home", hub), _root=world.ROOT)
+    return lambda _=None: replace(malicious_hub.run(tmp_path / "home", hub), _root=world.ROOT)
 
 
 @pytest.fixture

@@ -22,9 +22,9 @@ from tests.bench import fleet as fleets
 from tests.bench import measure, usage
 from tests.bench.fleet import Fleet
 from tests.bench.measure import BenchFailed, Measurement, Report, Target
-from tests.node.test_idle_imports import CHECK as IMPORT_DAEMON
 from tests.soak.unattended.hardware import Hardware
 from tests.support import packaged_fleet, restic
+from tests.support.idle_daemon import IMPORT_DAEMON
 from tests.support.labs import wait
 from tests.support.restic import BackupServer
 

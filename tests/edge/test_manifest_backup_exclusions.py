@@ -6,7 +6,7 @@ from edge.ctl.deploy.revisions.older_releases import outdated_sites
 from edge.documents import schemas
 from edge.errors import ManifestError
 from edge.placement import NodeView, data_moves
-from tests.edge.test_manifest_backups import parse, resolve, workload_text
+from tests.edge.manifest_snippets import parse, resolve, workload_text
 from tests.support import compose_files
 
 VOLUMES = 'volumes = ["config:/config", "clips:/media"]'

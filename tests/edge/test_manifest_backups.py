@@ -13,30 +13,13 @@ from edge.placement import Ask, Load, NodeView
 from edge.rollout import replacement
 from edge.secrets import secret_values
 from edge.services import policy
+from tests.edge.manifest_snippets import ADDRESS, VOLUME, parse, resolve, workload_text
 from tests.support import builders as a
 
-VOLUME = 'volumes = ["data:/data"]'
 PER_SITE = f'{VOLUME}\nevery = "site"'
 PER_DEVICE = f'{VOLUME}\nevery = "*"'
 WITH_LEADER = f"{PER_DEVICE}\nleader = true"
-ADDRESS = "rest:https://b.example/shop"
 N1 = NodeView(name="n1", site="s1")
-
-
-def workload_text(name="db", keys=VOLUME, backup="", repository=ADDRESS):
-    text = f'[workload.{name}]\nimage = "a.b/c:1"\n{keys}\n'
-    table = f'repository = "{repository}"\npassword_secret = "password"\n{backup}\n'
-    return f"{text}[workload.{name}.backup]\n{table}" if repository else text
-
-
-def parse(top="", **changes):
-    text = f'name = "shop"\n{top}\n{workload_text(**changes)}'
-    return manifest.with_files(manifest.parse(text), str.encode)  # a file contains its name
-
-
-def resolve(parsed):
-    images = {e: a.image(reference=manifest.reference(e).name) for e in manifest.images(parsed)}
-    return a.deployment("shop", workloads=manifest.resolve(parsed, images))
 
 
 def full_example():

@@ -6,21 +6,9 @@ from edge import manifest
 from edge.ctl.deploy.fitting.older_releases import downgrade
 from edge.documents import schemas
 from edge.errors import ManifestError
-from edge.model import Busy, Health, Log, Resources, Security, Serve, Workload
+from edge.model import Busy, Health, Log, Resources, Security, Serve
 from edge.rollout import replacement
-
-
-def workload(fields: str) -> Workload:
-    """Return the workload with these lines."""
-    text = f'name = "app"\n[workload.app]\nimage = "h:1/app:1"\n{fields}\n'
-    return manifest.parse(text).workloads[0].template
-
-
-def refusal(fields: str) -> ManifestError:
-    """Return the error of a workload with these lines."""
-    with pytest.raises(ManifestError, match="cannot ") as caught:
-        workload(fields)
-    return caught.value
+from tests.edge.manifest_snippets import refusal, workload
 
 
 def test_parses_resources() -> None:

@@ -16,7 +16,7 @@ import pytest
 from tests.support import firmware
 from tests.support.firmware import Shop
 from tests.support.labs import wait
-from tests.test_units import HIGHEST_WITH_DROP_INS
+from tests.support.systemd_units import HIGHEST_WITH_DROP_INS
 
 MEGABYTE = 1_000_000
 IMAGE_MAX = 250 * MEGABYTE

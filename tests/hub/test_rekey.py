@@ -15,11 +15,13 @@ from hub import daemon, rekey
 from hub.intake import certificates
 from hub.intake.older_releases import cross_certificates
 from hub.keys import identity
-from tests.hub.store.test_move_database import edge_hub, hub  # noqa: F401
+from tests.hub import hub_commands
 from tests.support import builders, offline_hub
 from tests.support.builders import DAY, NOW, STRANGER, signed
 
-# ruff: noqa: F811 - the imported fixtures are parameters
+edge_hub = hub_commands.edge_hub
+hub = hub_commands.hub
+
 
 N1 = builders.Device("n1")
 

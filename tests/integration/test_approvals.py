@@ -11,11 +11,10 @@ import pytest
 from edge import trust
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES
-from tests.integration import test_secret_recipients
-from tests.support import builders
+from tests.support import builders, secret_shop
 
 pytestmark = pytest.mark.long
-shop = test_secret_recipients.shop
+shop = secret_shop.shop
 
 
 @pytest.fixture(autouse=True)

@@ -8,10 +8,10 @@ import os
 
 import pytest
 
-from tests.integration.test_backup_replacements import backup_lab, set_secret
-from tests.integration.test_node_replace import install_new_hardware
 from tests.support import restic
 from tests.support.labs import wait
+from tests.support.replacements import install_new_hardware
+from tests.support.restic import backup_lab, set_secret
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 PASSWORD = "for-the-recorder"

@@ -22,11 +22,11 @@ from edge.util.units import MIB
 from node.replication.engine.copy_store import JOURNAL_FILE, PARTIAL_JOURNAL_FILE, SNAPSHOT_FILE
 from node.replication.engine.freezer import NOTE_PREFIX
 from node.replication.engine.jobs import STORE_FOLDER
-from tests.integration.test_node_replace import cut_power, install_new_hardware
 from tests.support import labs, postgres_image, restic
 from tests.support.disks_and_cgroups import FORGETFUL, LoopDisk
 from tests.support.labs import Lab, wait
 from tests.support.loaded_database import MANIFEST, PASSWORD, LoadedDatabase
+from tests.support.replacements import cut_power, install_new_hardware
 from tests.support.replicated_databases import volumes_folder
 from tests.support.replication import tree
 

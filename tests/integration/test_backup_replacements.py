@@ -5,11 +5,12 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
-from tests.integration.test_node_replace import install_new_hardware
-from tests.support import labs, loaded_sqlite, postgres_image, restic
+from tests.support import loaded_sqlite, postgres_image, restic
 from tests.support.labs import wait
 from tests.support.loaded_database import PASSWORD, LoadedDatabase
 from tests.support.loaded_sqlite import LoadedSqlite
+from tests.support.replacements import install_new_hardware
+from tests.support.restic import backup_lab, set_secret
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
 COPY_TIME_MAX = 10.0
@@ -79,22 +80,6 @@ class BackedUp:
         lost_at = [committed.pop(row) for row in missing]
         assert committed
         assert all(at > max(copied_at, *committed.values()) for at in lost_at)
-
-
-@contextmanager
-def backup_lab(folder, *sites):
-    with labs.lab(folder, *(f"--site={each}" for each in sites)) as lab:
-        try:
-            lab.edgectl("node", "approve", *(each.name for each in lab.layout.nodes))
-            restic.push_image(lab)
-            yield lab
-        finally:
-            for command in ("events", "ps", "volumes", "status"):
-                print(lab.edgectl(command, code=None).stdout)
-
-
-def set_secret(lab, name, value, *options):
-    lab.edgectl("secret", "set", name, "--from-file", "-", "--yes", *options, given=value)
 
 
 @contextmanager

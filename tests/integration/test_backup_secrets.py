@@ -4,11 +4,11 @@ import json
 
 import pytest
 
-from tests.integration import test_secret_recipients
-from tests.integration.test_site_secrets import received, set_value, stored
+from tests.support import secret_shop
+from tests.support.secret_shop import received, set_value, stored
 
 pytestmark = pytest.mark.long
-shop = test_secret_recipients.shop
+shop = secret_shop.shop
 
 COMPOSE = """name: shop
 x-edge:

@@ -11,11 +11,11 @@ import pytest
 from edge.util.units import MIB
 from node.device.device import open_device_state
 from node.settings import Settings
-from tests.integration.test_node_replace import cut_power, install_new_hardware
 from tests.soak.unattended.hardware import Hardware
 from tests.support import labs, leak_search, restic
 from tests.support.disks_and_cgroups import tmpfs
 from tests.support.labs import wait
+from tests.support.replacements import cut_power, install_new_hardware
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 SITES = ("rome", "oslo")

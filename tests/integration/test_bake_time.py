@@ -18,6 +18,13 @@ from edge.documents import Report
 from tests.support import builders, labs, sites
 from tests.support.labs import Lab, wait
 from tests.support.revisions import release
+from tests.support.rollouts import (
+    failure_of,
+    healthy_revision,
+    rollout_events,
+    running_containers,
+    shown,
+)
 
 pytestmark = pytest.mark.long
 
@@ -66,45 +73,12 @@ def device(tmp_path_factory):
         yield lab
 
 
-def shown(lab: Lab, slot: str) -> dict[str, Any]:
-    """Return the device's status of a replica slot."""
-    replicas = sites.status(lab, "n1").get("replicas", ())
-    return next((each for each in replicas if each["slot"] == slot), {})
-
-
-def healthy_revision(lab: Lab, slot: str) -> int:
-    """Return the version that is healthy in a slot, 0 for none."""
-    replica = shown(lab, slot)
-    return replica.get("version", 0) if replica.get("healthy") else 0
-
-
 def is_on_trial(lab: Lab, slot: str, version: int) -> bool:
     """Return whether a revision's container has started and is in its bake time."""
     watched = sites.status(lab, "n1").get("trials", ())
     named = any(each["slot"] == slot for each in watched)
     begun = shown(lab, slot).get("state") not in {None, "pulling", "waiting"}
     return named and begun and shown(lab, slot)["version"] == version
-
-
-def failure_of(lab: Lab, slot: str, version: int) -> dict[str, Any]:
-    """Return the device's record of a failed revision."""
-    failed = sites.status(lab, "n1").get("bad", ())
-    named = [each for each in failed if each["slot"] == slot]
-    return next((each for each in named if each["version"] == version), {})
-
-
-def running_containers(lab: Lab, deployment: str) -> list[str]:
-    """Return revision, id and pid of every container of a deployment that runs."""
-    form = '{{index .Labels "tutti.revision"}} {{.ID}} {{.Pid}}'
-    filters = f"--filter label=tutti.deployment={deployment}"
-    return lab.run("n1", f"podman ps --format '{form}' {filters}").splitlines()
-
-
-def rollout_events(lab: Lab, slot: str) -> list[str]:
-    """Return what happened to a slot, of what belongs to rollouts."""
-    words = {"trial", "proved", "bad", "went back"}
-    events = sites.events(lab, "n1")
-    return [e["kind"] for e in events if e["kind"] in words and e["subject"] == slot]
 
 
 def reported(lab: Lab) -> Report:

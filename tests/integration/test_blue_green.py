@@ -8,15 +8,10 @@ import time
 import pytest
 
 from edge.ctl.output.exits import ExitCode
-from tests.integration.test_bake_time import (
-    failure_of,
-    healthy_revision,
-    rollout_events,
-    running_containers,
-)
 from tests.support import sites
 from tests.support.labs import Lab, wait
 from tests.support.revisions import release
+from tests.support.rollouts import failure_of, healthy_revision, rollout_events, running_containers
 
 WEB = """
 name = "web"

@@ -16,9 +16,8 @@ from edge.ctl.release.image_lookup import ReleaseImages
 from edge.errors import ImageError
 from edge.manifest import Build
 from tests.bench import dockerd
-from tests.integration.test_image_builder import read_file
 from tests.support import hub_only_fleet, image_builders, labs, podman_box
-from tests.support.image_builders import BASE_IMAGE
+from tests.support.image_builders import BASE_IMAGE, read_file
 from tests.support.podman_box import REGISTRY
 
 pytestmark = pytest.mark.long

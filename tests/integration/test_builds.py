@@ -1,31 +1,25 @@
 """From a Dockerfile to three devices. The tests share one lab and run in order."""
 
 import json
-import os
 import random
 import re
 import shutil
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
 from edge.ctl.output.exits import ExitCode
 from tests.bench import dockerd
-from tests.support import image_builders, labs, manual_node, podman_box, programs
+from tests.support import build_projects, labs, manual_node
+from tests.support.blocked_uplinks import add_rule
+from tests.support.build_projects import project
 from tests.support.image_builders import BASE_IMAGE
 
+edgectl = build_projects.edgectl
+podman = build_projects.podman
 pytestmark = pytest.mark.long
 NODES = ("n1", "n2", "n3")
-DOCKERFILE = """\
-FROM scratch
-COPY busybox /bin/httpd
-COPY www /www
-STOPSIGNAL SIGKILL
-CMD ["/bin/httpd", "-f", "-p", "80", "-h", "/www"]
-"""
-MANIFEST = 'name = "{name}"\n[workload.web]\n{source}\nreplicas = 3\nports = ["{port}:80"]\n'
 COMPOSE = """\
 name: {name}
 services:
@@ -42,46 +36,12 @@ def lab(tmp_path_factory):
         yield lab
 
 
-@pytest.fixture(scope="module")
-def podman(lab):
-    with podman_box.podman_box(f"bld{os.getpid()}") as box:
-        network = lab.layout.nodes[0].namespace_path
-        yield {"EDGE_BUILDER": str(image_builders.podman_program(box, network))}
-
-
-@pytest.fixture
-def edgectl(lab, podman):
-    def run(folder, *words, code=0, **variables):
-        environment = {**lab.environment, **podman, **variables}
-        result = programs.run(programs.EDGECTL, words, environment=environment, folder=folder)
-        assert result.returncode == code, result.stderr + lab.logs()
-        return result
-
-    return run
-
-
-def project(lab, name, port, source='build = "."') -> Path:
-    folder = lab.folder / name
-    (folder / "www").mkdir(parents=True)
-    shutil.copy("/usr/bin/busybox", folder)
-    (folder / "Dockerfile").write_text(DOCKERFILE)
-    (folder / "www/index.html").write_text(name)
-    (folder / "www/data").write_bytes(random.Random(name).randbytes(1 << 20))
-    (folder / "tutti.toml").write_text(MANIFEST.format(name=name, port=port, source=source))
-    return folder
-
-
 def wait_for_page(lab, port, text):
     labs.wait(lambda: all(lab.fetch(e, port=port).startswith(text) for e in NODES), text)
 
 
 def revision(lab, name):
     return next((e["version"] for e in lab.rows("get", "deployments") if e["name"] == name), 0)
-
-
-def add_rule(lab, machine, hook, rule):
-    table = f"table ip test {{ chain test {{ type filter hook {hook} priority 0; {rule}; }}; }}"
-    lab.run(machine, f"echo '{table}' | nft -f -")
 
 
 def uploaded(result):

@@ -28,7 +28,7 @@ from node.remote import copy_handler, exec_handler
 from node.remote.call import HandlerContext, RemoteCall
 from node.remote.podman import exec_session
 from node.remote.volumes import helper_containers, volume_admin, volume_copy
-from tests.integration.test_runs_rights import as_daemon
+from tests.support.daemon_rights import as_daemon
 from tests.support.labs import wait
 
 SLOT = "web/web.1"

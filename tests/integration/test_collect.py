@@ -9,10 +9,11 @@ from collections.abc import Iterator
 import pytest
 
 from edge.util.units import MIB
-from tests.integration.test_collect_messages import FLOODS, resident_bytes, send
-from tests.integration.test_functions import fill
 from tests.support import manual_node, mqtt_packets, site_broker
+from tests.support.host_programs import fill
+from tests.support.lab_sensors import connections, publish, wait_for_broker
 from tests.support.labs import Lab, wait
+from tests.support.mqtt_floods import FLOODS, resident_bytes, send
 
 pytestmark = pytest.mark.long
 COLD = """
@@ -76,19 +77,6 @@ def lab(lab_pool, tmp_path_factory) -> Iterator[Lab]:
 def broker_node(lab: Lab) -> str:
     rows = lab.rows("ps", "cold")
     return next((e["node"] for e in rows if e["workload"] == "mqtt" and e["healthy"]), "")
-
-
-def connections(lab: Lab, node: str) -> list[str]:
-    log = lab.run(node, "podman logs $(podman ps -q -f name=cold_mqtt) 2>&1 || true")
-    return [line for line in log.splitlines() if "connected from" in line and "collect" in line]
-
-
-def publish(lab: Lab, node: str, topic: str, payload: str, options: str = "-q 1") -> None:
-    lab.run("hub", f"mosquitto_pub -h {lab.address(node)} -t '{topic}' -m '{payload}' {options}")
-
-
-def wait_for_broker(lab: Lab, node: str) -> None:
-    wait(lambda: connections(lab, node), "a subscription", within=90, every=1)
 
 
 def wait_for_sensors(lab: Lab, target: str, *sensors: str) -> None:

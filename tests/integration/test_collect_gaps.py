@@ -18,12 +18,14 @@ from node.functions.inbox_sink import InboxSink
 from node.functions.subscriptions import SubscriptionFactory
 from node.functions.triggers import FunctionTriggers
 from node.runs.inbox import FunctionInbox
-from tests.integration import test_runs_messages as functions
-from tests.integration.test_runs_messages import is_listening, mosquitto, port
-from tests.node.desired.test_agent import agent, folder
+from tests.support import agents, loopback_broker
+from tests.support.agents import agent
 from tests.support.broker_site import HOST, eventually, free_port
 from tests.support.collecting_device import CollectingDevice, deploy, idle_network
+from tests.support.loopback_broker import is_listening, mosquitto
 
+port = loopback_broker.port
+folder = agents.folder
 __all__ = ["folder", "port"]
 pytestmark = pytest.mark.long
 
@@ -194,9 +196,9 @@ async def test_function_receives_from_both_containers_of_an_updated_broker(folde
             ports.append(new_port)
             refreshes.put_nowait(None)
             await eventually(lambda: reports.count("") == 2)
-            await functions.publish(port, b"old")
-            await functions.publish(new_port, b"new")
-            await eventually(lambda: sorted(functions.payloads(inbox)) == [b"new", b"old"])
+            await loopback_broker.publish(port, b"old")
+            await loopback_broker.publish(new_port, b"new")
+            await eventually(lambda: sorted(loopback_broker.payloads(inbox)) == [b"new", b"old"])
             task.cancel()
 
 
@@ -228,7 +230,7 @@ async def test_failing_external_broker_is_tried_less_and_less(folder, answer):
 async def test_strict_broker_gets_a_client_id_that_it_must_accept(folder, subscriber):
     async with refusing_broker(b"\x20\x03\x00\x85\x00") as (port, attempts):
         collect_from(folder, port)
-        function = functions.listening(port, FunctionInbox(folder / "inbox"))
+        function = loopback_broker.listening(port, FunctionInbox(folder / "inbox"))
         async with function if subscriber == "function" else CollectingDevice(folder).running():
             await eventually(lambda: len(attempts) >= 2)
     client_id = attempts[1][1]

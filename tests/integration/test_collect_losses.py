@@ -14,9 +14,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.test_collect import publish, wait_for_broker
-from tests.integration.test_functions import fill
 from tests.support import manual_node
+from tests.support.host_programs import fill
+from tests.support.lab_sensors import publish, wait_for_broker
 from tests.support.labs import Lab, wait
 from tests.support.numbered_sensors import NumberedSensors
 

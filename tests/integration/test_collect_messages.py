@@ -3,12 +3,10 @@
 import asyncio
 import json
 import shutil
-import socket
 import subprocess
 import time
 from collections import defaultdict
 from contextlib import asynccontextmanager, closing, contextmanager
-from pathlib import Path
 
 import pytest
 
@@ -20,20 +18,15 @@ from node.functions.broker_access import BrokerAccess
 from node.functions.broker_lookup import BrokerAddress
 from node.functions.mqtt_trigger import MqttTrigger
 from node.readings import collect_sink
-from tests.integration.test_runs_messages import is_listening, mosquitto
-from tests.support import mqtt_packets, site_broker
+from tests.support import site_broker
 from tests.support.broker_site import HOST, eventually, free_port
 from tests.support.collecting_device import ListRecorder
+from tests.support.loopback_broker import is_listening, mosquitto
+from tests.support.mqtt_floods import FLOODS, resident_bytes, send
 from tests.support.mqtt_packets import publish
 
 pytestmark = pytest.mark.long
 ROUNDS = 15
-FLOODS = {
-    "one-topic": lambda: [publish("z/loud", b'{"t":1}') * 1000] * 20,
-    "many-topics": lambda: [b"".join(publish(f"z/{n}", b"{}") for n in range(10_000))],
-    "large": lambda: [publish("z/loud", b"[" + b"1," * 30_000 + b"1]")] * 100,
-    "huge": lambda: [publish("z/loud", bytes(8 * MIB))],
-}
 
 
 @asynccontextmanager
@@ -60,19 +53,6 @@ async def collecting(port, url="mqtt://broker/z/+", each="", **access):
         await eventually(lambda: bool(reports))
         yield values, reports
         task.cancel()
-
-
-def send(port, *packets, host=HOST):
-    """Return when the broker has handled the packets."""
-    with socket.create_connection((host, port), timeout=60) as sensor:
-        for packet in (mqtt_packets.CONNECT, *packets, mqtt_packets.PING_REQUEST):
-            sensor.sendall(packet)
-        with sensor.makefile("rb") as answers:
-            assert answers.read(6).endswith(mqtt_packets.PING_RESPONSE)
-
-
-def resident_bytes(pid="self"):
-    return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * 4096
 
 
 @pytest.mark.parametrize("scheme", ["mqtt", "mqtts"])

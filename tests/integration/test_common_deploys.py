@@ -9,8 +9,8 @@ import pytest
 
 from edge import manifest
 from edge.registry import access
-from tests.integration.test_common_images import PAGE, VALUES
 from tests.support import labs, lookalike_images
+from tests.support.common_images import PAGE, VALUES
 from tests.support.labs import Lab
 from tests.support.podman_box import Builder
 

@@ -7,7 +7,6 @@ import asyncio
 import re
 import time
 from collections.abc import Iterable
-from pathlib import Path
 
 import msgspec
 import pytest
@@ -18,21 +17,13 @@ from edge.model import Security, Workload
 from node.containers import container_spec
 from node.containers.actions import Start, Stop
 from node.containers.replica import Replica
-from node.reconcile import perform
-from tests.integration.test_hardening import stick
-from tests.support import lookalike_images
+from tests.support import lookalike_images, serial_adapter
+from tests.support.common_images import PAGE, start
 from tests.support.podman_device import Device, signed
 from tests.support.replicas import a_replica
 
+stick = serial_adapter.stick
 __all__ = ["stick"]
-PAGE = (Path(__file__).parents[2] / "docs/guides/common-images.md").read_text()
-CONF = b"""
-listener 1883
-allow_anonymous true
-persistence true
-persistence_location /mosquitto/data/
-"""
-VALUES = {"password": b"correct horse", "conf": CONF}
 TIMEOUT = 900.0
 """Seconds; a new database writes and syncs a thousand files."""
 QUICK = {"postgres", "syncthing"}
@@ -80,12 +71,6 @@ async def comes_back(device: Device, replica: Replica) -> None:
     await until_works(device, replica)
     await start_again(device, replica)
     await until_works(device, replica)
-
-
-async def start(device: Device, replica: Replica) -> None:
-    """Start it for the first time."""
-    for action in (await device.plan(replica)).actions:
-        await perform.perform_action(action, device.runtime, device.vault, lambda _: VALUES)
 
 
 async def start_again(device: Device, replica: Replica) -> None:

@@ -8,7 +8,7 @@ import pytest
 
 from edge.model import Workload
 from node.containers.actions import Stop
-from tests.integration.test_common_images import start
+from tests.support.common_images import start
 from tests.support.compose_files import converted, parse
 from tests.support.labs import wait
 from tests.support.podman_box import run

@@ -11,13 +11,12 @@ from edge.ctl.hub.http_client import HttpReply
 from edge.ctl.remote import call_client
 from edge.web import pages
 from node.logs import messages, records
-from tests.edge.ctl.commands import test_move
-from tests.support import browser, console
+from tests.support import browser, console, scripted_site
 from tests.support.labs import wait
 from tests.support.scripted_site import DB, DEVICES, db
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(300)]
-site = test_move.site
+site = scripted_site.site
 LOG_LINE = "<b>private line</b>"
 SCRIPT = b"""
 window.loot = [];

@@ -24,8 +24,9 @@ from edge.ctl.remote import call_client
 from edge.errors import EdgeError
 from edge.remote import support
 from node.remote.handlers import HANDLERS
-from tests.hub.dashboard.test_certificate import self_signed
-from tests.integration.test_console import (
+from tests.support import browser, labs, programs
+from tests.support.certificates import self_signed
+from tests.support.console_actions import (
     act,
     add_operator,
     expect_state,
@@ -33,7 +34,6 @@ from tests.integration.test_console import (
     start,
     started_at,
 )
-from tests.support import browser, labs, programs
 from tests.support.labs import PATIENCE, wait
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]

@@ -8,12 +8,13 @@ import pytest
 from msgspec.structs import replace
 
 from edge.ctl.fleet.fleet import open_fleet
-from tests.integration.test_replication_upgrade import received_bytes
-from tests.integration.test_upgrade import Mixed, release  # noqa: F401 - a fixture
-from tests.support import labs
+from tests.support import labs, mixed_releases
 from tests.support.labs import Lab, wait
+from tests.support.mixed_releases import Mixed
+from tests.support.mixed_replication import received_bytes
 from tests.support.release_commits import RELEASE_0_3
 
+release = mixed_releases.release
 pytestmark = [
     pytest.mark.long,
     pytest.mark.timeout(1500),
@@ -33,7 +34,7 @@ run = { at = "0 0 29 2 *" }
 
 
 @pytest.fixture
-def mixed(release, tmp_path, monkeypatch):  # noqa: F811 - the imported fixture
+def mixed(release, tmp_path, monkeypatch):
     with labs.subnet() as octet:
         lab = Lab(name=f"t{octet}", prefix=f"10.{octet}.0", folder=tmp_path)
         fleet = Mixed(lab=lab, old=release)

@@ -3,7 +3,6 @@
 The hub and the enrolment code are real, and the running devices are fake.
 """
 
-import os
 import shutil
 import time
 from contextlib import contextmanager
@@ -11,21 +10,18 @@ from contextlib import contextmanager
 import pytest
 from click.testing import CliRunner
 
-from edge import joinfile, trust
+from edge import trust
 from edge.ctl.commands import operator
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.hub.api import HubClient
 from edge.ctl.output import terminal
 from edge.errors import RequestError, TrustError, Unreachable
 from edge.registry.access import login_secret_name
-from node.device.device import open_device_state
-from node.settings import Settings
-from node.uplink import enrol
-from tests.integration import test_secret_recipients
-from tests.support import hubs
+from tests.support import hubs, secret_shop
+from tests.support.recovery_office import boot_card
 
 pytestmark = pytest.mark.long
-shop = test_secret_recipients.shop
+shop = secret_shop.shop
 
 
 @contextmanager
@@ -46,14 +42,6 @@ def readable(machine, prefix=""):
 
 def create_token(machine, site, uses=1):
     return machine.edgectl("token", "create", "--site", site, "--uses", str(uses)).stdout
-
-
-def boot_card(site, text, name):
-    join = joinfile.parse(text)
-    settings = Settings(state=site.folder / "cards" / name)
-    device = open_device_state(settings, join, os.urandom, time.time)
-    enrol.enrol(device, join, name, iter(join.hubs))
-    assert device.certificate.exists()
 
 
 def add_again(shop, name, *options):
@@ -240,7 +228,7 @@ def alone(tmp_path):
     with hubs.site(tmp_path) as site:
         site.edgectl("fleet", "init", "shop", "--no-passphrase")
         adopt_new_hub(site)
-        yield test_secret_recipients.Shop(site, None, None)
+        yield secret_shop.Shop(site, None, None)
 
 
 def adopt_new_hub(site):

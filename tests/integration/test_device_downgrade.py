@@ -17,18 +17,14 @@ from edge.documents.older_releases.compatible import RUNS_COPY_REASON
 from edge.documents.upgrades import UpgradePermit
 from edge.lab.layout import HUB_MACHINE_NAME
 from tests.adversary import victim, world
-from tests.integration.test_builds import project
-from tests.integration.test_pipelines import Runner
-from tests.integration.test_upgrade import (
-    SECRET,
-    Mixed,
-    check_out,
-    release,  # noqa: F401 - fixture
-)
-from tests.support import builders, image_builders, labs, podman_box
+from tests.support import builders, image_builders, labs, mixed_releases, podman_box
+from tests.support.build_projects import project
+from tests.support.lab_operators import Runner
 from tests.support.labs import Lab, wait
+from tests.support.mixed_releases import SECRET, Mixed, check_out
 from tests.support.release_commits import RELEASE_0_2, RELEASE_0_3
 
+release = mixed_releases.release
 pytestmark = [
     pytest.mark.long,
     pytest.mark.timeout(600),
@@ -75,7 +71,7 @@ def release_0_3(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
 
 
 @pytest.fixture
-def mixed(release: Path, release_0_3: Path, tmp_path: Path) -> Iterator[Mixed]:  # noqa: F811 - the imported fixture
+def mixed(release: Path, release_0_3: Path, tmp_path: Path) -> Iterator[Mixed]:
     """An upgraded fleet of one device, with a backup of the old hub and data in the stack."""
     (tmp_path / "conf").mkdir()
     (tmp_path / "conf/a").write_text("text")
@@ -255,7 +251,7 @@ def test_a_fleet_is_prepared_for_a_hub_downgrade(mixed: Mixed, monkeypatch):
     wait_until_serving(lab, 2)
 
 
-def test_a_device_with_an_upgrade_and_a_permit_can_be_downgraded(release: Path, tmp_path: Path):  # noqa: F811
+def test_a_device_with_an_upgrade_and_a_permit_can_be_downgraded(release: Path, tmp_path: Path):
     state = tmp_path / "state"
     agent = victim.enrolled(world.initial_fleet(), state)
     permit = victim.honest_assignment(2, upgrade=UpgradePermit(target=1, attempt=1))

@@ -16,8 +16,8 @@ from pathlib import Path
 import pytest
 
 from tests.support.labs import ROOT
+from tests.support.manual import FENCED_BLOCK
 from tests.support.release_commits import RELEASE_0_1
-from tests.test_pages import BLOCK
 
 pytestmark = pytest.mark.long
 FIRST_RELEASE_PAGE = "docs/operations.md"
@@ -71,7 +71,7 @@ class Machine:
 
 def block(page: str, words: str) -> str:
     """The commands of a page that have these words in them."""
-    (commands,) = (text for _, text in BLOCK.findall(page) if words in text)
+    (commands,) = (text for _, text in FENCED_BLOCK.findall(page) if words in text)
     return str(commands)
 
 

@@ -18,8 +18,8 @@ from edge.ctl.lab.lab_fleet import LabFleet
 from edge.lab.controller import LabController
 from edge.lab.daemons import NODE_PROGRAM
 from edge.runs import schedule
-from tests.integration.test_functions import fill
 from tests.support import labs, sites
+from tests.support.host_programs import fill
 from tests.support.labs import Lab, wait
 
 pytestmark = pytest.mark.long

@@ -4,16 +4,13 @@ A power cut is simulated by copying the image of a mounted ext4 while the writer
 copy lacks unsynced data. Mounting the copy simulates the boot.
 """
 
-import filecmp
 import hashlib
-import shutil
 import signal
 import subprocess
 import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 from pathlib import Path
 from random import Random
 
@@ -21,20 +18,20 @@ import pytest
 
 from edge.errors import StoreError
 from edge.util import files
-from tests.support import seeds
+from tests.support import power_loss, seeds
+from tests.support.power_loss import pause_process, run
 
-IMAGE_SIZE = 8 * 1024 * 1024
+machine = power_loss.machine
 CUTS = 100
 LONGEST_LIFE = 0.03  # seconds between two cuts: some tens of writes
 AT_MOST = 64 * 1024
-# The kernel's own commits would make an unsynced write durable by luck.
-OPTIONS = "loop,commit=300"
 
 WRITER = """
 import sys
 from pathlib import Path
 from edge.util import files
-from tests.integration.test_files_power import content, record_progress
+from tests.integration.test_files_power import content
+from tests.support.power_loss import record_progress
 path, count = Path(sys.argv[1]), Path(sys.argv[2])
 number = 0
 while True:
@@ -48,83 +45,6 @@ def content(number: int) -> bytes:
     """Return the content of the n-th write: other bytes, another length each time."""
     seed = hashlib.sha256(b"%d" % number).digest()
     return b"%d " % number + seed * (1 + number % 300)
-
-
-def record_progress(count: Path, number: int) -> None:
-    """Note, outside the image, which write has returned."""
-    with count.open("r+b", buffering=0) as file:
-        file.write(b"%12d" % number)
-
-
-def run(*words: object) -> None:
-    """Run a program that must succeed."""
-    subprocess.run([str(each) for each in words], check=True, capture_output=True)
-
-
-@contextmanager
-def mounted(image: Path, at: Path) -> Iterator[Path]:
-    """Mount an image for a while."""
-    at.mkdir(exist_ok=True)
-    run("mount", "-o", OPTIONS, image, at)
-    try:
-        yield at
-    finally:
-        run("umount", at)
-
-
-@dataclass(frozen=True)
-class Machine:
-    """A disk that can lose its power."""
-
-    image: Path
-    disk: Path
-
-    def cut(self) -> Path:
-        """Return the disk image as a power cut would leave it now.
-
-        The kernel may write its journal during a copy, so copy until two in a row are equal.
-        """
-        copy, again = self.image.with_suffix(".cut"), self.image.with_suffix(".again")
-        self._copy(copy)
-        while True:
-            self._copy(again)
-            if filecmp.cmp(copy, again, shallow=False):
-                return copy
-            copy, again = again, copy
-
-    def _copy(self, to: Path) -> None:
-        """Copy the disk to a new file instead of overwriting the old one.
-
-        A lab that starts meanwhile inherits every mount. The kernel would reuse that mount and its
-        cached data for the same file.
-        """
-        to.unlink(missing_ok=True)
-        shutil.copyfile(self.image, to)
-
-    @contextmanager
-    def booted(self) -> Iterator[Path]:
-        """Cut the power and boot what is left, beside the machine that goes on."""
-        with mounted(self.cut(), self.disk.with_name("after")) as disk:
-            yield disk
-
-
-@pytest.fixture
-def machine(tmp_path) -> Iterator[Machine]:
-    """Return a machine with a fresh ext4, mounted."""
-    image = tmp_path / "disk"
-    with image.open("wb") as file:
-        file.truncate(IMAGE_SIZE)
-    run("mkfs.ext4", "-q", "-F", image)
-    with mounted(image, tmp_path / "mounted") as disk:
-        yield Machine(image=image, disk=disk)
-
-
-def pause_process(process: subprocess.Popen[bytes]) -> None:
-    """Stop a process and wait until the kernel is done with its last call."""
-    process.send_signal(signal.SIGSTOP)
-    stat = Path(f"/proc/{process.pid}/stat")
-    while stat.read_text().rpartition(")")[2].split()[0] != "T":
-        time.sleep(0.0005)
 
 
 @contextmanager

@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.test_pip import http_status, serve
 from tests.support import first_fleet, releases
 from tests.support.bare_root import Root
 from tests.support.first_fleet import DEVICE, HUB, machine, shell
+from tests.support.install_guide import http_status, serve
 from tests.support.labs import wait
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]

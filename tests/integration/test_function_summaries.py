@@ -2,8 +2,7 @@
 
 import pytest
 
-from tests.integration import test_site_version_skew, test_upgrade
-from tests.support import function_calls
+from tests.support import function_calls, mixed_releases
 from tests.support.labs import Lab, wait
 from tests.support.release_commits import RELEASE_0_3
 
@@ -12,8 +11,8 @@ pytestmark = [
     pytest.mark.timeout(900),
     pytest.mark.parametrize("release", [RELEASE_0_3], indirect=True),
 ]
-release = test_upgrade.release
-mixed = test_site_version_skew.mixed
+release = mixed_releases.release
+mixed = mixed_releases.mixed
 
 
 def outcomes(lab: Lab) -> list[str]:
@@ -24,7 +23,7 @@ def is_online(lab: Lab) -> bool:
     return [each["state"] for each in lab.rows_or_none("get", "nodes")] == ["ready", "ready"]
 
 
-def test_successes_wait_but_are_never_lost(mixed: test_upgrade.Mixed):
+def test_successes_wait_but_are_never_lost(mixed: mixed_releases.Mixed):
     lab = mixed.lab
     mixed.downgrade("hub")
     function_calls.restart_as_metered(lab, "n1")

@@ -13,6 +13,7 @@ import pytest
 
 from edge.services import addresses
 from tests.support import container_network, site_broker
+from tests.support.host_programs import fill
 from tests.support.labs import Lab, wait
 
 SITE = """
@@ -156,20 +157,6 @@ def lab(lab_pool, tmp_path_factory) -> Iterator[Lab]:
         command = [f"--command={word}" for word in words]
         lab.lab("image", str(root), "mosquitto:1", *command)
         yield lab
-
-
-def fill(root: Path, *programs: str) -> None:
-    """Put programs of this machine into a folder, with the libraries that they need."""
-    (root / "broker.conf").write_text("listener 1883\nallow_anonymous true\n")
-    (root / "tmp").mkdir()
-    for name in programs:
-        program = shutil.which(name) or f"/usr/sbin/{name}"
-        asked = ["ldd", program]  # fails where there is none: a static program
-        output = subprocess.run(asked, check=False, capture_output=True, text=True).stdout
-        for path in (program, *re.findall(r"(/\S+) \(0x", output)):
-            target = root / path.lstrip("/")
-            target.parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy(path, target)
 
 
 def test_each_message_starts_a_run_in_order_without_the_hub(lab: Lab) -> None:

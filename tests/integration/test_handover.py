@@ -1,6 +1,5 @@
 """A deployment moves between operator scopes. The tests share one lab and run in order."""
 
-import dataclasses
 import shutil
 import subprocess
 
@@ -9,6 +8,7 @@ import pytest
 from edge.ctl.output.exits import ExitCode
 from hub.fleet.revisions import HISTORY_LIMIT
 from tests.support import labs, programs
+from tests.support.lab_operators import add_operator, set_secret
 from tests.support.labs import Lab, wait
 
 pytestmark = pytest.mark.long
@@ -62,22 +62,6 @@ def anna(admin):
 @pytest.fixture(scope="module")
 def bob(admin):
     return add_operator(admin, "bob", "--scope", "south")
-
-
-def add_operator(admin: Lab, name: str, *limits: str) -> Lab:
-    machine = dataclasses.replace(admin, folder=admin.folder / name)
-    machine.folder.mkdir()
-    shown = admin.rows("fleet", "show")
-    hub = ("--hub", shown["hub"], "--root", shown["root"])
-    machine.edgectl("context", "add", admin.name, "--fleet", shown["fleet"], *hub)
-    shutil.copy(admin.folder / "home/contexts.json", machine.folder / "home")  # plain HTTP registry
-    command = machine.edgectl("key", "make", "--name", name, "--no-passphrase").stdout
-    admin.edgectl(*command.split()[1:], *limits)
-    return machine
-
-
-def set_secret(machine: Lab, value: str, code: int = 0) -> None:
-    machine.edgectl("secret", "set", "shop/pw", "--from-file", "-", "--yes", given=value, code=code)
 
 
 def wait_for_secret(lab: Lab, value: str) -> None:

@@ -1,10 +1,6 @@
 """Container hardening and limits as the kernel enforces them, read from /proc and cgroups."""
 
-import os
-import shutil
 import signal
-import stat
-import tempfile
 import time
 from pathlib import Path
 
@@ -16,8 +12,11 @@ from node.containers.actions import Remove
 from node.containers.podman_runtime import PodmanRuntime
 from node.containers.private_folders import PrivateFolders
 from node.reconcile.storage_limits import StorageLimiter
+from tests.support import serial_adapter
 from tests.support.podman_box import run
 from tests.support.podman_device import SLEEP, replica, until, workload_pid
+
+stick = serial_adapter.stick
 
 
 def status_of(pid: int) -> dict[str, str]:
@@ -222,23 +221,6 @@ async def test_applies_tmpfs_shm_ulimits_groups_and_hostname(device, web):
 
 def _command(pid: int) -> bytes:
     return Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")[-2]
-
-
-@pytest.fixture
-def stick():
-    """A serial line under a name by-id, in the machine's real /dev.
-
-    The kernel's log stands for it: a device that no container may open by default.
-    """
-    folder = Path(tempfile.mkdtemp(prefix="tutti-", dir="/dev"))
-    for name, minor in (("ttyUSB0", 11), ("ttyUSB1", 7)):
-        node = folder / name
-        os.mknod(node, stat.S_IFCHR, os.makedev(1, minor))
-        os.chown(node, 0, 4321)
-        node.chmod(0o660)
-    (folder / "by-id").symlink_to("ttyUSB0")
-    yield folder / "by-id"
-    shutil.rmtree(folder)
 
 
 async def test_non_root_user_opens_a_device_by_its_symlink(device, web, stick):

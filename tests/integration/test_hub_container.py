@@ -22,10 +22,10 @@ from edge.install import packages
 from edge.lab.layout import LabLayout
 from edge.util.units import GIB, MIB
 from tests.bench import dockerd
-from tests.integration.test_pip import find_one
 from tests.support import debian, first_fleet, labs, manual, packaged_fleet, releases
 from tests.support.bare_root import Root
 from tests.support.first_fleet import DEVICE, HUB, shell
+from tests.support.install_guide import find_one
 from tests.support.labs import wait
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]

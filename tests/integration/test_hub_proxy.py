@@ -5,6 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.support import manual_node, sites
+from tests.support.blocked_uplinks import BLOCK_HUB, TIMEOUT, state
 from tests.support.labs import Lab, wait
 
 WEB = """
@@ -15,16 +16,6 @@ image = "REGISTRY/web:1"
 every = "*"
 ports = ["8080:80"]
 """
-BLOCK_HUB = """
-table inet nowhere {{
-    chain out {{
-        type filter hook output priority 0; policy accept;
-        ip daddr {{ {places} }} drop
-    }}
-}}
-"""
-TIMEOUT = 180.0
-"""Seconds: half a minute to detect the dead connection, plus retries."""
 
 pytestmark = pytest.mark.long
 
@@ -37,11 +28,6 @@ def lab(lab_pool) -> Iterator[Lab]:
         rules = BLOCK_HUB.format(places=places)
         lab.run("n2", f"nft -f - <<'X'\n{rules}\nX")
         yield lab
-
-
-def state(lab: Lab, name: str) -> str:
-    states = (row["state"] for row in lab.rows("get", "nodes") if row["name"] == name)
-    return next(states, "")
 
 
 def test_device_reports_and_deploys_through_a_neighbour(lab: Lab) -> None:

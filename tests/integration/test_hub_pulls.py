@@ -11,10 +11,11 @@ from pathlib import Path
 import pytest
 
 from edge.model import MIB
-from tests.integration.test_builds import edgectl, podman
-from tests.integration.test_hub_proxy import BLOCK_HUB, TIMEOUT, state
-from tests.support import labs, manual_node, sites
+from tests.support import build_projects, labs, manual_node, sites
+from tests.support.blocked_uplinks import BLOCK_HUB, TIMEOUT, state
 
+edgectl = build_projects.edgectl
+podman = build_projects.podman
 __all__ = ["edgectl", "podman"]
 pytestmark = pytest.mark.long
 PROXY_MEMORY_MAX = 64 * MIB

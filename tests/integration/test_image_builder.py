@@ -2,7 +2,6 @@
 
 import hashlib
 import os
-import tarfile
 
 import pytest
 from msgspec.structs import replace
@@ -13,7 +12,7 @@ from edge.ctl.registry import indexes
 from edge.errors import ConfigError, ImageError
 from edge.manifest.drafts import Build
 from tests.support import image_builders, podman_box
-from tests.support.image_builders import BASE_IMAGE
+from tests.support.image_builders import BASE_IMAGE, read_file
 
 pytestmark = pytest.mark.long
 COPY_ONLY = Build(context=".", inline="FROM scratch\nCOPY hello /hello\n")
@@ -31,11 +30,6 @@ def build(podman, tmp_path):
     return lambda settings, cpu="amd64": podman.build(
         settings, tmp_path, "localhost/a/b", cpu, terminal.print_message
     )
-
-
-def read_file(image, name):
-    with tarfile.open(fileobj=image.open_layer(image.index.layers[-1].digest)) as tar:
-        return tar.extractfile(name).read().decode().strip()
 
 
 def test_the_file_target_and_arguments_reach_the_builder(build, tmp_path):

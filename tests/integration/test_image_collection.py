@@ -14,9 +14,11 @@ from node.device import facts
 from node.images.garbage_collection import ImageCollector, PulledImages
 from node.images.retention import UNUSED_IMAGE_TTL
 from node.reconcile import perform
-from tests.node.desired.test_agent import agent, folder
+from tests.support import agents
+from tests.support.agents import agent
 from tests.support.podman_device import SLEEP, Device, replica, words
 
+folder = agents.folder
 __all__ = ["folder"]
 Push = Callable[[str], Image]
 ROOM = FreeSpace(disk_free=8192 * MIB, memory_total=1, memory_available=1)

@@ -7,8 +7,8 @@ from functools import partial
 import pytest
 
 from edge.ctl.output.exits import ExitCode
-from tests.integration.test_pipelines import Runner
 from tests.support import labs, sites
+from tests.support.lab_operators import Runner
 
 pytestmark = pytest.mark.long
 NODES = ("n1", "n2")

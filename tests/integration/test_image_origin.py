@@ -1,55 +1,27 @@
 """With real Podman and a real registry, a deploy key reaches only its own repository's images."""
 
-import gzip
-import http.client
 import os
-from contextlib import closing
 
 import pytest
 from msgspec.structs import replace
 
-from edge.blobs import image_index
-from edge.blobs.image_index import TAR_MEDIA_TYPE, Layer, sha256_digest
+from edge.blobs.image_index import sha256_digest
 from edge.errors import EdgeError
 from node.containers.actions import Pull
 from node.images.garbage_collection import ImageCollector
 from node.images.sharing.messages import Question
 from node.images.sharing.offers import OfferBook
-from tests.integration.test_pack_pulls import (
-    BUSYBOX,
-    events,
-    hub,
-    noise,
-    pull_of,
-    puller,
-    stored_images,
-)
-from tests.node.desired.test_agent import agent, folder
+from tests.support import agents, pack_pulls
+from tests.support.agents import agent
 from tests.support.folder_source import index_of
+from tests.support.pack_pulls import BUSYBOX, noise, pull_of, stored_images, upload
 from tests.support.podman_device import replica
 
+events = pack_pulls.events
+hub = pack_pulls.hub
+puller = pack_pulls.puller
+folder = agents.folder
 __all__ = ["events", "folder", "hub", "puller"]
-
-
-def send(registry: str, method: str, path: str, body: bytes = b"") -> str:
-    kind = image_index.MANIFEST_MEDIA_TYPE if "/manifests/" in path else "application/octet-stream"
-    with closing(http.client.HTTPConnection(registry)) as connection:
-        connection.request(method, path, body, {"Content-Type": kind})
-        response = connection.getresponse()
-        assert response.status < 300, response.read()
-        return response.getheader("Location", "")
-
-
-def upload(registry: str, name: str, index, tars, level: int = 1) -> Pull:
-    """Push an image whose layers need not be those that its configuration lists."""
-    blobs = [gzip.compress(each, level, mtime=0) for each in tars]
-    for blob in (*blobs, index.config):
-        location = send(registry, "POST", f"/v2/{name}/blobs/uploads/")
-        send(registry, "PUT", f"{location}&digest={sha256_digest(blob)}", blob)
-    layers = [Layer(sha256_digest(e), len(e), f"{TAR_MEDIA_TYPE}+gzip") for e in blobs]
-    manifest = image_index.encode_manifest(index.config, layers)
-    send(registry, "PUT", f"/v2/{name}/manifests/1", manifest)
-    return pull_of(index, f"{registry}/{name}", sha256_digest(manifest), on_hub=False)
 
 
 @pytest.fixture

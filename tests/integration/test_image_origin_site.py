@@ -6,14 +6,14 @@ repositories ``staging/web`` and ``shop/web``.
 
 import pytest
 
-from tests.integration.test_image_origin import upload
-from tests.integration.test_image_sharing import NODES, TIMEOUT, lab, layer_downloads, pull_again
-from tests.integration.test_offline_bundles import export, import_on_n3
-from tests.integration.test_pack_pulls import BUSYBOX, noise
-from tests.support import registry_front, sites
+from tests.support import registry_front, sharing_site, sites
+from tests.support.bundle_drives import export, import_on_n3
 from tests.support.folder_source import index_of
 from tests.support.labs import Lab, wait
+from tests.support.pack_pulls import BUSYBOX, noise, upload
+from tests.support.sharing_site import NODES, TIMEOUT, layer_downloads, pull_again
 
+lab = sharing_site.lab
 __all__ = ["lab"]
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 KEYS, PORTS = 'deploy_keys = ["ci"]', 'ports = ["8080:80"]'

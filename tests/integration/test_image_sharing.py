@@ -1,22 +1,18 @@
 """A site of three devices downloads an image once, and shares it without an uplink."""
 
-import socket
-import subprocess
-import sys
-from collections import Counter
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
-from tests.integration.test_upgrade import Mixed, release  # noqa: F401 - fixture
-from tests.support import labs, manual_node, registry_front, sites
+from tests.support import labs, manual_node, mixed_releases, registry_front, sharing_site
 from tests.support.labs import Lab, wait
+from tests.support.mixed_releases import Mixed
 from tests.support.release_commits import RELEASE_0_2
+from tests.support.sharing_site import NODES, TIMEOUT, layer_downloads, logging_front, pull_again
 
+lab = sharing_site.lab
+release = mixed_releases.release
 pytestmark = pytest.mark.long
-NODES = ("n1", "n2", "n3")
 MANIFEST = """
 name = "web"
 [workload.web]
@@ -24,8 +20,6 @@ image = "{registry}/{fault}/web:1"
 every = "*"
 ports = ["8080:80"]
 """
-LOGIN = ("--username", "shop", "--password-stdin")
-TIMEOUT = 180.0
 BLOCK_REGISTRY = """
 table inet uplink {{
     chain out {{
@@ -34,34 +28,6 @@ table inet uplink {{
     }}
 }}
 """
-
-
-@pytest.fixture(scope="module")
-def lab(tmp_path_factory) -> Iterator[Lab]:
-    with labs.lab(tmp_path_factory.mktemp("sharing"), "--nodes", "3") as lab, logging_front(lab):
-        yield lab
-
-
-@contextmanager
-def logging_front(lab: Lab) -> Iterator[None]:
-    """Run a front of the registry that logs each request, and wait for the site's mesh."""
-    log, host = lab.folder / "front.log", f"{lab.prefix}.1"
-    log.touch()
-    front = subprocess.Popen([sys.executable, registry_front.__file__, str(log), host])
-    try:
-        wait(lambda: is_listening(host), "the front to listen")
-        registry = f"{host}:{registry_front.PORT}"
-        lab.edgectl("registry", "login", registry, "--plain-http", *LOGIN, given="till")
-        wait(lambda: sites.see_each_other(lab, NODES), "the mesh")
-        yield
-    finally:
-        front.terminate()
-        front.wait()
-
-
-def is_listening(host: str) -> bool:
-    with socket.socket() as probe:
-        return probe.connect_ex((host, registry_front.PORT)) == 0
 
 
 def deploy(lab: Lab, fault: str, *words: str, code: int | None = 0) -> None:
@@ -76,25 +42,9 @@ def deploy(lab: Lab, fault: str, *words: str, code: int | None = 0) -> None:
     lab.edgectl("deploy", lab.manifest("web", text), "--yes", *words, code=code)
 
 
-def pull_again(lab: Lab, node: str) -> None:
-    """Remove a device's image, and wait until the device runs it again."""
-    manual_node.end_daemon(lab, node)
-    lab.run(node, "podman rm --all --force --time 0 && podman rmi --all --force")
-    assert not lab.fetch(node)
-    lab.lab("start", node)
-    wait(lambda: lab.fetch(node), "the image to run again", within=TIMEOUT)
-
-
-def layer_downloads(lab: Lab, node: str) -> Counter[str]:
-    """Count the requests for each layer of the image that ``node`` runs."""
-    config = lab.run(node, "podman ps --format '{{.ImageID}}'")
-    requests = (line.split() for line in (lab.folder / "front.log").read_text().splitlines())
-    return Counter(path for _, path, _ in requests if "/blobs/" in path and config not in path)
-
-
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("release", [RELEASE_0_2], indirect=True)
-def test_old_device_pulls_alone_while_the_others_share(release: Path, tmp_path: Path) -> None:  # noqa: F811
+def test_old_device_pulls_alone_while_the_others_share(release: Path, tmp_path: Path) -> None:
     with labs.subnet() as octet:
         lab = Lab(name=f"t{octet}", prefix=f"10.{octet}.0", folder=tmp_path)
         fleet = Mixed(lab=lab, old=release)

@@ -16,8 +16,8 @@ from hub.broker.hub_client import BROKER_FOLDER
 from hub.broker.mosquitto_config import STATE_FOLDER
 from hub.settings import DEFAULT_STATE_FOLDER
 from node.network import nft_table, wireguard
-from tests.edge.test_joinfile import a_join
 from tests.support.bare_root import Root, bare_root, link_checkout
+from tests.support.join_files import a_join
 
 UNITS = "/etc/systemd/system"
 WANTS = f"{UNITS}/multi-user.target.wants"

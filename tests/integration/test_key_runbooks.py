@@ -21,9 +21,9 @@ from edge.ctl.home import keys
 from edge.ctl.output.exits import ExitCode
 from edge.util.units import DAY
 from hub.keys import authority, identity
-from tests.integration.test_upgrade import check_out
 from tests.support import builders, manual, runbooks
 from tests.support.labs import wait
+from tests.support.mixed_releases import check_out
 from tests.support.release_commits import RELEASE_0_1, RELEASE_0_4
 from tests.support.runbooks import Laptop, RunbookFleet
 

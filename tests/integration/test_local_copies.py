@@ -11,13 +11,12 @@ import pytest
 from edge.util.units import MIB
 from node.replication.engine.copy_store import RESERVED_BYTES
 from node.replication.engine.jobs import STORE_FOLDER
-from tests.integration import test_volume_versions as versions
-from tests.integration.test_volume_versions import Files
-from tests.support import labs, postgres_image, restic
+from tests.support import labs, postgres_image, restic, versioned_volumes
 from tests.support.disks_and_cgroups import tmpfs
 from tests.support.labs import Lab, wait
 from tests.support.loaded_database import LoadedDatabase
 from tests.support.replicated_databases import volumes_folder
+from tests.support.versioned_volumes import Files
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 
@@ -99,18 +98,22 @@ def test_the_printed_command_undoes_a_bad_migration(lab: Lab, server) -> None:
     backup = prepare_backup(lab, server, "shop", "0 2 * * *")
 
     def deploy(release: int, migration: str, code: int) -> str:
-        text = versions.SHOP.format(name="shop", port=5432, migration=migration, release=release)
-        manifest = lab.manifest("shop", re.sub("replicate = .*", backup, text) + versions.ROLLOUT)
+        text = versioned_volumes.SHOP.format(
+            name="shop", port=5432, migration=migration, release=release
+        )
+        manifest = lab.manifest(
+            "shop", re.sub("replicate = .*", backup, text) + versioned_volumes.ROLLOUT
+        )
         return lab.edgectl("deploy", "--yes", "--timeout", "4m", manifest, code=code).stderr
 
-    deploy(1, versions.CREATE, 0)
+    deploy(1, versioned_volumes.CREATE, 0)
     shop.query("CREATE TABLE marker (id int)")
     with shop.under_load():
         wait(lambda: server.snapshot_ids("shop"), "a backup", within=240, every=1)
         shop.wait_for_commit()
-    output = deploy(2, versions.DROP, 6)
-    assert not versions.has_table(shop)
-    lab.edgectl(*versions.printed_promotion(output), "--yes")
+    output = deploy(2, versioned_volumes.DROP, 6)
+    assert not versioned_volumes.has_table(shop)
+    lab.edgectl(*versioned_volumes.printed_promotion(output), "--yes")
     assert not shop.missing_rows()
 
 

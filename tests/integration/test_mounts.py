@@ -12,7 +12,7 @@ from edge.ctl.deploy.loading import manifests
 from edge.errors import RuntimeFailure
 from node.containers.podman_runtime import PodmanRuntime
 from node.containers.private_folders import PrivateFolders
-from tests.integration.test_runs_rights import as_daemon
+from tests.support.daemon_rights import as_daemon
 from tests.support.podman_device import SLEEP
 from tests.support.replicas import a_replica
 

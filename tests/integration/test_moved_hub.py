@@ -14,7 +14,7 @@ import pytest
 
 from edge import envelope
 from tests.support import lan, recipes
-from tests.support.lan import Fleet, wait
+from tests.support.lan import Fleet, Hub, wait
 
 OLD, NEW, STAYS, USES_MDNS, USES_GOSSIP = (
     f"tutti-{name}-{os.getpid()}" for name in ("old", "new", "a", "b", "c")
@@ -40,28 +40,6 @@ def fleet(tmp_path) -> Iterator[Fleet]:
     """Two machines for a hub, and three for devices."""
     with lan.switch(ADDRESSES):
         yield Fleet(tmp_path)
-
-
-class Hub:
-    """The programs of a hub's machine, started and stopped as systemd does it."""
-
-    def __init__(self, fleet: Fleet, machine: str) -> None:
-        self.fleet, self.machine, self.daemon = fleet, machine, ExitStack()
-
-    @property
-    def state(self) -> tuple[str, str]:
-        """The option that selects its state folder."""
-        return ("--state", str(self.fleet.folder / self.machine))
-
-    def start(self) -> None:
-        """Run it until it is stopped."""
-        words = (self.machine, "edge-hub", "run", *self.state)
-        self.daemon.enter_context(self.fleet.running(*words))
-        wait(lambda: self.fleet.listens(self.machine), "the hub listens")
-
-    def stop(self) -> None:
-        """End it."""
-        self.daemon.close()
 
 
 def manual_args(fleet: Fleet, line: str) -> list[str]:

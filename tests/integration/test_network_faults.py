@@ -9,8 +9,7 @@ import pytest
 from edge.install import oci_hook
 from node import status
 from node.network.commands import SEARCH_PATH
-from tests.integration import test_upgrade_loop as upgrades
-from tests.support import labs, manual_node
+from tests.support import lab_updater, labs, manual_node
 from tests.support.labs import wait
 from tests.support.manual_node import ManualNode
 
@@ -76,7 +75,7 @@ def caller(tmp_path_factory) -> Iterator[BreakableNode]:
         for program in PROGRAMS:
             device.flag(program).touch()
         try:
-            with upgrades.run_updater(device):
+            with lab_updater.run_updater(device):
                 device.start()
                 wait(device.is_ready, "the device to join")
                 lab.edgectl("deploy", lab.manifest("app", APP), "--yes")
@@ -119,7 +118,7 @@ def test_a_release_without_nftables_is_rolled_back(caller: BreakableNode, monkey
     caller.end()
     caller.start()
     monkeypatch.setattr(caller, "start", start_with_broken_nft_on_trial)
-    code = upgrades.start_upgrade(caller.lab, "no-nft")
+    code = lab_updater.start_upgrade(caller.lab, "no-nft")
     assert not caller.events("upgraded")
     assert code != 0
     (reason,) = wait(lambda: caller.events("upgrade failed"), "the rollback", every=3)
@@ -148,6 +147,6 @@ def test_a_release_with_one_dead_tunnel_is_rolled_back(caller: BreakableNode, mo
     lab.lab("add")
     lab.edgectl("deploy", lab.manifest("all", EVERYWHERE), "--yes")
     monkeypatch.setattr(caller, "start", start_without_the_tunnel_to_n3_on_trial)
-    assert upgrades.start_upgrade(lab, "one-tunnel") != 0
+    assert lab_updater.start_upgrade(lab, "one-tunnel") != 0
     assert not caller.events("upgraded")
     wait(lambda: "n3" in "".join(caller.events("upgrade failed")), "the rollback", every=3)

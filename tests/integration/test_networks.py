@@ -11,9 +11,11 @@ from edge.services.policy import Service, ServiceRecord
 from node.network import inherited, nft_table
 from node.network.dns import dnsmasq, records
 from node.network.nft_table import NetworkState
-from tests.integration.test_conntrack import CALLER, DEVICE, SERVER, device
+from tests.support import container_namespaces
+from tests.support.container_namespaces import CALLER, DEVICE, SERVER
 from tests.support.labs import wait
 
+device = container_namespaces.device
 __all__ = ["device"]
 DB = Service(deployment="shop", workload="db", address="241.1.2.3", serves=(), is_on_network=True)
 RECORDS = (ServiceRecord(name="db", address=DB.address, service=DB),)

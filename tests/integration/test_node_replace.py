@@ -7,6 +7,7 @@ import pytest
 from edge.ctl.output.exits import ExitCode
 from hub.alerts.lifecycle import RESOLVE_DELAY
 from tests.support import labs
+from tests.support.replacements import cut_power, install_new_hardware, row
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 NODES = ("n1", "n2", "n3")
@@ -42,25 +43,6 @@ def in_container(lab, node, command):
     (container,) = lab.containers(node, "till")
     pid = lab.run(node, f"podman inspect -f '{{{{.State.Pid}}}}' {container}")
     return lab.run(node, f"cd /proc/{pid}/root && {command}")
-
-
-def row(lab, node):
-    return next(each for each in lab.rows("get", "nodes") if each["name"] == node)
-
-
-def cut_power(lab, node):
-    lab.lab("kill", node)
-    labs.wait(lambda: row(lab, node)["state"] in {"dead", "offline"}, "its loss", within=150)
-
-
-def install_new_hardware(lab, node):
-    """Return the command that completes the replacement, and the list of lost data."""
-    command = ("node", "replace", node, "--old-id", row(lab, node)["id"])
-    started = lab.edgectl(*command, "--yes", "--file", f"{node}.toml", "--no-wait")
-    new = lab.lab("wipe", node, "--join", f"{node}.toml").strip()
-    labs.wait(lambda: new in lab.run(node, "edge-node status || true"), "its ID on the device")
-    print(started.stderr)
-    return (*command, "--new-id", new), started.stderr
 
 
 def wait_for_copy(lab, node):

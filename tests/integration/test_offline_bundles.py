@@ -4,14 +4,13 @@ The tests share one lab and build on each other. n1 is the first wave. The drive
 which does not run ``tool``, so n2 gets that image from the bundle on n3.
 """
 
-import json
 import shutil
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from tests.support import labs, rollouts, sites
+from tests.support.bundle_drives import export, import_on_n3
 from tests.support.labs import Lab, wait
 
 pytestmark = pytest.mark.long
@@ -65,19 +64,6 @@ def deploy(lab: Lab, manifest: str, tag: str, *options: str) -> None:
     path = lab.manifest("next", manifest.replace("TAG", tag))
     done = lab.edgectl("deploy", path, *options, "--yes", "--timeout", "1s", code=None)
     assert done.returncode in {0, 6, 7}, done.stderr
-
-
-def export(lab: Lab) -> Path:
-    drive = lab.folder / "drive"
-    lab.edgectl("bundle", "export", "--site", sites.status(lab, "n1")["site"], str(drive))
-    return drive
-
-
-def import_on_n3(lab: Lab, drive: Path, code: int, within: int = 150) -> dict[str, Any]:
-    command = ("edge-node", "import", str(drive), "--within", str(within), "-o", "json")
-    done = lab.edgectl("lab", "exec", "--name", lab.name, "n3", "--", *command, code=code)
-    print(done.stderr)
-    return json.loads(done.stdout or "{}")
 
 
 def running(lab: Lab) -> list[list[str]]:

@@ -5,8 +5,8 @@ import json
 import pytest
 
 from edge.lab import podman
-from tests.integration.test_handover import add_operator, set_secret
 from tests.support import builders, labs, manual_node
+from tests.support.lab_operators import add_operator, set_secret
 from tests.support.labs import wait
 
 SHOP = """

@@ -4,74 +4,36 @@ import asyncio
 import gzip
 import json
 import os
-import shutil
-import sys
 from contextlib import nullcontext
-from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
 
-from edge.blobs import image_index, podman_store, stored_layers
+from edge.blobs import image_index, stored_layers
 from edge.blobs.image_index import TAR_MEDIA_TYPE, ImageIndex, Layer, sha256_digest
-from edge.disk_space import DISK_RESERVE, FreeSpace
+from edge.disk_space import DISK_RESERVE
 from edge.errors import ConfigError, EdgeError, RuntimeFailure, TrustError
-from edge.model import MIB, Image, PlatformImage
-from edge.registry.access import RegistryAccess
+from edge.model import MIB
 from node.containers.actions import Pull
-from node.device import facts
 from node.images import retention, signature_policy
 from node.images.garbage_collection import PulledImages
-from node.images.puller import ImagePuller
-from node.images.registry_proxy.process import RegistryProxyProcess
 from node.images.repair import ImageRepairer
-from node.images.source_config import BundleSourceConfig, HubSourceConfig
+from node.images.source_config import BundleSourceConfig
+from tests.support import pack_pulls
 from tests.support.folder_source import FolderSource, index_of, tar_of
+from tests.support.pack_pulls import BUSYBOX, free, noise, pull_of, stored_images
 from tests.support.podman_device import replica
 from tests.support.scripted_registry import ScriptedResponse, serve_scripted
 
-BUSYBOX = tar_of(busybox=Path(shutil.which("busybox")).read_bytes())
+events = pack_pulls.events
+hub = pack_pulls.hub
+puller = pack_pulls.puller
 LONG = pytest.mark.long
-
-
-def noise(size: int = 1000, name: str = "data") -> bytes:
-    return tar_of(**{name: os.urandom(size)})
-
-
-@pytest.fixture
-def hub(tmp_path) -> FolderSource:
-    return FolderSource(tmp_path / "hub")
 
 
 @pytest.fixture
 def neighbour(tmp_path) -> FolderSource:
     return FolderSource(tmp_path / "n1")
-
-
-@pytest.fixture
-def events() -> list[tuple[str, str, str]]:
-    return []
-
-
-@pytest.fixture
-def puller(device, box, hub, events, tmp_path):
-    inside = ("nsenter", f"--net=/run/netns/{box.name}", "--", sys.executable)
-    config = HubSourceConfig(
-        endpoints=(), ca=str(hub.folder), time_floor=0, device="", signing_seed=b""
-    )
-    before = set(stored_images(box))
-    yield ImagePuller(
-        runtime=device.runtime,
-        proxy=RegistryProxyProcess((*inside, "-m", "tests.support.folder_source")),
-        access=lambda _: RegistryAccess(is_plain=True),
-        free_space=lambda: free(8192 * MIB),
-        folder=tmp_path,
-        pulled=PulledImages(tmp_path),
-        emit_event=lambda *event: events.append(event),
-        hubs=lambda: (config,),
-    )
-    if added := stored_images(box).keys() - before:
-        box.podman("rmi", "--force", *added)
 
 
 @pytest.fixture
@@ -106,25 +68,8 @@ class Registry:
         return sum(self.blobs.get(each, b"").startswith(b"\x1f\x8b") for each in paths)
 
 
-def free(disk: int) -> FreeSpace:
-    return FreeSpace(disk_free=disk, memory_total=1, memory_available=1)
-
-
-def stored_images(box):
-    return podman_store.stored_images(box.folder / "root")
-
-
 def is_stored(box, index: ImageIndex) -> bool:
     return stored_layers.read_index(box.folder / "root", index.image_id) == index
-
-
-def pull_of(index, reference="localhost/shop/web", manifest="", *, on_hub=True) -> Pull:
-    manifest = manifest or sha256_digest(index.plain_manifest)
-    platform = PlatformImage(
-        architecture=facts.architecture(), manifest=manifest, image_id=index.image_id
-    )
-    image = Image(reference=reference, digest=manifest, platforms=(platform,), on_hub=on_hub)
-    return Pull(image=image, platform=platform, reason="test")
 
 
 def on_lan(source: FolderSource, layer_size: int = 0) -> BundleSourceConfig:

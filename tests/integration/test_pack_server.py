@@ -28,10 +28,12 @@ from node.images.sharing.offers import OfferBook
 from node.images.sharing.service import SERVER_COMMAND
 from node.images.source_config import BundleSourceConfig, NeighbourSourceConfig
 from node.uplink.hub_proxy import HubProxy
-from tests.node.desired.test_agent import agent, folder
+from tests.support import agents
 from tests.support import builders as a
+from tests.support.agents import agent
 from tests.support.labs import wait
 
+folder = agents.folder
 __all__ = ["folder"]
 CONFIG = NeighbourSourceConfig(name="n1", host="127.0.0.1", port=0, token=bytes(16), key=bytes(32))
 

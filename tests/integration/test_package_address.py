@@ -9,7 +9,6 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.integration.test_package_upgrades import BASE, Fleet, main_pid, start_trial
 from tests.stock.device import Device
 from tests.support import clients, floating_device, packaged_fleet
 from tests.support.firmware import SITE
@@ -21,6 +20,7 @@ from tests.support.floating_device import (
     wait_for_expiry,
     wait_until_served,
 )
+from tests.support.package_upgrades import BASE, Fleet, main_pid, start_trial
 from tests.support.packaged_fleet import apt_install, edit_package
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1500)]

@@ -7,11 +7,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.integration.test_package_upgrades import BASE, ROLLOUT_FAILED, Fleet
-from tests.integration.test_replication_systemd import DATA, NOTES, wait_for_new_copy
 from tests.stock.device import Device
 from tests.support import packaged_fleet
+from tests.support.package_upgrades import BASE, ROLLOUT_FAILED, Fleet
 from tests.support.packaged_fleet import FAULTS, apt_install, edit_package
+from tests.support.packaged_replication import DATA, NOTES, wait_for_new_copy
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1500)]
 

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.integration.test_package_upgrades import BASE, WEB, Fleet, reports_healthy_replicas
 from tests.stock.device import Device
 from tests.support import packaged_fleet
+from tests.support.package_upgrades import BASE, WEB, Fleet, reports_healthy_replicas
 from tests.support.packaged_fleet import apt_install, edit_package
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1500)]

@@ -6,10 +6,10 @@ from edge.ctl.fleet import prefetch
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.hub import http_client
 from edge.trust import Head
-from tests.integration import test_secret_recipients
+from tests.support import secret_shop
 
 pytestmark = pytest.mark.long
-shop = test_secret_recipients.shop
+shop = secret_shop.shop
 
 
 @pytest.mark.parametrize("other", ["delete", "deploy"])

@@ -4,7 +4,6 @@ It uses a wheel or a git URL, on a machine that has nothing of this checkout on 
 """
 
 import json
-import re
 import shutil
 import subprocess
 import sys
@@ -16,21 +15,14 @@ import pytest
 
 from edge.ctl.main import COMMANDS
 from tests.support.bare_root import Root, bare_root
-from tests.support.hubs import PATIENCE
+from tests.support.install_guide import REGISTRY, STORAGE, URL, find_one, http_status, serve
 from tests.support.labs import ROOT, wait
-from tests.test_layout import FILES
+from tests.support.repository import FILES
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
 
-PAGE = (ROOT / "docs/start/install.md").read_text()
 HOMES = {"node": "/opt/tutti", "hub": "/opt/hub", "cli": "/opt/cli"}
 EDGECTL, HUB, NODE = "/opt/cli/bin/edgectl", "/opt/hub/bin/edge-hub", "edge-node"
-URL, REGISTRY = "https://127.0.0.1:8443", "127.0.0.1:5000"
-STORAGE = f"""\
-version: 0.1
-storage: {{filesystem: {{rootdirectory: /var/lib/registry}}}}
-http: {{addr: "{REGISTRY}"}}
-"""
 WEB = """\
 set -e
 mkdir -p /root/web/bin /root/web/www
@@ -69,12 +61,6 @@ def clone(folder: Path) -> Path:
     for words in (("init", "-q"), ("add", "-A"), (*me, "commit", "-qm", "all")):
         subprocess.run(["git", *words], cwd=repository, check=True)
     return repository
-
-
-def find_one(pattern: str, text: str = PAGE) -> str:
-    """Return the only match of a pattern."""
-    (only,) = re.findall(pattern, text, re.MULTILINE)
-    return str(only)
 
 
 def install_commands(origin: str) -> dict[str, str]:
@@ -116,23 +102,6 @@ def services(root: Root) -> Iterator[ExitStack]:
         wait(lambda: http_status(root, f"http://{REGISTRY}/v2/") == "200", "a registry")
         root.run("sh", "-c", WEB.replace("REGISTRY", REGISTRY))
         yield running
-
-
-def serve(root: Root, running: ExitStack, *words: str) -> None:
-    """Run a program until the end of the tests."""
-    process = root.start(*words)
-
-    def end() -> None:
-        process.terminate()
-        process.wait(PATIENCE)
-
-    running.callback(end)
-
-
-def http_status(root: Root, url: str) -> str:
-    """Return the status that a web server answers with."""
-    script = 'curl -ks -o /dev/null -w "%{http_code}" "$0" || true'
-    return root.run("sh", "-c", script, url)
 
 
 def states(root: Root) -> list[str]:

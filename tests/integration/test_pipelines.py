@@ -5,18 +5,15 @@ import os
 import re
 import shlex
 import shutil
-import subprocess
-import sys
-import tempfile
 from contextlib import closing
 from http.client import HTTPConnection
-from pathlib import Path
 
 import pytest
 
 from edge.ctl.output.exits import ExitCode
 from edge.lab.podman import hooks_dir
 from tests.support import image_builders, labs, manual, manual_node, podman_box
+from tests.support.lab_operators import Runner
 
 pytestmark = pytest.mark.long
 NODES = ("n1", "n2")
@@ -49,28 +46,6 @@ def shop(lab, tag="1", more=""):
     return lab.manifest(
         "shop", text.replace("replicas = 2", f'every = "role=web"\n{secret}\n{more}')
     )
-
-
-class Runner:
-    """A CI runner, which has only its variables and an empty home folder for each command."""
-
-    def __init__(self, lab, **variables):
-        self.lab, self.variables = lab, variables
-
-    def __call__(self, command, code=0, **variables):
-        with tempfile.TemporaryDirectory(dir=self.lab.folder) as home:
-            path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
-            environment = {"HOME": home, "PATH": path, **self.variables, **variables}
-            done = subprocess.run(
-                ["sh", "-ec", command],
-                env=environment,
-                cwd=home,
-                capture_output=True,
-                text=True,
-                check=False,
-            )
-        assert done.returncode == code, f"{command}\n{done.stderr}{self.lab.logs()}"
-        return done
 
 
 @pytest.fixture(scope="module")

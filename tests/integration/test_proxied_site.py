@@ -17,9 +17,9 @@ import pytest
 from edge.lab import processes
 from edge.lab.controller import LabController
 from edge.lab.servers import squid
-from tests.integration.test_backup_replacements import set_secret
 from tests.support import labs, restic, sites
 from tests.support.labs import Lab, wait
+from tests.support.restic import set_secret
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 NODES = ("n1", "n2")

@@ -11,10 +11,12 @@ import pytest
 from edge.model import MIB
 from node.images.registry_proxy.partial import PARTIAL_LAYERS_DIR
 from node.images.retention import INTERIM_NAME_PREFIX
-from tests.integration.test_builds import add_rule, podman, project
-from tests.support import labs, manual_node, sites
+from tests.support import build_projects, labs, manual_node, sites
+from tests.support.blocked_uplinks import add_rule
+from tests.support.build_projects import project
 from tests.support.labs import Lab, wait
 
+podman = build_projects.podman
 __all__ = ["podman"]
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 MANIFEST = """

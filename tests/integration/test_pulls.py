@@ -24,13 +24,14 @@ from node.images.garbage_collection import ImageCollector, PulledImages
 from node.images.puller import ImagePuller
 from node.images.registry_proxy.process import PROXY_COMMAND, RegistryProxyProcess
 from node.images.repair import ImageRepairer
-from tests.node.desired.test_agent import agent, folder
-from tests.support import registry_front
+from tests.support import agents, registry_front
+from tests.support.agents import agent
 from tests.support.podman_box import PodmanBox
 from tests.support.podman_device import SLEEP, Device, replica, words
 from tests.support.scripted_registry import create_private_ca
 from tests.support.tinyproxy import run_tinyproxy
 
+folder = agents.folder
 __all__ = ["folder"]
 FRONT = f"127.0.0.1:{registry_front.PORT}"
 PLAIN = RegistryAccess(is_plain=True)

@@ -15,11 +15,10 @@ from node.readings.service import ReadingsService
 from node.settings import Settings
 from node.telemetry.budget import BandwidthBudget
 from node.telemetry.endpoint import CustomMetricsServer
-from tests.integration.test_uplink import long_lived_site
-from tests.node.telemetry.test_endpoint import OK, post, serving, workload_folder
 from tests.support import builders
-from tests.support.broker_site import FLEET, eventually, messages, online, running
+from tests.support.broker_site import FLEET, eventually, long_lived_site, messages, online, running
 from tests.support.links import N1, linked
+from tests.support.metrics_endpoint import OK, post, serving, workload_folder
 
 pytestmark = pytest.mark.long
 

@@ -9,22 +9,13 @@ from pathlib import Path
 import pytest
 
 from tests.support.labs import ROOT
-from tests.test_pages import BLOCK
-
-# The README's lab has the default name and addresses, so it needs its own namespaces. Killing the
-# test also removes the lab.
-UNSHARE = ("unshare", "--mount", "--net", "--pid", "--mount-proc", "--kill-child")
-ALONE = """
-mount -t tmpfs none /run
-mkdir /run/netns
-ip link set lo up
-exec sh -exc "$1"
-"""
+from tests.support.manual import FENCED_BLOCK
+from tests.support.namespaces import ALONE, UNSHARE
 
 
 @pytest.mark.long
 def test_readme_lab_commands_work_verbatim(tmp_path: Path) -> None:
-    blocks = {text for _, text in BLOCK.findall((ROOT / "README.md").read_text())}
+    blocks = {text for _, text in FENCED_BLOCK.findall((ROOT / "README.md").read_text())}
     (commands,) = (text for text in blocks if "lab up" in text)
     (manifest,) = (text for text in blocks if text.startswith('name = "web"'))
     (tmp_path / "web.toml").write_text(manifest)

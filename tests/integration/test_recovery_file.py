@@ -4,22 +4,18 @@ import itertools
 import json
 import os
 import pty
-import shlex
 import shutil
 import subprocess
 import sys
 import time
-from dataclasses import dataclass
-from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
 
-from edge import documents, trust
-from edge.ctl import main
+from edge import documents
 from edge.ctl.fleet import bootstrap
 from edge.ctl.fleet.fleet import open_fleet
-from edge.ctl.home import contexts, keys, recovery_file
+from edge.ctl.home import keys, recovery_file
 from edge.ctl.hub.api import HubClient
 from edge.ctl.output.exits import ExitCode
 from edge.ctl.secrets import registry_logins
@@ -27,108 +23,14 @@ from edge.documents import KeySet
 from edge.errors import StoreError, WireError
 from edge.sealing import SigningKey
 from edge.util import files
-from edge.util.units import DAY, MIB
-from tests.integration.test_departures import boot_card
-from tests.support import fake_devices, hubs, programs, registries
+from edge.util.units import DAY
+from tests.support import fake_devices, hubs, recovery_office, registries
+from tests.support.recovery_office import EDGECTL, PASSPHRASE, boot_card
 from tests.support.release_commits import RELEASE_0_4
 from tests.support.remote_access import Terminal
 
-EDGECTL = (sys.executable, "-c", "from edge.ctl.main import main; main()")
-PASSPHRASE = "correct horse"
+unprotected = recovery_office.unprotected
 SECRETS = {"shop/early": b"before"}
-
-
-@dataclass
-class Office:
-    """A hub, and operators' machines that are known by name."""
-
-    site: hubs.Site
-    patch: pytest.MonkeyPatch
-    capture: pytest.CaptureFixture[str]
-    out: str = ""
-    err: str = ""
-
-    @property
-    def file(self) -> Path:
-        return self.site.folder / "shop.recovery"
-
-    def use(self, machine):
-        self.patch.setenv("EDGE_HOME", str(self.site.folder / machine))
-
-    def run(self, machine, command, code=0):
-        self.use(machine)
-        words = shlex.split(command)
-        result = main.run(lambda: main.cli.main(words, "edgectl", standalone_mode=False))
-        self.out, self.err = self.capture.readouterr()
-        assert code in {None, result}, f"{command}: {self.err}"
-        return result
-
-    def recover(self, machine, options="", code=0, file=None):
-        return self.run(machine, f"fleet recover {file or self.file} --yes {options}", code)
-
-    def set_secret(self, machine, name, value):
-        (self.site.folder / "value").write_bytes(value)
-        self.run(machine, f"secret set {name} --from-file {self.site.folder / 'value'}")
-
-    def secrets(self, machine):
-        self.use(machine)
-        with open_fleet() as fleet:
-            ledger = fleet.snapshot.secrets()
-            opener = fleet.operator_key.opener
-            boxes = fleet.snapshot.boxes.items()
-            return {name: trust.open_secret(box, opener, ledger) for name, box in boxes}
-
-    def trusted_keys(self, machine="old"):
-        self.use(machine)
-        with open_fleet() as fleet:
-            return fleet.snapshot.trusted_keys()
-
-    def add_operator(self, name, options=""):
-        self.run("old", "fleet show -o json")
-        root = json.loads(self.out)["root"]
-        self.run(name, f"context add shop --fleet shop --hub {self.site.url} --root={root}")
-        self.run(name, f"key make --name {name} --no-passphrase")
-        self.run("old", f"{self.out.removeprefix('edgectl')} {options}")
-
-    def doctor(self, machine):
-        """Return the subjects of the warnings."""
-        self.run(machine, "doctor -o json")
-        return {each["subject"] for each in json.loads(self.out) if each["level"] != "ok"}
-
-    def edge_hub(self, *words):
-        words = (*words, "--state", str(self.site.state))
-        result = programs.run(programs.HUB, words, environment=os.environ, folder=hubs.ROOT)
-        assert result.returncode == 0, result.stderr
-        return result.stdout
-
-    def lose_hub(self):
-        self.site.stop()
-        shutil.rmtree(self.site.state)
-
-    def restore_hub(self, backup):
-        self.lose_hub()
-        self.edge_hub("restore", str(backup))
-        self.site.start()
-
-    def is_blank(self, machine):
-        home = self.site.folder / machine
-        return not contexts.load(home).contexts and not list(home.glob("contexts/*"))
-
-
-@pytest.fixture
-def unprotected(tmp_path, monkeypatch, capsys):
-    """A fleet with one secret and no recovery file. Passphrases are hashed at a lower cost."""
-    derive = keys._derive_key  # noqa: SLF001
-    monkeypatch.setattr(keys, "_derive_key", lambda text, salt, *_: derive(text, salt, 1, MIB))
-    (tmp_path / "passphrase").write_text(PASSPHRASE)
-    monkeypatch.setenv("EDGE_PASSPHRASE_FILE", str(tmp_path / "passphrase"))
-    with hubs.site(tmp_path) as site:
-        office = Office(site, monkeypatch, capsys)
-        fingerprint = site.init()
-        site.start()
-        office.run("old", f"fleet init shop --hub {site.url} --fingerprint {fingerprint}")
-        office.set_secret("old", "shop/early", b"before")
-        yield office
 
 
 @pytest.fixture

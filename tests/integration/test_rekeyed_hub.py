@@ -17,10 +17,11 @@ from edge.ctl.output.exits import ExitCode
 from edge.documents import codec
 from edge.errors import TrustError
 from edge.trust import hubkeys
-from tests.integration.test_replaced_hub import copy_home, site  # noqa: F401
-from tests.support import hubs, programs
+from tests.support import hubs, programs, replaced_hubs
+from tests.support.replaced_hubs import copy_home
 
-# ruff: noqa: F811 - the imported fixture is a parameter
+site = replaced_hubs.site
+
 
 pytestmark = pytest.mark.long
 

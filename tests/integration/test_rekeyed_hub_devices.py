@@ -6,9 +6,8 @@ import sys
 
 import pytest
 
-from tests.integration.test_moved_hub import Hub
 from tests.support import lan
-from tests.support.lan import Fleet, wait
+from tests.support.lan import Fleet, Hub, wait
 from tests.support.release_commits import RELEASE_0_1, RELEASE_0_4
 
 HUB, DEVICE = (f"tutti-{name}-{os.getpid()}" for name in ("rekey", "old"))

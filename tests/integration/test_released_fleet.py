@@ -19,10 +19,10 @@ from hub.dashboard.guest_access import GUEST_COOKIE_NAME
 from hub.keys import authority
 from node.readings.schedule import SeriesBudget, SeriesUsage
 from node.settings import Settings
-from tests.integration.test_upgrade import Mixed, check_out
-from tests.node.telemetry.test_loop import Uplink, device, run_for
 from tests.support import labs, virtual_time
 from tests.support.labs import Lab, wait
+from tests.support.metrics_reporter import Uplink, device, run_for
+from tests.support.mixed_releases import Mixed, check_out
 from tests.support.release_commits import RELEASE_0_3
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]

@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 
 from tests.compose.case_files import parse_case
-from tests.integration.test_upgrade import check_out
+from tests.support.mixed_releases import check_out
 from tests.support.release_commits import RELEASE_0_3
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]

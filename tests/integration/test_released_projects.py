@@ -6,8 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.integration import test_compose_readings
-from tests.support import image_builders, podman_box
+from tests.support import image_builders, podman_box, released_edgectl
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 JOBS = """\
@@ -21,7 +20,7 @@ services:
 
 @pytest.fixture(scope="module")
 def fleet(tmp_path_factory):
-    yield from test_compose_readings.start_fleet(tmp_path_factory, features=("packs",))
+    yield from released_edgectl.start_fleet(tmp_path_factory, features=("packs",))
 
 
 @pytest.fixture(scope="module")

@@ -12,16 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.test_released_script import (
-    Result,
-    flatten,
-    parse_json,
-    read_parts,
-    run_script,
-)
-from tests.integration.test_upgrade import check_out
 from tests.support import labs
+from tests.support.mixed_releases import check_out
 from tests.support.release_commits import LAST_RELEASE
+from tests.support.released_scripts import Result, flatten, parse_json, read_parts, run_script
 
 STORIES = read_parts("stories.txt", "--site shop:2,kiosk:1")["stories"]
 CORRECTIONS: dict[str, str] = {}

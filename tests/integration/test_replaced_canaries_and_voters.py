@@ -6,8 +6,8 @@ from contextlib import ExitStack
 import pytest
 
 from edge.ctl.output.exits import ExitCode
-from tests.integration.test_pipelines import Runner
 from tests.support import labs, manual_node
+from tests.support.lab_operators import Runner
 
 pytestmark = pytest.mark.long
 SHOP = """

@@ -1,38 +1,15 @@
 """Other operators' machines follow a hub that was replaced by one with new keys and a new CA."""
 
 import dataclasses
-import shutil
 
 import pytest
 
 from edge.ctl.output.exits import ExitCode
-from tests.support import hubs
+from tests.support import replaced_hubs
+from tests.support.replaced_hubs import copy_home, start_new_hub
 
+site = replaced_hubs.site
 pytestmark = pytest.mark.long
-
-
-def copy_home(site, name):
-    other = dataclasses.replace(site, folder=site.folder / name, process=None)
-    shutil.copytree(site.home, other.home)
-    return other
-
-
-def start_new_hub(site):
-    site.stop()
-    shutil.rmtree(site.state, ignore_errors=True)
-    site.broker_port = hubs.free_port()
-    fingerprint = site.init()
-    site.start()
-    return ("hub", "adopt", site.url, "--fingerprint", fingerprint)
-
-
-@pytest.fixture
-def site(tmp_path):
-    with hubs.site(tmp_path) as site:
-        site.edgectl("fleet", "init", "shop", "--no-passphrase")
-        site.edgectl(*start_new_hub(site))
-        site.edgectl("ps")  # caches a session
-        yield site
 
 
 def test_the_first_command_after_the_replacement_works(site):

@@ -7,19 +7,9 @@ import pytest
 from tests.bench.board.restarts import TILL
 from tests.stock.device import Device
 from tests.support import packaged_fleet
+from tests.support.packaged_replication import DATA, NOTES, wait_for_new_copy
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
-NOTES = """\
-name = "notes"
-
-[workload.notes]
-image = "REGISTRY/web:1"
-entrypoint = ["sh", "-c", "trap exit TERM; while sleep 0.2; do date >> /data/notes; done"]
-volumes = ["data:/data"]
-failover = "none"
-replicate = { every = "10s" }
-"""
-DATA = "/var/lib/containers/storage/volumes/tutti-notes_data/_data"
 UNIT = "edge-replication.service"
 LEASE = 8
 DROP_INS = "/run/systemd/system/edge-node.service.d"
@@ -41,15 +31,6 @@ def devices(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Device]]:
             device.join()
         lab.edgectl("node", "approve", *(each.name for each in devices))
         yield devices
-
-
-def wait_for_new_copy(device: Device) -> None:
-    def copy_age() -> float:
-        listed = device.lab.rows("volumes", "--on", device.name)["volumes"]
-        return next((e["age"] for e in listed if e["state"] == "copy" and e["age"]), 99.0)
-
-    device.wait(lambda: copy_age() > 3, "an older copy")
-    device.wait(lambda: copy_age() < 3, "a new copy")
 
 
 def test_a_restart_extends_the_leases_and_a_stop_does_not(devices: list[Device]) -> None:

@@ -3,12 +3,15 @@
 import pytest
 
 from edge.lab.layout import HUB_MACHINE_NAME
-from tests.integration.test_replication_upgrade import mixed, upgrade, wait_for_answer  # noqa: F401
-from tests.integration.test_upgrade import Mixed, release  # noqa: F401 - fixture
+from tests.support import mixed_releases, mixed_replication
+from tests.support.mixed_releases import Mixed
+from tests.support.mixed_replication import upgrade, wait_for_answer
 from tests.support.release_commits import RELEASE_0_4
 from tests.support.replicated_databases import NODES, Database, deployed, write_and_sync
 
-# ruff: noqa: F811 - the imported fixture
+mixed = mixed_replication.mixed
+release = mixed_releases.release
+
 
 pytestmark = [
     pytest.mark.long,

@@ -1,6 +1,5 @@
 """Replicated databases on devices that change between the real 0.3.0 daemon and the current one."""
 
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -8,9 +7,10 @@ import pytest
 from edge.lab.layout import HUB_MACHINE_NAME
 from node.replication.engine.points.catalogue import BASE_CHANGED
 from node.replication.model.problem_codes import NO_POINT
-from tests.integration.test_upgrade import Mixed, release  # noqa: F401 - fixture
-from tests.support import labs, postgres_image
-from tests.support.labs import Lab, wait
+from tests.support import mixed_releases, mixed_replication
+from tests.support.labs import wait
+from tests.support.mixed_releases import Mixed
+from tests.support.mixed_replication import received_bytes, upgrade
 from tests.support.release_commits import RELEASE_0_3
 from tests.support.replicated_databases import (
     NODES,
@@ -22,6 +22,8 @@ from tests.support.replicated_databases import (
 )
 from tests.support.replication import change_times
 
+mixed = mixed_replication.mixed
+release = mixed_releases.release
 pytestmark = [
     pytest.mark.long,
     pytest.mark.timeout(900),
@@ -31,42 +33,6 @@ HOUR = 3600
 IN_SYNC = (("n1", "in-use"), ("n2", "copy"))
 TEMPLATE = "base/4"
 """The folder of template0, which PostgreSQL never changes. It is a fifth of the volume."""
-
-
-@pytest.fixture
-def mixed(release: Path, tmp_path: Path) -> Iterator[Mixed]:  # noqa: F811 - the imported fixture
-    """Two devices and a hub of the release."""
-    with labs.subnet() as octet:
-        lab = Lab(name=f"t{octet}", prefix=f"10.{octet}.0", folder=tmp_path)
-        fleet = Mixed(lab=lab, old=release)
-        options = ("--subnet", f"10.{octet}.0.0/24", "--nodes", "2", "--no-dashboard")
-        try:
-            fleet.before("lab", "up", "--name", lab.name, *options)
-            postgres_image.push(lab)
-            fleet.before("node", "approve", *NODES)
-            yield fleet
-        finally:
-            lab.edgectl("lab", "down", "--name", lab.name)
-
-
-def upgrade(mixed: Mixed, *machines: str) -> None:
-    for machine in machines:
-        mixed.upgrade(machine)
-    for node in NODES:
-        wait_for_answer(mixed.lab, node)
-
-
-def wait_for_answer(lab: Lab, node: str) -> None:
-    def answers() -> bool:
-        listing = lab.rows_or_none("volumes", "--on", node)
-        return bool(listing) and not listing["unheard"]
-
-    wait(answers, f"{node} to answer", within=TIMEOUT, every=1)
-
-
-def received_bytes(lab: Lab, node: str) -> int:
-    lines = lab.run(node, "cat /proc/net/dev").splitlines()
-    return next(int(each.split()[1]) for each in lines if each.split()[0] == "eth0:")
 
 
 def template_files(*databases: Database) -> dict[Path, tuple[int, int]]:

@@ -28,11 +28,12 @@ from node.containers.replica import Replica
 from node.device import checksum
 from node.reconcile import outcome
 from node.runs import record
-from tests.integration.test_files_power import Machine, machine, pause_process
-from tests.node.reconcile.test_job_step import JobDevice
-from tests.support import seeds
+from tests.support import power_loss, seeds
+from tests.support.job_device import JobDevice
+from tests.support.power_loss import Machine, pause_process
 from tests.support.replicas import a_replica, a_workload, exited
 
+machine = power_loss.machine
 __all__ = ["machine"]
 RETRIES = 1
 STEPS = {"collect": (), "send": ("collect",), "mail": ("send",)}

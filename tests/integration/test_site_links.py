@@ -28,8 +28,8 @@ from hub.api.routes import ROUTE_GROUPS
 from hub.dashboard import certificate
 from hub.dashboard.guest_access import GUEST_COOKIE_NAME
 from hub.dashboard.routes import STATIC_FOLDER
-from tests.hub.dashboard.test_certificate import self_signed
 from tests.support import browser, fake_devices, hubs, programs, registries
+from tests.support.certificates import self_signed
 from tests.support.packaged_fleet import export_commit
 from tests.support.receivers import receiving
 from tests.support.release_commits import RELEASE_0_4

@@ -6,12 +6,12 @@ import sys
 
 import pytest
 
-from tests.integration import test_secret_recipients
-from tests.support import hubs
+from tests.support import hubs, secret_shop
 from tests.support.release_commits import RELEASE_0_3
+from tests.support.secret_shop import received, set_value, stored
 
 pytestmark = pytest.mark.long
-shop = test_secret_recipients.shop
+shop = secret_shop.shop
 
 MANIFEST = """name = "shop"
 [secret]
@@ -32,22 +32,6 @@ def enrol(shop, site, *names):
     token = shop.ec("token", "create", "--site", site, "--uses", "2").stdout
     for name in names:
         shop.stage.join(name, token)
-
-
-def set_value(machine, *words, value=b"1", code=0):
-    options = ("--from-file", "-", "--yes")
-    return machine.edgectl("secret", "set", *words, *options, given=value, code=code).stderr
-
-
-def stored(shop):
-    rows = shop.rows("secret", "list")
-    return {e["name"]: (e["version"], e["nodes"]) for e in rows if e["name"].startswith("shop/")}
-
-
-def received(shop, node, name):
-    secrets = shop.stage.puppets[node].secrets
-    shop.site.until(f"{node} holds {name}", lambda: name in secrets)
-    return secrets[name]
 
 
 def test_values_are_set_before_the_first_deploy(shop):

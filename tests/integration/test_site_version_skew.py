@@ -2,18 +2,19 @@
 
 import os
 import subprocess
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from edge.documents import schemas
 from edge.model import Failure
-from tests.integration.test_upgrade import Mixed, release  # noqa: F401 - fixture
-from tests.support import builders, labs
+from tests.support import builders, mixed_releases
 from tests.support.labs import Lab, wait
+from tests.support.mixed_releases import Mixed
 from tests.support.release_commits import RELEASE_0_3
 
+mixed = mixed_releases.mixed
+release = mixed_releases.release
 pytestmark = [
     pytest.mark.long,
     pytest.mark.timeout(900),
@@ -39,23 +40,12 @@ assert [each.slot for each in report.replicas] == ["other/web.1"]
 """
 
 
-@pytest.fixture
-def mixed(release: Path, tmp_path: Path) -> Iterator[Mixed]:  # noqa: F811 - the imported fixture
-    with labs.subnet() as octet:
-        lab = Lab(name=f"t{octet}", prefix=f"10.{octet}.0", folder=tmp_path)
-        try:
-            lab.lab("up", "--subnet", f"{lab.prefix}.0/24", "--nodes", "2")
-            yield Mixed(lab=lab, old=release)
-        finally:
-            lab.lab("down")
-
-
 def healthy_replicas(lab: Lab) -> dict[str, str]:
     rows = lab.rows_or_none("ps", "shop")
     return {each["replica"]: each["node"] for each in rows if each["healthy"]}
 
 
-def test_an_old_device_reads_the_report_of_a_new_one(release: Path):  # noqa: F811
+def test_an_old_device_reads_the_report_of_a_new_one(release: Path):
     slot = "shop/web~a.2"
     report = builders.report(
         builders.Device("n1"),

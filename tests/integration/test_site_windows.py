@@ -5,8 +5,8 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from tests.integration.test_pipelines import Runner
 from tests.support import labs
+from tests.support.lab_operators import Runner
 
 pytestmark = pytest.mark.long
 MANIFEST = """

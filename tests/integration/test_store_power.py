@@ -15,12 +15,11 @@ from random import Random
 
 from edge import trust
 from node.device.store import StateStore
-from tests.integration import test_files_power
-from tests.integration.test_files_power import pause_process, record_progress
 from tests.support import builders as a
-from tests.support import seeds
+from tests.support import power_loss, seeds
+from tests.support.power_loss import pause_process, record_progress
 
-machine = test_files_power.machine
+machine = power_loss.machine
 
 N1 = a.Device("n1")
 CUTS = 30

@@ -10,14 +10,13 @@ from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.output.exits import ExitCode
 from edge.ctl.remote.stream import HubFrameTransport
 from edge.remote import frames
-from tests.integration import test_recovery_file
-from tests.integration.test_recovery_file import EDGECTL
-from tests.support import fake_devices
+from tests.support import fake_devices, recovery_office
 from tests.support.packaged_fleet import export_commit
+from tests.support.recovery_office import EDGECTL
 from tests.support.release_commits import RELEASE_0_4
 
 pytestmark = pytest.mark.long
-unprotected = test_recovery_file.unprotected
+unprotected = recovery_office.unprotected
 
 
 @pytest.fixture

@@ -8,12 +8,13 @@ from pathlib import Path
 import pytest
 
 from edge.lab.layout import HUB_MACHINE_NAME
-from tests.integration.test_replication_upgrade import wait_for_answer
-from tests.integration.test_upgrade import Mixed, release  # noqa: F401 - fixture
-from tests.support import labs, transfers
+from tests.support import labs, mixed_releases, transfers
 from tests.support.labs import Lab
+from tests.support.mixed_releases import Mixed
+from tests.support.mixed_replication import wait_for_answer
 from tests.support.release_commits import RELEASE_0_4
 
+release = mixed_releases.release
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 
 
@@ -33,7 +34,7 @@ def transfer_both_ways(lab: Lab, edgectl: Path) -> None:
 
 
 @pytest.mark.parametrize("release", [RELEASE_0_4], indirect=True)
-def test_files_arrive_whole_between_releases(release: Path, tmp_path: Path) -> None:  # noqa: F811
+def test_files_arrive_whole_between_releases(release: Path, tmp_path: Path) -> None:
     clients = (release / ".venv/bin/edgectl", Path(sys.executable).with_name("edgectl"))
     with labs.subnet() as octet:
         lab = Lab(name=f"t{octet}", prefix=f"10.{octet}.0", folder=tmp_path)

@@ -6,8 +6,12 @@ from pathlib import Path
 import pytest
 
 from edge.lab.layout import HUB_MACHINE_NAME
-from tests.integration.test_replication_upgrade import wait_for_answer
-from tests.integration.test_transitions import (
+from tests.support import labs, mixed_releases, writer_log
+from tests.support.labs import Lab
+from tests.support.mixed_releases import Mixed
+from tests.support.mixed_replication import wait_for_answer
+from tests.support.release_commits import RELEASE_0_4
+from tests.support.strict_shop import (
     NODES,
     REPLICATED,
     TILL,
@@ -16,11 +20,8 @@ from tests.integration.test_transitions import (
     deploy,
     wait_for_replicas,
 )
-from tests.integration.test_upgrade import Mixed, release  # noqa: F401 - fixture
-from tests.support import labs, writer_log
-from tests.support.labs import Lab
-from tests.support.release_commits import RELEASE_0_4
 
+release = mixed_releases.release
 pytestmark = [
     pytest.mark.long,
     pytest.mark.timeout(1200),
@@ -29,7 +30,7 @@ pytestmark = [
 
 
 @pytest.fixture
-def mixed(release: Path, tmp_path: Path) -> Iterator[Mixed]:  # noqa: F811 - the imported fixture
+def mixed(release: Path, tmp_path: Path) -> Iterator[Mixed]:
     """Three devices of the release, and a current hub."""
     with labs.subnet() as octet:
         lab = Lab(name=f"t{octet}", prefix=f"10.{octet}.0", folder=tmp_path)

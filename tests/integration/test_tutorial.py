@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.test_readme import ALONE, UNSHARE
 from tests.support import image_builders, manual
-from tests.test_pages import BLOCK
+from tests.support.manual import FENCED_BLOCK
+from tests.support.namespaces import ALONE, UNSHARE
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 
@@ -45,7 +45,7 @@ podman --version | grep -q "version 5"
 
 
 def shell_commands(page: str) -> str:
-    return "".join(text for language, text in BLOCK.findall(page) if language == "sh")
+    return "".join(text for language, text in FENCED_BLOCK.findall(page) if language == "sh")
 
 
 def run_isolated(script: str, folder: Path) -> str:

@@ -4,8 +4,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.integration.test_update_order import MANIFEST
 from tests.support.labs import Lab
+from tests.support.ordered_updates import MANIFEST
 
 pytestmark = pytest.mark.long
 

@@ -7,30 +7,26 @@ fleet; then each machine starts the current program on its existing state.
 import json
 import os
 import shutil
-import subprocess
 import time
 from collections.abc import Iterator
-from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 
 from edge import joinfile
-from edge.ctl.lab.lab_fleet import LabFleet
-from edge.lab import state
-from edge.lab.controller import LabController
 from edge.lab.layout import HUB_MACHINE_NAME
 from node.device.device import CERTIFICATE_FILE, open_device_state
 from node.failover.state_machine import NEVER_SEEN_PEER_TIMEOUT, UNCLAIMED_REPLICA_TIMEOUT
 from node.failover.takeover_order import EVEN_PARTITION_TAKEOVER_DELAY
 from node.settings import Settings
 from node.uplink.enrol import enrol
-from tests.support import builders, labs
-from tests.support.labs import ROOT, Lab, wait
-from tests.support.release_commits import RELEASE_0_1, RELEASE_0_2, RELEASE_0_3, RELEASES
+from tests.support import builders, labs, mixed_releases
+from tests.support.labs import Lab, wait
+from tests.support.mixed_releases import SECRET, Mixed
+from tests.support.release_commits import RELEASE_0_1, RELEASE_0_2, RELEASE_0_3
 
+release = mixed_releases.release
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
-SECRET = "correct-horse-battery-staple-7151"
 HUB_FIRST, DEVICES_FIRST = (
     (HUB_MACHINE_NAME, "n1", "n2", "n3"),
     ("n1", "n2", "n3", HUB_MACHINE_NAME),
@@ -91,111 +87,6 @@ services:
 def changed(version: int) -> str:
     """The manifest of a later version of web."""
     return WEB.replace("[workload.web]", f"[workload.web]\nenv = {{ N = '{version}' }}")
-
-
-@dataclass(frozen=True, slots=True)
-class Mixed:
-    """A lab whose machines run two releases, and an operator who has both."""
-
-    lab: Lab
-    old: Path
-    """The checkout of the release."""
-
-    def before(self, *words: str, given: str = "") -> str:
-        """Run the release's edgectl."""
-        done = subprocess.run(
-            [str(self.old / "dev"), "edgectl", *words],
-            cwd=self.lab.folder,
-            env=self.lab.environment | {"PYTHONPATH": ""},
-            input=given,
-            capture_output=True,
-            text=True,
-            check=False,
-        )
-        assert done.returncode == 0, f"{words}: {done.stdout}{done.stderr}"
-        return done.stdout
-
-    @property
-    def fleet(self) -> LabFleet:
-        """The lab in the hands of today's programs."""
-        home = self.lab.folder / "labs"
-        return LabFleet(LabController(state.layout_of_crashed_lab(self.lab.name, home)), print)
-
-    @property
-    def hub(self) -> Path:
-        """The hub's state folder, the database of its broker included."""
-        return self.fleet.lab.hub.state
-
-    def stop_process(self, machine: str) -> None:
-        """End a machine's program."""
-        self.fleet.substrate.stop_process(machine, self.fleet.machine_daemon_name(machine))
-
-    def upgrade(self, machine: str) -> None:
-        """End a machine's program, and start today's on what it left."""
-        self.stop_process(machine)
-        self.fleet.start(machine)
-
-    def downgrade(self, machine: str) -> None:
-        """End a machine's program, and start the release's on what it left."""
-        self.stop_process(machine)
-        self.before("lab", "start", machine, "--name", self.lab.name)
-
-    def healthy(self) -> dict[str, tuple[str, int]]:
-        """Replica → where it runs and at which version, once all of them are well."""
-
-        def rows() -> list[dict[str, object]]:
-            found = self.lab.rows_or_none("ps")
-            is_whole = {each["node"] for each in found} >= {"n1", "n2", "n3"}
-            is_well = all(each["healthy"] for each in found)
-            return found if is_whole and is_well else []
-
-        found = wait(rows, "every replica to be healthy")
-        return {each["replica"]: (each["node"], each["revision"]) for each in found}
-
-    def containers(self) -> set[str]:
-        """Every container of ours, by its full id."""
-        names = ("web", "till", "sensor")
-        nodes = ("n1", "n2", "n3")
-        return {c for n in nodes for name in names for c in self.lab.containers(n, name)}
-
-    def told(self, kind: str) -> set[tuple[str, str, str]]:
-        """The hub's newest events of a kind: who told it, of what, and what."""
-        lines = self.before("events", "-o", "json").splitlines()
-        found = (each for each in map(json.loads, lines) if each["kind"] == kind)
-        return {(*e["subject"].partition(" ")[::2], e["text"]) for e in found}
-
-    def power_off(self, node: str) -> None:
-        """Take a device's power, and wait until its part of web runs elsewhere."""
-        self.lab.lab("kill", node)
-
-        def is_moved() -> bool:
-            rows = [each for each in self.lab.rows("ps", "web") if each["node"] != node]
-            return len(rows) == 3 and all(each["healthy"] for each in rows)
-
-        wait(is_moved, f"the work of {node} to run elsewhere")
-
-    def secret(self, node: str) -> str:
-        """What the sensor on a device reads."""
-        (container,) = self.lab.containers(node, "sensor")
-        return self.lab.run(node, f"podman exec {container} cat /run/secrets/token")
-
-
-@pytest.fixture(scope="module", params=RELEASES)
-def release(request, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    yield from check_out(request.param, tmp_path_factory)
-
-
-def check_out(commit: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    """Yield a checkout of a release, named after its commit, with its own locked dependencies."""
-    folder = tmp_path_factory.mktemp("release") / commit
-    git = ("git", "-c", "safe.directory=*", "-C", str(ROOT), "worktree")
-    subprocess.run([*git, "prune"], check=True)  # what a killed run left
-    subprocess.run([*git, "add", "--detach", folder, commit], check=True)
-    try:
-        subprocess.run([folder / "dev", "python", "-V"], check=True)
-        yield folder
-    finally:
-        subprocess.run([*git, "remove", "--force", folder], check=True)
 
 
 @pytest.fixture

@@ -4,7 +4,6 @@ import asyncio
 import json
 import os
 import signal
-import time
 
 import pytest
 from msgspec.structs import replace
@@ -21,8 +20,8 @@ from tests.support.broker_site import (
     FLEET,
     HOST,
     TIMEOUT,
-    BrokerSite,
     eventually,
+    long_lived_site,
     messages,
     online,
     running,
@@ -43,14 +42,6 @@ NOTICES = {
     ),
 }
 DOCUMENTS = envelope.bundle([])
-
-
-def long_lived_site(folder):
-    """Return a broker site whose certificates are also valid at the documents' time."""
-    site = BrokerSite(folder)
-    end = max(time.time(), builders.NOW) + DAY
-    site.window = replace(site.window, not_after=end)
-    return site
 
 
 async def test_report_uses_the_schema_that_the_hub_announces(tmp_path, monkeypatch):

@@ -3,6 +3,8 @@
 import subprocess
 import sys
 
+from tests.support.idle_daemon import IMPORT_DAEMON
+
 OPTIONAL_PACKAGES = (
     "edge.bundles.",
     "edge.services.floating_address",
@@ -23,22 +25,10 @@ OPTIONAL_PACKAGES = (
     "node.replication.",
     "node.upgrade.",
 )
-CHECK = """
-import sys
-from contextlib import suppress
-from node import entry_point
-sys.argv = ["edge-node", "--version"]
-with suppress(SystemExit):
-    entry_point.main()
-import node.daemon
-from node.containers.podman_api import PodmanApi
-PodmanApi("unix:///nonexistent").preload_client_library()
-print(*sys.modules)
-"""
 
 
 def test_idle_daemon_imports_no_unused_service_or_archive_library() -> None:
-    loaded = set(subprocess.check_output([sys.executable, "-c", CHECK], text=True).split())
+    loaded = set(subprocess.check_output([sys.executable, "-c", IMPORT_DAEMON], text=True).split())
     assert "podman.api.client" in loaded
     assert not loaded & {"tarfile", "backports.zstd", "compression.zstd", "bz2", "lzma"}
     assert not loaded & {"certifi", "idna", "importlib.metadata", "zipfile"}

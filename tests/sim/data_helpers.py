@@ -1,8 +1,13 @@
 """Builds simulated sites with the deployment ``db``, and looks at the rows on their disks."""
 
+import functools
+
+import pytest
+
 from edge.model import Health, Volume
 from edge.model.replication import Replicate
 from edge.placement import data_moves
+from edge.remote.bodies import PromoteVolumeRequest
 from edge.sim.device.oracle import SiteVolume
 from edge.sim.scenario import faults, generators
 from edge.sim.scenario.faults import SimFault
@@ -14,6 +19,7 @@ NODES = ("n1", "n2", "n3")
 MODES = ("none", "available", "strict")
 SYNC_LAG = 12.0
 """The most seconds of writes that a copy of `database` lacks."""
+SETTINGS = Replicate(every=10.0, failover_after=20.0, max_lag=60.0)
 
 
 def database(failover="available", **settings):
@@ -90,3 +96,40 @@ def copy_on(simulation, node, volume="data"):
 def standby(simulation):
     (name,) = (each for each in simulation.nodes if copy_on(simulation, each))
     return name
+
+
+def simulate(*injected, failover="available", replicate=SETTINGS, until=150.0, seed=1, **more):
+    """Run a database that starts on n1."""
+    volumes = (Volume(source="data", target="/data"),)
+    db = generators.fake_workload("db", failover, 1, volumes=volumes, replicate=replicate, **more)
+    deployments = {"db": (db,)}
+    scenario = Scenario(
+        seed=seed, sites={"a": 3}, deployments=deployments, duration=until, faults=injected
+    )
+    return Simulation(scenario).run()
+
+
+def promote(simulation, node, **options):
+    daemon = simulation.nodes[node].daemon
+    request = PromoteVolumeRequest(deployment="db", volume="data", **options)
+    daemon.driver.coordinator.promote(request)
+    daemon.handle_desired_change()
+    return simulation.run(simulation.kernel.now + 20)
+
+
+@functools.cache
+def handover(failover):
+    """Return when a drain of n1 at 30 s hands over unreplicated data, and to which device."""
+    simulation = simulate(fault("drain", "n1@30s"), failover=failover, replicate=None, until=31.0)
+    for at in range(31_000, 45_000, 5):
+        for status in simulation.run(at / 1000).nodes["n1"].daemon.driver.coordinator.statuses():
+            if status.hand_to:
+                return at / 1000, status.hand_to
+    pytest.fail("the data was not handed over")
+
+
+RESTORED_DISK = (
+    fault("kill", "n1@30s-31s"),
+    fault("save-disk", "n1@30.5s"),
+    fault("restore-disk", "n1@80s-81s"),
+)

@@ -1,8 +1,10 @@
-"""Helpers for the tests of held and stopped sites, which run real `edgectl` commands."""
+"""Helpers for the tests of rollouts across sites, which run real `edgectl` commands."""
 
+import json
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 from tempfile import TemporaryDirectory
 from unittest.mock import patch
 
@@ -12,14 +14,17 @@ from msgspec.structs import replace
 from edge import documents
 from edge.ctl.home import credentials, trust_store
 from edge.ctl.home.contexts import Context
+from edge.ctl.output import toml
+from edge.ctl.output.exits import ExitCode
 from edge.documents import Deployment, codec
 from edge.sim import fleet
 from edge.sim.device.runtime import FAULT_VARIABLE
 from edge.sim.simulation import Simulation
+from hub.rollouts import health_reports, progress
 from tests.sim.combined import edgectl
 from tests.sim.combined.hub_api import HUB_URL
 from tests.sim.combined.manifests import Table
-from tests.sim.test_commands import deploy
+from tests.sim.commands import deploy, run
 
 QUICK = {"healthy_for": "3s", "progress_deadline": "40s"}
 BY_SITE = QUICK | {"waves_by": "site", "waves": ["1", "100%"]}
@@ -102,3 +107,53 @@ def as_operator_who_leaves(world: Simulation) -> Iterator[None]:
     with on_new_machine(world, "leaver"):
         yield
     set_operators(world, "operator")
+
+
+def hold(world: Simulation, site: str, options: str = "") -> int:
+    return run(world, f"rollout hold shop --site {site} --yes --timeout 90s {options}")
+
+
+def sites(**sizes: int) -> pytest.MarkDecorator:
+    return pytest.mark.parametrize("world", [sizes], indirect=True, ids=[""])
+
+
+def label(world: Simulation, **roles: str) -> None:
+    for node, role in roles.items():
+        assert run(world, f"node label {node} role={role}") == ExitCode.OK
+
+
+def on(role: str, build: int, **settings: object) -> Table:
+    return app(build) | {"every": f"role={role}"} | settings
+
+
+def submit(world: Simulation, workloads: Table, **settings: object) -> None:
+    text = toml.format_manifest({"name": "shop", "workload": workloads, **settings})
+    Path("shop.toml").write_text(text)
+    assert run(world, "deploy shop.toml --yes --timeout 1s") == ExitCode.TIMED_OUT
+
+
+def builds_of(world: Simulation, name: str) -> dict[str, str]:
+    runs = (e for e in world.container_runs if e.is_running and e.workload.name == name)
+    return {each.node: each.workload.env["BUILD"] for each in runs}
+
+
+def phase(world: Simulation) -> str:
+    return json.loads(output_of(world, "rollout status shop -o json"))["phase"]
+
+
+def open_every_wave(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make the hub start every wave, and forward every report that it has."""
+    pick = health_reports.pick_witness_reports
+    monkeypatch.setattr(progress, "_current_wave", lambda inputs: len(inputs.rollout.waves) - 1)
+    monkeypatch.setattr(
+        health_reports,
+        "_needed_proofs",
+        lambda sources, *_: pick(sources, sources.ledger.names, {}).values(),
+    )
+    monkeypatch.setattr("hub.rollouts.budget.WorkloadCanaries.must_wait", lambda *_: False)
+
+
+def has_refused(world: Simulation, node: str) -> bool:
+    """Return whether a device runs less than the hub has assigned to it."""
+    units = world.hub.state.rollout_states["shop"].scope.units
+    return any(each.node == node and each.running < each.assigned for each in units)

@@ -8,7 +8,7 @@ from edge.remote.bodies import VolumeVersion
 from edge.sim.device import restic
 from node.backup.failures import BackupError
 from node.replication.rules import restoring
-from tests.sim.test_backups import MANIFEST, backed_up_site
+from tests.sim.backup_sites import MANIFEST, backed_up_site
 from tests.sim.unattended.shops import DATABASE
 
 pytestmark = pytest.mark.long

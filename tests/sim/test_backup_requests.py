@@ -4,7 +4,7 @@ import pytest
 
 from edge.errors import EdgeError
 from edge.sim.device import restic
-from tests.sim.test_backups import backed_up_site
+from tests.sim.backup_sites import backed_up_site
 from tests.sim.unattended.shops import DATABASE
 
 pytestmark = pytest.mark.long

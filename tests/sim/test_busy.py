@@ -12,12 +12,13 @@ from edge.sim import network
 from edge.sim.device.runtime import ContainerRun
 from edge.sim.scenario.faults import SimFault
 from edge.sim.simulation import Simulation
+from tests.sim import commands
 from tests.sim.combined import diagnosis
 from tests.sim.combined.manifests import Table
+from tests.sim.commands import deploy, run, run_later, warnings
 from tests.sim.sites import BY_SITE, QUICK, app, builds, output_of, three_sites
-from tests.sim.test_commands import deploy, run, run_later, world
-from tests.sim.test_file_warnings import warnings
 
+world = commands.world
 __all__ = ["world"]
 long = pytest.mark.long
 one_device = pytest.mark.parametrize("world", [{"a": 1}], indirect=True, ids=[""])

@@ -3,23 +3,27 @@
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
-from edge import documents
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
 from edge.ctl.waiting import data_report
-from edge.sim import fleet as sim_fleet
-from tests.sim import test_commands
-from tests.sim.test_commands import CRASH, ROLLOUT, SERVICE, deploy, run
-from tests.sim.test_rollout_obstacles import CANARY, canary_of, newest, running
-from tests.sim.test_unverified_replicas import EVERYWHERE, NEW
-from tests.support import deploy_keys
+from tests.sim import commands
+from tests.sim.canaries import (
+    CANARY,
+    EVERYWHERE,
+    NEW,
+    PARALLEL,
+    canary_of,
+    deploy_with_key,
+    newest,
+    release,
+    running,
+)
+from tests.sim.commands import CRASH, ROLLOUT, SERVICE, deploy, run
 
 pytestmark = pytest.mark.long
-world = test_commands.world
-PARALLEL = CANARY | {"max_unavailable": "100%"}
+world = commands.world
 
 
 def devices_that_ran(world, workload: str, version: int) -> set[str]:
@@ -44,26 +48,6 @@ def test_deploy_warns_of_an_empty_first_wave(world, first, is_empty) -> None:
     rollout = CANARY | {"waves": [first, "100%"]}
     assert (deploy(world, {"web": EVERYWHERE | NEW}, rollout=rollout) != ExitCode.OK) == is_empty
     assert any(each.text.startswith("warning: wave 1") for each in world.trace.lines) == is_empty
-
-
-def deploy_with_key(world, web, **settings) -> None:
-    now = world.hub.now
-    keys = deploy_keys.key_list(expires_at=now + deploy_keys.LIFETIME)
-    keys = replace(keys, fleet=sim_fleet.FLEET_NAME, issued_at=now, keys=keys.keys[:1])
-    assert not world.hub.submit(documents.sign(keys, sim_fleet.signing_key("root")))
-    workloads = {"web": web | {"deploy_keys": ["ci"]}}
-    assert deploy(world, workloads, rollout=PARALLEL | settings) == ExitCode.OK
-
-
-def release(world) -> int:
-    """Sign the next revision with a deploy key, and return the result of its rollout."""
-    before = newest(world)
-    image = deploy_keys.image("app", "2", reference=before.workloads[0].image.reference)
-    image = replace(image, platforms=sim_fleet.fake_image(NEW["image"]).platforms)
-    parent = world.hub.state.ledger.heads[before.stream].digest
-    revision = deploy_keys.release(before, images={"web": image}, parent=parent)
-    assert not world.hub.submit(documents.sign(revision, deploy_keys.CI))
-    return run(world, "rollout watch shop --timeout 60s")
 
 
 @pytest.mark.parametrize("index", [0, -1])

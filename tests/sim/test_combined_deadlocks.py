@@ -5,7 +5,7 @@ import pytest
 from edge.ctl.output.exits import ExitCode
 from node.desired.site_needs import SiteReadiness
 from tests.sim.combined import scenario, script
-from tests.sim.test_commands import ROLLOUT, SERVICE, deploy
+from tests.sim.commands import ROLLOUT, SERVICE, deploy
 
 
 @pytest.mark.long

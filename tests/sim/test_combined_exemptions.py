@@ -21,7 +21,7 @@ from tests.sim.enumeration.transitions import (
     SITE_WAVES,
     deploy,
 )
-from tests.sim.test_combined_mutations import takeover_starts_failed_revision
+from tests.sim.mutations import takeover_starts_failed_revision
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 SITE_A = {"sites": ["a"]}

@@ -4,14 +4,14 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
-from msgspec.structs import replace
 
 from edge.ctl.waiting.drain import Drain
 from edge.ctl.waiting.operation import Progress
 from hub.rollouts import health_reports
 from node.replication.site.layout_edits.regrouping import Grouping
-from node.rollout import limits, revision_choice
+from node.rollout import revision_choice
 from tests.sim.combined import scenario, script
+from tests.sim.mutations import takeover_starts_failed_revision
 
 Mutation = Callable[[pytest.MonkeyPatch], None]
 
@@ -20,22 +20,6 @@ def standby_lacks_health_reports(patch: pytest.MonkeyPatch) -> None:
     """A standby needs them if it has no record of the owner's revision."""
     patch.setattr(revision_choice, "recorded_revision", lambda *_: 0)
     patch.setattr(health_reports, "_standby_rollouts", lambda *_: [])
-
-
-def takeover_starts_failed_revision(patch: pytest.MonkeyPatch) -> None:
-    """The device acts as if it had to run the newest revision for lack of the previous one."""
-    original = revision_choice.takeover_candidates
-
-    def candidates(slot: str, term: int, rules: limits.PlacementRules) -> Any:
-        first, *others = original(slot, term, rules)
-        newest = rules.deployments.get(first.place.deployment)
-        if newest and first.place.version == newest.fallback:
-            first = replace(
-                first, place=replace(first.place, version=newest.version), is_admitted=True
-            )
-        return (first, *others)
-
-    patch.setattr(revision_choice, "takeover_candidates", candidates)
 
 
 def cancelled_drain_succeeds(patch: pytest.MonkeyPatch) -> None:

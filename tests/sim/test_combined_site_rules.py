@@ -4,10 +4,12 @@ import pytest
 
 from edge import substitution
 from node.desired.site_needs import SiteReadiness
+from tests.sim import commands
 from tests.sim.combined import convergence, site_rules
 from tests.sim.combined.facts import PLACEHOLDER, VALUE, Facts
-from tests.sim.test_commands import SERVICE, deploy, world
+from tests.sim.commands import SERVICE, deploy
 
+world = commands.world
 __all__ = ["world"]
 pytestmark = [pytest.mark.long, pytest.mark.parametrize("world", [{"a": 1}], indirect=True)]
 SHOP = {

@@ -7,12 +7,12 @@ import pytest
 from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
 from edge.sim.device.disk import FAKE_PATH
-from tests.sim import test_commands
-from tests.sim.test_commands import CRASH, ROLLOUT, SERVICE, deploy, run
+from tests.sim import commands
+from tests.sim.commands import CRASH, ROLLOUT, SERVICE, deploy, last_output, run
 from tests.support.deploy_output import MAX_UNCHANGED_LINES
 
 pytestmark = pytest.mark.long
-world = test_commands.world
+world = commands.world
 COMPOSE_SERVICE = """
   app{0}:
     image: registry.example/app:1
@@ -20,17 +20,6 @@ COMPOSE_SERVICE = """
     network_mode: none
     healthcheck: {{ disable: true }}
 """
-
-
-def last_output(world) -> str:
-    """Return what the last command printed."""
-    outputs = [""]
-    for entry in world.trace.lines:
-        if entry.node == "ctl" and entry.kind == "output":
-            outputs[-1] += f"{entry.text}\n"
-        elif entry.node == "ctl" and entry.kind == "exit":
-            outputs.append("")
-    return outputs[-2]
 
 
 def test_an_unchanged_compose_file_shows_its_warnings_but_not_its_notes(world) -> None:
@@ -180,7 +169,7 @@ def test_a_first_deploy_misses_a_standby_only_if_its_neighbour_is_off(world, is_
         world.nodes["n2"].cut_power()
         world.run_for(40)
     write_manifest("shop", SERVICE | {"volumes": ["data:/data"], "replicate": {"every": "10s"}})
-    test_commands.run_later(world, "deploy shop.toml --yes", 0.0)
+    commands.run_later(world, "deploy shop.toml --yes", 0.0)
     problems = set()
     for _ in range(300):
         reports = world.run(world.kernel.now + 0.05).hub.state.reports.values()

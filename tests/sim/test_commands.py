@@ -1,6 +1,5 @@
 """Sequences of real `edgectl` commands in a simulated fleet."""
 
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -11,50 +10,14 @@ from edge.ctl.output.exits import ExitCode
 from edge.health.problems import Kind
 from edge.sim import network
 from edge.sim.device.runtime import ContainerRun
-from edge.sim.operator import DEPLOY_TIME
 from edge.sim.results import runner
-from edge.sim.scenario.scenario import Scenario
 from edge.sim.simulation import Simulation
-from tests.sim.combined import diagnosis, edgectl
-from tests.sim.combined.facts import Facts
+from tests.sim import commands
+from tests.sim.combined import diagnosis
+from tests.sim.commands import CRASH, REPLICATED, ROLLOUT, SERVICE, deploy, run, run_later
 
+world = commands.world
 pytestmark = pytest.mark.long
-SERVICE = {"image": "registry.example/app:1", "health": {"tcp": ":80", "every": "2s"}}
-REPLICATED = SERVICE | {
-    "volumes": ["data:/data"],
-    "replicate": {"every": "10s", "failover_after": "5s"},
-}
-CRASH = {"env": {"SIM_FAULT": "crash"}}
-ROLLOUT = {"healthy_for": "3s"}
-
-
-@pytest.fixture
-def world(request: pytest.FixtureRequest) -> Iterator[Simulation]:
-    sites = getattr(request, "param", {"a": 3})
-    simulation = Simulation(Scenario(seed=1, sites=sites, deployments={}, duration=0.0))
-    with edgectl.workstation(simulation, Facts(simulation).record):
-        yield simulation.run(DEPLOY_TIME)
-
-
-def run(world: Simulation, line: str) -> int:
-    process = edgectl.Process(world, line, lambda _: None)
-    process.start()
-    process.resume()
-    while process.exit_code is None:
-        world.run(world.kernel.now + 1.0)
-    return process.exit_code
-
-
-def run_later(world: Simulation, line: str, delay: float) -> None:
-    process = edgectl.Process(world, line, lambda _: None)
-    process.start()
-    world.kernel.after(delay, process.resume)
-
-
-def deploy(world: Simulation, workloads: dict, **settings: object) -> int:
-    text = toml.format_manifest({"name": "shop", "workload": workloads, **settings})
-    Path("shop.toml").write_text(text)
-    return run(world, "deploy shop.toml --yes --timeout 60s")
 
 
 def test_rotation_is_not_confirmed_for_a_workload_that_only_the_rollback_has(world) -> None:

@@ -7,13 +7,12 @@ import pytest
 
 from edge.ctl.output.exits import ExitCode
 from edge.sim import fleet
-from tests.sim import test_commands
-from tests.sim.test_command_output import last_output
-from tests.sim.test_commands import ROLLOUT, SERVICE, deploy, run
+from tests.sim import commands
+from tests.sim.commands import ROLLOUT, SERVICE, deploy, last_output, run
 
 SITES = {"bakery": 1, "hotel": 1, "school": 1}
 pytestmark = [pytest.mark.long, pytest.mark.parametrize("world", [SITES], indirect=True)]
-world = test_commands.world
+world = commands.world
 PER_SITE = SERVICE | {"every": "site"}
 METER = PER_SITE | {"env": {"SIM_FAULT": "@{mode}"}, "volumes": ["data:/data"]}
 USER = PER_SITE | {"secrets": {"token": "$TOKEN"}}

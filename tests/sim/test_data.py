@@ -28,27 +28,18 @@ from node.replication.runtime import calls
 from tests.sim.data_helpers import (
     MODES,
     NODES,
+    SETTINGS,
     copy_on,
     diverged,
     fault,
+    handover,
     missing_rows,
+    promote,
     rows_on,
     running,
+    simulate,
     standby,
 )
-
-SETTINGS = Replicate(every=10.0, failover_after=20.0, max_lag=60.0)
-
-
-def simulate(*injected, failover="available", replicate=SETTINGS, until=150.0, seed=1, **more):
-    """Run a database that starts on n1."""
-    volumes = (Volume(source="data", target="/data"),)
-    db = generators.fake_workload("db", failover, 1, volumes=volumes, replicate=replicate, **more)
-    deployments = {"db": (db,)}
-    scenario = Scenario(
-        seed=seed, sites={"a": 3}, deployments=deployments, duration=until, faults=injected
-    )
-    return Simulation(scenario).run()
 
 
 @functools.cache
@@ -69,14 +60,6 @@ def combinations(**choices):
 
 def count_versions(simulation):
     return sum(len(each.volumes) + len(each.copies) for each in simulation.oracle.disks.values())
-
-
-def promote(simulation, node, **options):
-    daemon = simulation.nodes[node].daemon
-    request = PromoteVolumeRequest(deployment="db", volume="data", **options)
-    daemon.driver.coordinator.promote(request)
-    daemon.handle_desired_change()
-    return simulation.run(simulation.kernel.now + 20)
 
 
 @pytest.mark.parametrize("failover", ["available", "strict"])
@@ -341,17 +324,6 @@ def test_drain_survives_the_loss_of_the_hub_at_any_step(failover, at):
         fault("drain", "n1@30s"), cut, failover=failover, replicate=None, until=200.0
     )
     assert (missing_rows(simulation), diverged(simulation)) == ([], set())
-
-
-@functools.cache
-def handover(failover):
-    """Return when a drain of n1 at 30 s hands over unreplicated data, and to which device."""
-    simulation = simulate(fault("drain", "n1@30s"), failover=failover, replicate=None, until=31.0)
-    for at in range(31_000, 45_000, 5):
-        for status in simulation.run(at / 1000).nodes["n1"].daemon.driver.coordinator.statuses():
-            if status.hand_to:
-                return at / 1000, status.hand_to
-    pytest.fail("the data was not handed over")
 
 
 @pytest.mark.parametrize(

@@ -8,6 +8,7 @@ from msgspec import structs
 from edge.sim import fleet, promotions
 from edge.sim.scenario.faults import SimFault
 from tests.sim.data_helpers import (
+    RESTORED_DISK,
     SYNC_LAG,
     copy_on,
     database,
@@ -24,11 +25,6 @@ from tests.sim.data_helpers import (
 DB = database()
 NEW_NAMES = ("cache", "redis")
 """One sorts before ``db``, and one after it."""
-RESTORED_DISK = (
-    fault("kill", "n1@30s-31s"),
-    fault("save-disk", "n1@30.5s"),
-    fault("restore-disk", "n1@80s-81s"),
-)
 
 
 def compose(manifest):

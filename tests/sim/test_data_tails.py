@@ -9,9 +9,16 @@ from edge.sim.results import runner
 from edge.sim.scenario.faults import parse_link_cut
 from hub.api import health_rows, rollout_rows
 from node.replication.runtime.record_files import FORKS_FILE
-from tests.sim.data_helpers import NODES, copy_on, database, fault, run_site, running
-from tests.sim.test_data import promote
-from tests.sim.test_data_history import RESTORED_DISK
+from tests.sim.data_helpers import (
+    NODES,
+    RESTORED_DISK,
+    copy_on,
+    database,
+    fault,
+    promote,
+    run_site,
+    running,
+)
 
 
 def split(until, devices):

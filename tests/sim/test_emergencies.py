@@ -13,15 +13,29 @@ from edge.documents import Control
 from edge.sim import fleet
 from edge.sim.simulation import Simulation
 from edge.trust import Ledger
+from tests.sim import commands
 from tests.sim.combined import edgectl
 from tests.sim.combined.manifests import Table
-from tests.sim.sites import QUICK, app, builds, newest, starts_at, three_sites
-from tests.sim.test_commands import deploy, run, world
-from tests.sim.test_fail_on import finish
-from tests.sim.test_site_holds import hold
-from tests.sim.test_unchanged_replicas import builds_of, label, on, phase, sites, submit
+from tests.sim.commands import deploy, run
+from tests.sim.inspection_lines import finish
+from tests.sim.sites import (
+    QUICK,
+    app,
+    builds,
+    builds_of,
+    hold,
+    label,
+    newest,
+    on,
+    phase,
+    sites,
+    starts_at,
+    submit,
+    three_sites,
+)
 from tests.support import deploy_keys
 
+world = commands.world
 __all__ = ["world"]
 long = pytest.mark.long
 WAVES = QUICK | {"waves_by": "site", "waves": ["site=a", "site=b", "100%"]}

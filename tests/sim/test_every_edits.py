@@ -3,12 +3,11 @@
 import pytest
 
 from edge.ctl.output.exits import ExitCode
-from tests.sim import test_commands
-from tests.sim.test_command_output import last_output
-from tests.sim.test_commands import SERVICE, deploy, run
+from tests.sim import commands
+from tests.sim.commands import SERVICE, deploy, last_output, run
 
 pytestmark = pytest.mark.long
-world = test_commands.world
+world = commands.world
 DB = SERVICE | {"volumes": ["data:/data"]}
 PINNED = DB | {"failover": "none"}
 AT_SITE = {"every": "site"}

@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 
-from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
 from edge.sim import network
 from edge.sim.device import readings
@@ -14,62 +13,25 @@ from edge.sim.device.runtime import FAULT_VARIABLE
 from edge.sim.simulation import Simulation
 from edge.trust import rule_evidence
 from hub.rollouts import health_reports
+from tests.sim import commands
 from tests.sim.combined import edgectl
 from tests.sim.combined.manifests import Table
-from tests.sim.sites import app, output_of
-from tests.sim.test_commands import run, world
-from tests.sim.test_unchanged_replicas import has_refused, open_every_wave, submit
+from tests.sim.commands import run
+from tests.sim.inspection_lines import GOOD, finish, fleet, hosts, model, start_deploy
+from tests.sim.sites import app, has_refused, open_every_wave, output_of, submit
 from tests.support import manual
 
+world = commands.world
 __all__ = ["world"]
 long = pytest.mark.long
-GOOD = 2
 BAD = 97
 BAKE_TIME = 20
 ROLLOUT = {"healthy_for": f"{BAKE_TIME}s", "progress_deadline": "40s", "fail_on": ["infer/rejects"]}
 BY_SITE = ROLLOUT | {"waves_by": "site", "waves": ["site=a", "100%"]}
 
 
-def fleet(**sites: int) -> pytest.MarkDecorator:
-    return pytest.mark.parametrize("world", [sites], indirect=True, ids=[""])
-
-
-def model(build: int, rejects: int) -> Table:
-    rule = {"metric": "reject_percent", "above": 40, "for": "10s"}
-    table = app(build) | {"telemetry": True, "alerts": {"rejects": rule}}
-    table["env"][READING_VARIABLE] = f"reject_percent={rejects}"
-    return table
-
-
-def start_deploy(
-    world: Simulation, rollout: Table, values: Table | None = None, **workloads: Table
-) -> edgectl.Process:
-    manifest = {"name": "shop", "workload": workloads, "rollout": rollout}
-    manifest |= {"values": values} if values else {}
-    Path("shop.toml").write_text(toml.format_manifest(manifest))
-    process = edgectl.Process(world, "deploy shop.toml --yes --timeout 20m", lambda _: None)
-    process.start()
-    process.resume()
-    return process
-
-
-def finish(world: Simulation, process: edgectl.Process, code: ExitCode = ExitCode.OK) -> str:
-    while process.exit_code is None:
-        world.run_for(1.0)
-    assert process.exit_code == code, process.output + process.error
-    return process.output + process.error
-
-
 def deploy(world: Simulation, rollout: Table, **workloads: Table) -> str:
     return finish(world, start_deploy(world, rollout, **workloads))
-
-
-def hosts(world: Simulation, build: int, *, ever: bool = False) -> set[str]:
-    """Return the devices that run a build of ``infer``, or have ever run it."""
-    runs = (e for e in world.container_runs if e.workload.name == "infer")
-    return {
-        e.node for e in runs if e.workload.env["BUILD"] == str(build) and (ever or e.is_running)
-    }
 
 
 def wait_for_canary(world: Simulation, build: int = 2) -> str:

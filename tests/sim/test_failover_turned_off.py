@@ -8,8 +8,10 @@ from edge.ctl.output.exits import ExitCode
 from edge.sim import network
 from edge.sim.device import runtime
 from edge.sim.results import invariants
-from tests.sim.test_commands import ROLLOUT, SERVICE, deploy, world
+from tests.sim import commands
+from tests.sim.commands import ROLLOUT, SERVICE, deploy
 
+world = commands.world
 __all__ = ["world"]
 pytestmark = pytest.mark.long
 

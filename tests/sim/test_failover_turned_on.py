@@ -5,9 +5,11 @@ import pytest
 from edge.ctl.output.exits import ExitCode
 from edge.sim import network
 from edge.sim.simulation import Simulation
+from tests.sim import commands
+from tests.sim.commands import CRASH, ROLLOUT, SERVICE, deploy, run
 from tests.sim.enumeration import cases, transitions
-from tests.sim.test_commands import CRASH, ROLLOUT, SERVICE, deploy, run, world
 
+world = commands.world
 __all__ = ["world"]
 pytestmark = pytest.mark.long
 NONE = SERVICE | {"failover": "none"}

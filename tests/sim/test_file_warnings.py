@@ -5,21 +5,16 @@ from pathlib import Path
 import pytest
 
 from edge.ctl.output.exits import ExitCode
-from tests.sim import test_commands
-from tests.sim.test_command_output import last_output
-from tests.sim.test_commands import SERVICE, deploy, run
+from tests.sim import commands
+from tests.sim.commands import SERVICE, deploy, last_output, run, warnings
 
 pytestmark = pytest.mark.long
-world = test_commands.world
+world = commands.world
 SETTINGS = "image: registry.example/app:1, network_mode: none, healthcheck: {disable: true}"
 
 
 def write_project(settings: str, head: str = "") -> None:
     Path("compose.yaml").write_text(f"{head}name: shop\nservices:\n  w: {{{SETTINGS}, {settings}}}")
-
-
-def warnings(world) -> str:
-    return "".join(each for each in last_output(world).splitlines() if "warning:" in each)
 
 
 @pytest.mark.parametrize("world", [{"a": 1, "b": 1}], indirect=True)

@@ -4,12 +4,11 @@ import pytest
 
 from edge.ctl.output.exits import ExitCode
 from edge.sim import network
-from tests.sim import test_site_needs
-from tests.sim.test_site_needs import NORTH, PER_SITE, run_until, runs, serving
-from tests.sim.test_site_rollout_edits import NEW, STAGED, deploy
+from tests.sim import north_and_south
+from tests.sim.north_and_south import NEW, NORTH, PER_SITE, STAGED, deploy, run_until, runs, serving
 
 pytestmark = pytest.mark.long
-world = test_site_needs.world
+world = north_and_south.world
 SETTINGS = {"rollout": STAGED["rollout"] | {"waves": ["100%"]}}
 STRICT = PER_SITE | {"failover": "strict", "lease": "30s"}
 

@@ -14,12 +14,12 @@ from edge.sim.results import runner
 from edge.sim.simulation import Simulation
 from node.replication.model.orders import ReceiveOrder
 from node.replication.runtime.calls import CopyCommands
-from tests.sim import test_commands
+from tests.sim import commands
+from tests.sim.commands import CRASH, SERVICE, deploy, run
 from tests.sim.data_helpers import running
-from tests.sim.test_commands import CRASH, SERVICE, deploy, run
 
 pytestmark = pytest.mark.long
-world = test_commands.world
+world = commands.world
 PLAIN = SERVICE | {"volumes": ["data:/data"], "failover": "none"}
 REPLICATED = PLAIN | {"failover": "strict", "replicate": {"every": "10s"}}
 JOB = {"image": SERVICE["image"], "run": {"retries": 2}, "failover": "strict"}
@@ -193,7 +193,7 @@ def test_update_waits_until_a_moved_replica_is_healthy(world) -> None:
         world.container_runs[1].ready_at += 4.0
         manifest = {"name": "shop", "workload": {"db": PLAIN | {"env": {"BUILD": "2"}}}}
         Path("shop.toml").write_text(toml.format_manifest(manifest))
-        test_commands.run_later(world, "deploy shop.toml --yes", 0.0)
+        commands.run_later(world, "deploy shop.toml --yes", 0.0)
 
     assert deploy(world, {"db": PLAIN}) == ExitCode.OK
     when(world, lambda: world.container_runs[1:], update)
@@ -306,5 +306,5 @@ def test_copy_from_before_a_volume_was_created_is_listed(world) -> None:
     assert deploy(world, {"db": db}) == ExitCode.OK
     (copy,) = world.run_for(30).nodes["n1"].storage.copies.values()
     assert not copy.files
-    commands = CopyCommands(SimpleNamespace(coordinator=world.nodes["n1"].daemon.site.data))
-    assert [(each.deployment, each.volume) for each in commands.list_copies()] == [("shop", "data")]
+    copies = CopyCommands(SimpleNamespace(coordinator=world.nodes["n1"].daemon.site.data))
+    assert [(each.deployment, each.volume) for each in copies.list_copies()] == [("shop", "data")]

@@ -5,11 +5,13 @@ import pytest
 from edge.ctl.output.exits import ExitCode
 from edge.sim import network
 from edge.sim.simulation import Simulation
+from tests.sim import commands
+from tests.sim.commands import deploy, run
+from tests.sim.inspection_lines import fleet
 from tests.sim.sites import app, builds
-from tests.sim.test_commands import deploy, run, world
-from tests.sim.test_fail_on import fleet
-from tests.sim.test_site_windows import OPENING, ROLLOUT, VALUES, builds_started_at
+from tests.sim.update_windows import OPENING, ROLLOUT, VALUES, builds_started_at
 
+world = commands.world
 __all__ = ["world"]
 pytestmark = pytest.mark.long
 DATA = {"failover": "strict", "volumes": ["data:/data"], "replicate": {"every": "10s"}}

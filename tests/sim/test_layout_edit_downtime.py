@@ -6,13 +6,11 @@ from itertools import combinations
 import pytest
 
 from edge.ctl.output.exits import ExitCode
-from tests.sim import test_commands
-from tests.sim.test_command_output import last_output
-from tests.sim.test_commands import SERVICE, deploy, run
-from tests.sim.test_layout_edit_warnings import DATA, write
+from tests.sim import commands
+from tests.sim.commands import DATA, SERVICE, deploy, last_output, run, write
 
 pytestmark = pytest.mark.long
-world = test_commands.world
+world = commands.world
 STRICT = SERVICE | {"failover": "strict"}
 ONE_AT_A_TIME = {"healthy_for": "5s", "waves": ["100%"], "max_unavailable": 1}
 

@@ -10,27 +10,19 @@ from msgspec.structs import replace
 
 from edge import documents
 from edge.ctl.home import credentials, trust_store
-from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
 from edge.sim import fleet, network
 from hub.api import rows
-from tests.sim import test_commands
-from tests.sim.test_command_output import last_output
-from tests.sim.test_commands import CRASH, REPLICATED, SERVICE, deploy, run
+from tests.sim import commands
+from tests.sim.commands import CRASH, DATA, REPLICATED, SERVICE, deploy, last_output, run, write
 
 pytestmark = pytest.mark.long
-world = test_commands.world
+world = commands.world
 two_sites = pytest.mark.parametrize("world", [{"a": 1, "b": 1}], indirect=True)
-DATA = SERVICE | {"volumes": ["data:/data"], "failover": "none"}
 MORE_DATA = DATA | {"volumes": ["data:/data", "logs:/logs"]}
 AT_SITES = {"every": "site"}
 UPDATE = {"env": {"A": "1"}}
 SITE_WAVES = {"healthy_for": "3s", "waves_by": "site", "waves": ["site=a", "100%"]}
-
-
-def write(workloads: dict, **settings: object) -> None:
-    text = toml.format_manifest({"name": "shop", "workload": workloads, **settings})
-    Path("shop.toml").write_text(text)
 
 
 def submit(world, workloads: dict, **settings: object) -> None:

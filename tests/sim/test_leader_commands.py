@@ -10,11 +10,13 @@ from edge.ctl.output.exits import ExitCode
 from edge.health import Kind
 from hub.dashboard.model import snapshot
 from hub.dashboard.pages import router
+from tests.sim import commands
 from tests.sim.combined import diagnosis
+from tests.sim.commands import deploy, run
 from tests.sim.leader_site import open_site
 from tests.sim.sites import QUICK, newest, output_of
-from tests.sim.test_commands import deploy, run, world
 
+world = commands.world
 __all__ = ["world"]
 long = pytest.mark.long
 PLAIN = {"image": "registry.example/db:1", "every": "*", "volumes": ["data:/data"]}

@@ -11,9 +11,9 @@ from edge.sim import operator
 from edge.sim.device.oracle import SiteVolume
 from hub.api import rows
 from tests.sim.combined.script import Fault
+from tests.sim.data_helpers import fault, handover, missing_rows, promote, running, simulate
 from tests.sim.enumeration import cases
 from tests.sim.enumeration.transitions import DATABASE, DRAIN, MOVE, Transition, deploy
-from tests.sim.test_data import fault, handover, missing_rows, promote, running, simulate
 
 pytestmark = pytest.mark.long
 DELAYS = pytest.mark.parametrize("delay", [0.03, 0.6], ids=["released", "promoted"])

@@ -12,13 +12,14 @@ from edge.sim import fleet as simulated
 from edge.sim.simulation import Simulation
 from edge.trust import evidence
 from hub.rollouts import state_machine
+from tests.sim import commands
 from tests.sim.combined.manifests import Table
-from tests.sim.sites import app, newest
-from tests.sim.test_commands import run, world
-from tests.sim.test_fail_on import GOOD, finish, fleet, hosts, model, start_deploy
-from tests.sim.test_unchanged_replicas import builds_of, has_refused, open_every_wave
+from tests.sim.commands import run
+from tests.sim.inspection_lines import GOOD, finish, fleet, hosts, model, start_deploy
+from tests.sim.sites import app, builds_of, has_refused, newest, open_every_wave
 from tests.support import deploy_keys
 
+world = commands.world
 __all__ = ["world"]
 pytestmark = pytest.mark.long
 BAKE = {"healthy_for": "15s", "progress_deadline": "40s", "max_unavailable": "100%"}

@@ -6,9 +6,11 @@ from edge.ctl.output.exits import ExitCode
 from edge.sim import network
 from edge.sim.results import runner
 from edge.sim.simulation import Simulation
+from tests.sim import commands
+from tests.sim.commands import deploy, run
 from tests.sim.sites import BY_SITE, app, builds, deploy_app, output_of, three_sites
-from tests.sim.test_commands import deploy, run, world
 
+world = commands.world
 __all__ = ["world"]
 
 

@@ -6,9 +6,11 @@ import pytest
 
 from edge.ctl.output.exits import ExitCode
 from edge.health.problems import Kind
+from tests.sim import commands
 from tests.sim.combined import diagnosis
-from tests.sim.test_commands import ROLLOUT, SERVICE, deploy, run, world
+from tests.sim.commands import ROLLOUT, SERVICE, deploy, run
 
+world = commands.world
 __all__ = ["world"]
 pytestmark = pytest.mark.long
 WEB = SERVICE | {"serves": [80]}

@@ -4,15 +4,13 @@ import pytest
 
 from edge.ctl.output.exits import ExitCode
 from edge.sim.device import runtime
-from tests.sim import test_commands
-from tests.sim.test_canaries import deploy_with_key, release
-from tests.sim.test_commands import SERVICE, deploy, run
-from tests.sim.test_rollout_obstacles import CANARY, canary_of, running
-from tests.sim.test_site_rollout_edits import deploy as begin_deploy
-from tests.sim.test_unverified_replicas import NEW
+from tests.sim import commands
+from tests.sim.canaries import CANARY, NEW, canary_of, deploy_with_key, release, running
+from tests.sim.commands import SERVICE, deploy, run
+from tests.sim.north_and_south import deploy as begin_deploy
 
 pytestmark = pytest.mark.long
-world = test_commands.world
+world = commands.world
 SLOW = CANARY | {"healthy_for": "15s", "progress_deadline": "60s", "max_unavailable": "100%"}
 WATCH = "rollout watch shop --timeout 120s"
 

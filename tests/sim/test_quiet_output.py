@@ -9,12 +9,11 @@ from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
 from edge.sim import network
 from edge.sim.device import runtime
-from tests.sim import test_commands
-from tests.sim.test_command_output import last_output
-from tests.sim.test_commands import CRASH, REPLICATED, ROLLOUT, SERVICE, deploy, run
+from tests.sim import commands
+from tests.sim.commands import CRASH, REPLICATED, ROLLOUT, SERVICE, deploy, last_output, run
 
 pytestmark = pytest.mark.long
-world = test_commands.world
+world = commands.world
 TWO_SITES = pytest.mark.parametrize("world", [{"a": 2, "b": 1}], indirect=True)
 DB = REPLICATED | {"every": "site", "serves": [5432]}
 WEB = SERVICE | {"every": "site", "needs": ["db"]}

@@ -9,10 +9,11 @@ from edge.sim.device import runtime
 from edge.sim.device.runtime import ContainerRun
 from edge.sim.results import runner
 from node.failover.revision_exchange import RECORDS_FILE
-from tests.sim.test_commands import CRASH, ROLLOUT, SERVICE, run, world
-from tests.sim.test_site_needs import run_until, serving
-from tests.sim.test_site_rollout_edits import NEW, deploy
+from tests.sim import commands
+from tests.sim.commands import CRASH, ROLLOUT, SERVICE, run
+from tests.sim.north_and_south import NEW, deploy, run_until, serving
 
+world = commands.world
 __all__ = ["world"]
 pytestmark = pytest.mark.long
 VOLUME = SERVICE | {"volumes": ["data:/data"]}

@@ -10,9 +10,11 @@ from edge.sim.device.node import SimDevice
 from edge.sim.simulation import Simulation
 from node.failover import restarts
 from node.lease.protocol import EXTENDED_LEASE_MAX
-from tests.sim.test_commands import deploy, world
-from tests.sim.test_strict_groups import GROUP, STRICT, group_device, running
+from tests.sim import commands
+from tests.sim.commands import deploy
+from tests.sim.strict_group import GROUP, STRICT, group_device, running
 
+world = commands.world
 __all__ = ["world"]
 pytestmark = pytest.mark.long
 START = 18.0

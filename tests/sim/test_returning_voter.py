@@ -4,12 +4,11 @@ import pytest
 
 from edge.ctl.output.exits import ExitCode
 from edge.sim import network
-from tests.sim import test_site_needs
-from tests.sim.test_site_needs import NORTH, PER_SITE, runs
-from tests.sim.test_site_rollout_edits import deploy
+from tests.sim import north_and_south
+from tests.sim.north_and_south import NORTH, PER_SITE, deploy, runs
 
 pytestmark = pytest.mark.long
-world = test_site_needs.world
+world = north_and_south.world
 
 
 def test_replica_survives_the_loss_of_the_third_voter(world) -> None:

@@ -9,9 +9,11 @@ from edge.sim import network
 from edge.sim.device import runtime
 from edge.sim.results import runner
 from edge.sim.simulation import Simulation
+from tests.sim import commands
 from tests.sim.combined import scenario, script
-from tests.sim.test_commands import CRASH, ROLLOUT, SERVICE, deploy, run, run_later, world
+from tests.sim.commands import CRASH, ROLLOUT, SERVICE, deploy, run, run_later
 
+world = commands.world
 __all__ = ["world"]
 pytestmark = pytest.mark.long
 STRICT = SERVICE | {"failover": "strict"}

@@ -7,14 +7,13 @@ import pytest
 from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
 from edge.health.problems import Kind
-from tests.sim import test_site_needs
+from tests.sim import north_and_south
 from tests.sim.combined import diagnosis, scenario, script
-from tests.sim.test_commands import CRASH, SERVICE, run
-from tests.sim.test_site_needs import APP, PER_SITE, ROLLOUT, device_of, disconnect, runs
-from tests.sim.test_site_rollout_edits import deploy
+from tests.sim.commands import CRASH, SERVICE, run
+from tests.sim.north_and_south import APP, PER_SITE, ROLLOUT, deploy, device_of, disconnect, runs
 
 pytestmark = pytest.mark.long
-world = test_site_needs.world
+world = north_and_south.world
 PORT = {"ports": ["8080:80"], "order": "stop-first"}
 ON_FIRST = SERVICE | {"require": {"role": "db"}}
 

@@ -10,10 +10,12 @@ from edge.sim import network
 from edge.sim.device.node import SimDevice
 from edge.sim.scenario.faults import SimFault
 from edge.sim.simulation import Simulation
+from tests.sim import commands
 from tests.sim.combined.manifests import Table
+from tests.sim.commands import deploy, run, run_later
 from tests.sim.sites import BY_SITE, QUICK, app, builds, newest, three_sites
-from tests.sim.test_commands import deploy, run, run_later, world
 
+world = commands.world
 __all__ = ["world"]
 pytestmark = pytest.mark.long
 SLOW_BAKE = {"healthy_for": "10s"}

@@ -3,27 +3,13 @@
 import pytest
 
 from edge.ctl.output.exits import ExitCode
-from tests.sim import test_commands
-from tests.sim.test_commands import CRASH, ROLLOUT, SERVICE, deploy, run
-from tests.sim.test_unverified_replicas import EVERYWHERE, NEW, alerts, replicas
+from tests.sim import commands
+from tests.sim.canaries import CANARY, EVERYWHERE, NEW, alerts, canary_of, replicas, running
+from tests.sim.commands import CRASH, ROLLOUT, SERVICE, deploy, run
 
 pytestmark = pytest.mark.long
-world = test_commands.world
+world = commands.world
 PORT = {"ports": ["8080:80"]}
-CANARY = ROLLOUT | {"strategy": "canary", "progress_deadline": "40s"}
-
-
-def newest(world):
-    return world.hub.state.ledger.deployments["shop"]
-
-
-def canary_of(world):
-    return world.nodes[newest(world).rollout.waves[0].nodes[0]]
-
-
-def running(world, workload: str) -> list[int]:
-    alive = (each for each in world.container_runs if each.is_running)
-    return sorted(each.version for each in alive if each.workload.name == workload)
 
 
 def test_finished_rollback_alerts_as_failed(world) -> None:

@@ -9,9 +9,11 @@ from edge.ctl.actions import replicas
 from edge.ctl.output.exits import ExitCode
 from edge.names import Slot
 from edge.sim.device import runtime
+from tests.sim import commands
+from tests.sim.commands import CRASH, ROLLOUT, SERVICE, deploy, run
 from tests.sim.sites import output_of
-from tests.sim.test_commands import CRASH, ROLLOUT, SERVICE, deploy, run, world
 
+world = commands.world
 __all__ = ["world"]
 pytestmark = pytest.mark.long
 JOB = {"image": SERVICE["image"], "run": {}}
@@ -86,21 +88,21 @@ def test_the_commands_cover_only_the_sites_whose_value_has_changed(world) -> Non
     every = {"every": "site"}
     workloads = {"render": JOB | USES_TOKEN | every, "web": WEB | every}
     assert deploy(world, workloads, secret={"token": {"per": "site"}}) == ExitCode.OK
-    for sites, commands in (
+    for sites, expected in (
         ("b", ["run shop/render~b", "restart shop/web~b"]),
         ("*", ["run shop/render --all", "restart shop/web"]),
     ):
-        assert advised_commands(output_of(world, f"{SET_SECRET} --site {sites}")) == commands
+        assert advised_commands(output_of(world, f"{SET_SECRET} --site {sites}")) == expected
 
 
 def test_a_compose_file_that_changes_only_a_secret_names_its_job(world) -> None:
     service = f"{{image: {JOB['image']}, restart: 'no', secrets: [token]}}"
     text = f"name: shop\nservices: {{render: {service}}}\nsecrets: {{token: {{file: value}}}}\n"
     Path("compose.yaml").write_text(text)
-    for value, commands in (("old", []), ("new", ["run shop/render"])):
+    for value, expected in (("old", []), ("new", ["run shop/render"])):
         Path("value").write_text(value)
         output = output_of(world, "deploy compose.yaml --yes --timeout 60s")
-        assert advised_commands(output) == commands
+        assert advised_commands(output) == expected
 
 
 def test_undo_after_a_rollback_names_the_job_that_it_repeats(world) -> None:

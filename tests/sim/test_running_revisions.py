@@ -14,9 +14,11 @@ from edge.sim import network
 from edge.sim.device import runtime
 from hub.dashboard.model.snapshot import DashboardExtras, take_snapshot
 from hub.dashboard.pages import render_page
+from tests.sim import commands
+from tests.sim.commands import CRASH, ROLLOUT, SERVICE, run
 from tests.sim.sites import newest, output_of
-from tests.sim.test_commands import CRASH, ROLLOUT, SERVICE, run, world
 
+world = commands.world
 __all__ = ["world"]
 long = pytest.mark.long
 two_sites = pytest.mark.parametrize("world", [{"a": 1, "b": 1}], indirect=True)

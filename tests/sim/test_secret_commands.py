@@ -4,12 +4,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.sim import test_commands
-from tests.sim.test_command_output import last_output
-from tests.sim.test_commands import SERVICE, deploy, run
+from tests.sim import commands
+from tests.sim.commands import SERVICE, deploy, last_output, run
 
 pytestmark = [pytest.mark.long, pytest.mark.parametrize("world", [{"a": 2}], indirect=True)]
-world = test_commands.world
+world = commands.world
 USER = SERVICE | {"secrets": {"token": "$TOKEN"}, "failover": "available"}
 PEM = "-----BEGIN KEY-----\nabc\n-----END KEY-----\n"
 

@@ -8,7 +8,8 @@ import pytest
 from edge.ctl.audit.details import describe_document
 from edge.ctl.output import terminal, toml
 from edge.ctl.output.exits import ExitCode
-from edge.sim.simulation import Simulation
+from tests.sim import commands
+from tests.sim.commands import deploy, run
 from tests.sim.sites import (
     BY_SITE,
     QUICK,
@@ -16,19 +17,16 @@ from tests.sim.sites import (
     as_operator_who_leaves,
     builds,
     deploy_app,
+    hold,
     newest,
     output_of,
     starts_at,
     three_sites,
 )
-from tests.sim.test_commands import deploy, run, world
 
+world = commands.world
 __all__ = ["world"]
 long = pytest.mark.long
-
-
-def hold(world: Simulation, site: str, options: str = "") -> int:
-    return run(world, f"rollout hold shop --site {site} --yes --timeout 90s {options}")
 
 
 @three_sites

@@ -1,6 +1,5 @@
 """``needs`` across the devices of a site, with the real commands in a simulated fleet."""
 
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -10,23 +9,28 @@ from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
 from edge.ctl.volumes import failed_update
 from edge.health.problems import Kind
-from edge.names import workload_of
-from edge.sim import network
-from edge.sim.device.node import SimDevice
-from edge.sim.device.runtime import ContainerRun
-from edge.sim.operator import DEPLOY_TIME
-from edge.sim.results import runner
-from edge.sim.scenario.scenario import Scenario
-from edge.sim.simulation import Simulation, simulation_with_files
 from node.failover.readiness import DEPENDENCY_WAIT, READINESS_FILE
-from tests.sim.combined import diagnosis, edgectl
-from tests.sim.combined.facts import Facts
-from tests.sim.test_commands import CRASH, SERVICE, run
+from tests.sim import north_and_south
+from tests.sim.combined import diagnosis
+from tests.sim.commands import CRASH, SERVICE, run
+from tests.sim.north_and_south import (
+    APP,
+    FIRST_SITE_FIRST,
+    NORTH,
+    ORDER,
+    PER_SITE,
+    ROLLOUT,
+    SOUTH,
+    device_of,
+    disconnect,
+    run_until,
+    runs,
+    serving,
+    two_sites,
+)
 
+world = north_and_south.world
 pytestmark = pytest.mark.long
-ORDER = ("db", "migrate", "web", "till")
-PER_SITE = SERVICE | {"every": "site"}
-APP = {"require": {"role": "app"}}
 SHOP = {
     "db": PER_SITE | {"require": {"role": "db"}, "volumes": ["data:/data"]},
     "migrate": APP
@@ -40,23 +44,6 @@ REPLICATED = {
     "failover": "strict",
     "replicate": {"every": "1m"},
 }
-ROLLOUT = {"healthy_for": "3s"}
-FIRST_SITE_FIRST = ROLLOUT | {"waves": ["site=north", "100%"]}
-NORTH = ("n1", "n2", "n3")
-SOUTH = ("n4", "n5", "n6")
-two_sites = pytest.mark.parametrize("world", [{"north": 3, "south": 3}], indirect=True, ids=[""])
-
-
-@pytest.fixture
-def world(request: pytest.FixtureRequest) -> Iterator[Simulation]:
-    """Yield a fleet in which the first device of each site is for the database."""
-    sites = getattr(request, "param", {"north": 3})
-    labels = {name: {"role": "db" if name in {"n1", "n4"} else "app"} for name in NORTH + SOUTH}
-    scenario = Scenario(seed=1, sites=sites, labels=labels, deployments={}, duration=0.0)
-    with simulation_with_files(scenario) as simulation:
-        with edgectl.workstation(simulation, Facts(simulation).record):
-            yield simulation.run(DEPLOY_TIME)
-        assert not runner.check_safety(simulation)
 
 
 def deploy(world, tag: int, options: str = "--timeout 200s", rollout=ROLLOUT, **changes) -> int:
@@ -65,19 +52,6 @@ def deploy(world, tag: int, options: str = "--timeout 200s", rollout=ROLLOUT, **
     manifest = {"name": "shop", "workload": workloads} | ({"rollout": rollout} if rollout else {})
     Path("shop.toml").write_text(toml.format_manifest(manifest))
     return run(world, f"deploy shop.toml --yes {options}")
-
-
-def runs(world, name: str, since: float = 0.0, nodes=NORTH) -> list[ContainerRun]:
-    started = (e for e in world.container_runs if e.began_at >= since and e.node in nodes)
-    return [each for each in started if workload_of(each.slot) == name]
-
-
-def serving(world, nodes=NORTH) -> dict[str, list[int]]:
-    """Return the revisions of the running containers, by workload."""
-    revisions = {
-        n: sorted(e.version for e in runs(world, n, 0, nodes) if e.is_running) for n in ORDER
-    }
-    return {name: each for name, each in revisions.items() if each}
 
 
 def all_at(revision: int) -> dict[str, list[int]]:
@@ -98,17 +72,6 @@ def assert_rolled_back_in_order(world) -> None:
     assert [each.version for each in runs(world, "migrate")] == [1, 2]
 
 
-def device_of(world, name: str) -> SimDevice:
-    return world.nodes[runs(world, name)[-1].node]
-
-
-def disconnect(world, nodes=NORTH):
-    links = network.links_between_groups(nodes, [network.BROKER])
-    world.network.cut_links(links)
-    world.run_for(60)
-    return links
-
-
 def cut_site_power(world, returning=NORTH) -> float:
     for name in NORTH:
         world.nodes[name].cut_power()
@@ -116,12 +79,6 @@ def cut_site_power(world, returning=NORTH) -> float:
     for name in returning:
         world.nodes[name].boot()
     return world.kernel.now
-
-
-def run_until(world, is_reached) -> None:
-    deadline = world.kernel.now + 200
-    while not is_reached():
-        assert world.run_for(0.2).kernel.now < deadline, serving(world)
 
 
 @pytest.mark.parametrize(

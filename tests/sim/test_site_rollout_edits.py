@@ -5,19 +5,20 @@ from pathlib import Path
 
 import pytest
 
-from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
 from edge.health.problems import Kind
 from edge.sim import network
-from tests.sim import test_site_needs
+from tests.sim import north_and_south
 from tests.sim.combined import diagnosis
-from tests.sim.test_commands import CRASH, SERVICE, run
-from tests.sim.test_site_needs import (
+from tests.sim.commands import CRASH, SERVICE, run
+from tests.sim.north_and_south import (
     APP,
-    FIRST_SITE_FIRST,
+    NEW,
     NORTH,
     PER_SITE,
     SOUTH,
+    STAGED,
+    deploy,
     run_until,
     runs,
     serving,
@@ -25,16 +26,8 @@ from tests.sim.test_site_needs import (
 )
 
 pytestmark = [pytest.mark.long, two_sites]
-world = test_site_needs.world
-STAGED = {"rollout": FIRST_SITE_FIRST | {"waves_by": "site"}}
+world = north_and_south.world
 STRICT = PER_SITE | {"failover": "strict", "require": {"role": "db"}}
-NEW = {"image": "registry.example/app:2"}
-
-
-def deploy(world, workloads, settings=STAGED, options="--timeout 400s") -> int:
-    manifest = {"name": "shop", "workload": workloads} | settings
-    Path("shop.toml").write_text(toml.format_manifest(manifest))
-    return run(world, f"deploy shop.toml --yes {options}")
 
 
 def assert_one_at_a_time(world, survivor: str) -> None:

@@ -11,6 +11,8 @@ from edge.documents import SiteStop, codec
 from edge.sim import network
 from edge.sim.scenario.faults import SimFault
 from edge.sim.simulation import Simulation
+from tests.sim import commands
+from tests.sim.commands import deploy, run, run_later
 from tests.sim.sites import (
     BY_SITE,
     QUICK,
@@ -23,8 +25,8 @@ from tests.sim.sites import (
     starts_at,
     three_sites,
 )
-from tests.sim.test_commands import deploy, run, run_later, world
 
+world = commands.world
 __all__ = ["world"]
 long = pytest.mark.long
 MIGRATION = {"image": "registry.example/app:1", "every": "site", "run": {}, "env": {"BUILD": "0"}}

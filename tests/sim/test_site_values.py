@@ -9,8 +9,10 @@ from edge.ctl.output import terminal
 from edge.ctl.output.exits import ExitCode
 from edge.ctl.volumes import failed_update
 from edge.sim.simulation import Simulation
-from tests.sim.test_commands import ROLLOUT, SERVICE, deploy, run, world
+from tests.sim import commands
+from tests.sim.commands import ROLLOUT, SERVICE, deploy, run
 
+world = commands.world
 __all__ = ["world"]
 pytestmark = pytest.mark.long
 PER_SITE = SERVICE | {"every": "site"}

@@ -11,24 +11,16 @@ from edge.ctl.output.exits import ExitCode
 from edge.sim import fleet, network
 from edge.sim.simulation import Simulation
 from hub.rollouts import state_machine
+from tests.sim import commands
 from tests.sim.combined.manifests import Table
-from tests.sim.sites import QUICK, app, builds, newest, output_of, starts_at, three_sites
-from tests.sim.test_commands import deploy, run, world
-from tests.sim.test_site_holds import hold
+from tests.sim.commands import deploy, run
+from tests.sim.sites import QUICK, app, builds, hold, newest, output_of, starts_at, three_sites
+from tests.sim.update_windows import OPENING, ROLLOUT, VALUES, builds_started_at
 from tests.support import deploy_keys
 
+world = commands.world
 __all__ = ["world"]
 long = pytest.mark.long
-OPENING = 240.0
-"""When site c's window opens, for a minute. A simulation starts at 08:00 UTC."""
-VALUES = {
-    "opens": "0 * * * *",
-    "lasts": "1h",
-    "zone": "UTC",
-    "site": {"c*": {"opens": "4 17 * * *", "lasts": "1m", "zone": "Asia/Tokyo"}},
-}
-WINDOW = {"opens": "@{opens}", "lasts": "@{lasts}", "zone": "@{zone}"}
-ROLLOUT = QUICK | {"waves_by": "site", "waves": ["site=a", "100%"], "window": WINDOW}
 
 
 def release(world: Simulation, build: int, fault: str = "", **rollout: object) -> int:
@@ -42,11 +34,6 @@ def leave_c_behind(world: Simulation, last: int = 2) -> None:
     for build in range(1, last + 1):
         assert release(world, build) == ExitCode.OK
     assert builds(world) == {"a": str(last), "b": str(last), "c": "1"}
-
-
-def builds_started_at(world: Simulation, site: str) -> list[int]:
-    runs = (e for e in world.container_runs if world.nodes[e.node].spec.site == site)
-    return list(dict.fromkeys(int(each.workload.env["BUILD"]) for each in runs))
 
 
 def status(world: Simulation) -> Table:

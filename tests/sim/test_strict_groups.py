@@ -5,26 +5,14 @@ import pytest
 from edge.ctl.output.exits import ExitCode
 from edge.documents import schemas
 from edge.sim import network
-from edge.sim.device.runtime import ContainerRun
-from edge.sim.results import runner
 from edge.sim.simulation import Simulation
-from tests.sim.test_commands import CRASH, ROLLOUT, SERVICE, deploy, run, world
+from tests.sim import commands
+from tests.sim.commands import CRASH, ROLLOUT, SERVICE, deploy, run
+from tests.sim.strict_group import GROUP, STRICT, group_device, running
 
+world = commands.world
 __all__ = ["world"]
 pytestmark = pytest.mark.long
-STRICT = SERVICE | {"failover": "strict"}
-GROUP = {"db": STRICT, "web": STRICT | {"needs": ["db"]}}
-
-
-def running(world: Simulation) -> list[ContainerRun]:
-    return [each for each in world.container_runs if each.is_running]
-
-
-def group_device(world: Simulation, members: int) -> str:
-    assert not runner.check_safety(world)
-    assert len(running(world)) == members
-    (device,) = {each.node for each in running(world)}
-    return device
 
 
 def test_group_moves_with_its_data_in_a_drain_and_a_split(world) -> None:

@@ -14,9 +14,11 @@ from edge.sim import network
 from edge.sim.device import runtime
 from hub.intake import decision
 from hub.upgrades.inputs import has_short_lease
+from tests.sim import commands
 from tests.sim.combined import diagnosis, edgectl
-from tests.sim.test_commands import CRASH, ROLLOUT, SERVICE, run, world
+from tests.sim.commands import CRASH, ROLLOUT, SERVICE, run
 
+world = commands.world
 __all__ = ["world"]
 pytestmark = pytest.mark.long
 STRICT = SERVICE | {"failover": "strict"}

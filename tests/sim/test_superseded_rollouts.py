@@ -8,14 +8,13 @@ from edge.ctl.output.exits import ExitCode
 from edge.names import workload_of
 from edge.sim import network
 from edge.sim.device.runtime import ContainerRun
-from tests.sim import test_site_needs
-from tests.sim.test_commands import run
-from tests.sim.test_site_needs import NORTH, PER_SITE, disconnect, run_until, runs
-from tests.sim.test_site_rollout_edits import deploy
+from tests.sim import north_and_south
+from tests.sim.commands import run
+from tests.sim.north_and_south import NORTH, PER_SITE, deploy, disconnect, run_until, runs
 
 SITES = {"north": 3, "south": 1, "west": 1}
 pytestmark = [pytest.mark.long, pytest.mark.parametrize("world", [SITES], indirect=True, ids=[""])]
-world = test_site_needs.world
+world = north_and_south.world
 STRICT = PER_SITE | {"failover": "strict"}
 DATA = {"volumes": ["data:/data"], "replicate": {"every": "10s", "failover_after": "0s"}}
 EDITS = {

@@ -1,19 +1,28 @@
 """Replicas that a revision leaves unchanged, or that lack hardware, neither delay nor prove it."""
 
-import json
-from pathlib import Path
-
 import pytest
 from msgspec.structs import replace
 
-from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
 from edge.sim.simulation import Simulation
-from hub.rollouts import health_reports, progress
+from tests.sim import commands
 from tests.sim.combined.manifests import Table
-from tests.sim.sites import QUICK, app, output_of
-from tests.sim.test_commands import deploy, run, world
+from tests.sim.commands import deploy, run
+from tests.sim.sites import (
+    QUICK,
+    app,
+    builds_of,
+    has_refused,
+    label,
+    on,
+    open_every_wave,
+    output_of,
+    phase,
+    sites,
+    submit,
+)
 
+world = commands.world
 __all__ = ["world"]
 long = pytest.mark.long
 CAMERA = "/dev/video0"
@@ -21,39 +30,11 @@ SITE_WAVES = {"waves_by": "site", "waves": ["site=a", "100%"]}
 DEADLINE = {"healthy_for": "3s", "progress_deadline": "30s"}
 
 
-def sites(**sizes: int) -> pytest.MarkDecorator:
-    return pytest.mark.parametrize("world", [sizes], indirect=True, ids=[""])
-
-
-def label(world: Simulation, **roles: str) -> None:
-    for node, role in roles.items():
-        assert run(world, f"node label {node} role={role}") == ExitCode.OK
-
-
-def on(role: str, build: int, **settings: object) -> Table:
-    return app(build) | {"every": f"role={role}"} | settings
-
-
 def line(infer: int, role: str = "store") -> Table:
     return {
         "db": app(1) | {"require": {"role": role}},
         "infer": on("camera", infer, needs=["db"]),
     }
-
-
-def submit(world: Simulation, workloads: Table, **settings: object) -> None:
-    text = toml.format_manifest({"name": "shop", "workload": workloads, **settings})
-    Path("shop.toml").write_text(text)
-    assert run(world, "deploy shop.toml --yes --timeout 1s") == ExitCode.TIMED_OUT
-
-
-def builds_of(world: Simulation, name: str) -> dict[str, str]:
-    runs = (e for e in world.container_runs if e.is_running and e.workload.name == name)
-    return {each.node: each.workload.env["BUILD"] for each in runs}
-
-
-def phase(world: Simulation) -> str:
-    return json.loads(output_of(world, "rollout status shop -o json"))["phase"]
 
 
 def report_hardware(world: Simulation, node: str, *paths: str) -> None:
@@ -82,24 +63,6 @@ def unplug_camera(world: Simulation, node: str) -> None:
     for name in [name for name in runtime.running if runtime.workloads[name].devices]:
         runtime.crash_container(name)
     world.run_for(35)
-
-
-def open_every_wave(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Make the hub start every wave, and forward every report that it has."""
-    pick = health_reports.pick_witness_reports
-    monkeypatch.setattr(progress, "_current_wave", lambda inputs: len(inputs.rollout.waves) - 1)
-    monkeypatch.setattr(
-        health_reports,
-        "_needed_proofs",
-        lambda sources, *_: pick(sources, sources.ledger.names, {}).values(),
-    )
-    monkeypatch.setattr("hub.rollouts.budget.WorkloadCanaries.must_wait", lambda *_: False)
-
-
-def has_refused(world: Simulation, node: str) -> bool:
-    """Return whether a device runs less than the hub has assigned to it."""
-    units = world.hub.state.rollout_states["shop"].scope.units
-    return any(each.node == node and each.running < each.assigned for each in units)
 
 
 @sites(a=2)

@@ -5,32 +5,20 @@ from pathlib import Path
 import pytest
 
 from edge import conditions
-from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.output.exits import ExitCode
-from tests.sim import test_commands
-from tests.sim.combined import diagnosis
-from tests.sim.test_commands import CRASH, ROLLOUT, SERVICE, deploy, run
+from tests.sim import commands
+from tests.sim.canaries import EVERYWHERE, NEW, alerts, replicas
+from tests.sim.commands import CRASH, ROLLOUT, deploy, run
 
 pytestmark = [pytest.mark.long, pytest.mark.parametrize("world", [{"a": 2}], indirect=True)]
-world = test_commands.world
-EVERYWHERE = SERVICE | {"every": "*"}
+world = commands.world
 FIRST_MINUTE = EVERYWHERE | {"hours": {"opens": "0 * * * *", "lasts": "1m"}}
 SECOND_MINUTE = EVERYWHERE | {"hours": {"opens": "1 * * * *", "lasts": "1m"}}
-NEW = {"image": "registry.example/app:2"}
-
-
-def replicas():
-    with open_fleet(None) as fleet:
-        return fleet.hub.replicas()
 
 
 def codes() -> list[str]:
     found = (conditions.find(row, "unverified") for row in replicas())
     return [each.code if each else "" for each in found]
-
-
-def alerts() -> set[str]:
-    return {each.kind.alert for each in diagnosis.current_problems() if each.kind.alert}
 
 
 def output_of(world, command: str) -> str:

@@ -12,7 +12,6 @@ import pytest
 
 from edge.lab.servers import squid
 from hub.api.packages import PACKAGES_FOLDER
-from tests.integration.test_package_upgrades import variant
 from tests.stock.device import STILL_STARTING, TIMEOUT, Device, boot
 from tests.support import (
     firmware,
@@ -24,6 +23,7 @@ from tests.support import (
     restic,
 )
 from tests.support.firmware import SITE
+from tests.support.package_upgrades import variant
 
 PROXY_FILE = "/etc/tutti/proxy.toml"
 DOCKERFILE = """\

@@ -12,9 +12,8 @@ import pytest
 from edge.image.package.debian import NODE_PACKAGE
 from edge.lab.registry import images
 from node.network.wireguard import IP_FORWARD_SYSCTL
-from tests import test_units
 from tests.stock.device import TIMEOUT, Device
-from tests.support import firmware
+from tests.support import firmware, systemd_units
 
 APP = """\
 name = "app"
@@ -158,7 +157,7 @@ def test_image_volumes_and_secrets_work_without_a_shell(device: Device, tmp_path
 
 def test_the_daemon_sees_whether_any_ntp_client_has_set_the_clock(device: Device) -> None:
     """Otherwise jobs wait five minutes after each boot. The guest has no systemd-timesyncd."""
-    unit, command = test_units.UNITS["edge-node.service"], f'{PYTHON} -c "{IS_CLOCK_SET}"'
+    unit, command = systemd_units.UNITS["edge-node.service"], f'{PYTHON} -c "{IS_CLOCK_SET}"'
     for status, code in ((0, 0), (STA_UNSYNC, 1)):
         device.machine.type(f"python3 - {status}", SET_CLOCK_STATUS.encode())
         assert run_in_sandbox(device, unit, command) == code
@@ -174,9 +173,9 @@ def test_the_running_daemon_cannot_write_to_run(device: Device) -> None:
 
 
 def test_no_sandboxed_unit_can_write_to_run(device: Device) -> None:
-    units = [*test_units.ALL_UNITS.values()]
-    units += [test_units.IMAGE / name for name in test_units.HIGHEST_IN_IMAGE]
-    tmpfiles = test_units.IMAGE.parents[1] / "tmpfiles.d/tutti.conf"
+    units = [*systemd_units.ALL_UNITS.values()]
+    units += [systemd_units.IMAGE / name for name in systemd_units.HIGHEST_IN_IMAGE]
+    tmpfiles = systemd_units.IMAGE.parents[1] / "tmpfiles.d/tutti.conf"
     device.machine.type("systemd-tmpfiles --create -", tmpfiles.read_bytes())
     probe = "/bin/sh -c '! test -w /run/systemd/system -o -w /run/lock'"
     results = {unit.name: run_in_sandbox(device, unit, probe) for unit in units}

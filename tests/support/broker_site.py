@@ -10,6 +10,7 @@ from pathlib import Path
 from random import Random
 
 import nacl.signing
+from msgspec.structs import replace
 
 from edge import tls
 from edge.mqtt.client import Connected, MqttClient, MqttEvent, MqttMessage
@@ -20,6 +21,7 @@ from hub.broker import mosquitto_config
 from hub.broker.mosquitto import BrokerCredentials, Mosquitto, SupervisorConfig
 from hub.keys import authority
 from hub.keys.authority import CertificateAuthority
+from tests.support import builders
 from tests.support.pem import common_name
 
 HOST = "127.0.0.1"
@@ -176,3 +178,11 @@ async def eventually(condition: Callable[[], bool]) -> None:
     async with asyncio.timeout(TIMEOUT):
         while not condition():  # noqa: ASYNC110 - other processes set no events
             await asyncio.sleep(0.02)
+
+
+def long_lived_site(folder):
+    """Return a broker site whose certificates are also valid at the documents' time."""
+    site = BrokerSite(folder)
+    end = max(time.time(), builders.NOW) + DAY
+    site.window = replace(site.window, not_after=end)
+    return site

@@ -13,8 +13,8 @@ from node.services import ServiceRegistry
 from node.settings import Settings
 from node.telemetry.budget import BandwidthBudget
 from node.upgrade.exchange import Exchange
-from tests.node.desired.test_agent import agent, assigned
 from tests.support import builders as a
+from tests.support.agents import agent, assigned
 
 
 class ListRecorder:

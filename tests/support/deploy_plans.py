@@ -6,11 +6,14 @@ from edge.ctl.deploy.previews import impact
 from edge.ctl.deploy.previews import plan as plans
 from edge.ctl.deploy.previews.impact import ImpactInput
 from edge.ctl.deploy.previews.plan import DeployPlan
+from edge.ctl.failover.prediction import FailoverInput
 from edge.documents import Deployment
 from edge.model import MIB, Workload
 from edge.names import NodeName, SiteName, Slot
 from edge.placement import NodeView, Placement
 from tests.support import builders as a
+
+GIB = 1024**3
 
 
 def version(number: int, *workloads: Workload, **changes: Any) -> Deployment:
@@ -53,3 +56,26 @@ def plan_in_place(inputs: ImpactInput, count: int) -> DeployPlan:
 
 def _named(places: dict[str, str]) -> dict[Slot, NodeName]:
     return {Slot(slot): NodeName(node) for slot, node in places.items()}
+
+
+def node(name, site="home", **changes):
+    facts = {"architecture": "amd64", "memory": 1024 * MIB, "cpus": 4}
+    return NodeView(name=NodeName(name), site=site, **{**facts, **changes})
+
+
+def failover_input(*names, places=("n1",), voters=(), others=None, **workload):
+    """Return a deployment ``web`` whose replicas are on ``places``."""
+    requested = a.workload("web", replicas=len(places), **workload)
+    return FailoverInput(
+        deployment=a.deployment("web", workloads=(requested,)),
+        nodes=tuple(each if isinstance(each, NodeView) else node(each) for each in names),
+        places={Slot(f"web/web.{at}"): NodeName(name) for at, name in enumerate(places, 1)},
+        others=others or {},
+        voters={"home": tuple(voters)} if voters else {},
+    )
+
+
+def large_device(name, **changes):
+    """Return a device of the site ``home`` that could run anything."""
+    parts = {"site": SiteName("home"), "architecture": "amd64", "memory": GIB}
+    return NodeView(name=NodeName(name), **{**parts, **changes})

@@ -8,9 +8,9 @@ import json
 from contextlib import AbstractContextManager, ExitStack
 from pathlib import Path
 
-from tests.integration.test_pip import STORAGE, find_one, http_status, serve
 from tests.support import manual
 from tests.support.bare_root import Root, bare_root
+from tests.support.install_guide import STORAGE, find_one, http_status, serve
 from tests.support.labs import wait
 
 ADD_REPOSITORY, INSTALL_HUB, INSTALL_EDGECTL, INIT, RECOVERY, LIST_NODES, DEPLOY, REQUEST = (

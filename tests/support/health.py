@@ -4,21 +4,24 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from edge import health, sickness
+from edge import conditions, health, sickness
 from edge.api.alerts import AlertRow
 from edge.ctl import diagnostics
 from edge.ctl.diagnostics import LocalState
 from edge.ctl.output.findings import Finding
+from edge.documents import schemas
 from edge.health import FleetRows
-from edge.model import Neighbour
+from edge.model import Neighbour, Run
 from hub.alerts import detection
 from hub.alerts.models import DetectedProblem
 from hub.api import health_rows, rollout_rows, rows
+from hub.dashboard.model import snapshot
+from hub.dashboard.parts import attention
 from hub.fleet.devices import DevicePresence
 from hub.intake import decision
 from hub.store.state import HubState
 from tests.support import builders
-from tests.support.builders import HUB, NOW, Device, empty_ledger, enrolled
+from tests.support.builders import HUB, NOW, Device, empty_ledger, enrolled, signed
 from tests.support.fleets import received_report
 
 N1, N2 = Device("n1"), Device("n2")
@@ -29,6 +32,8 @@ LOCAL = LocalState(
     certificate_ends_at=NOW + 80 * builders.DAY,
     hub_clock=NOW + 1,
 )
+SLOT = "web/web.1"
+NIGHTLY = Run(at="0 2 * * *")
 
 
 def hub(*documents: bytes, **changes: Any) -> HubState:
@@ -89,3 +94,18 @@ def api_rows(state: HubState, now: float = NOW, **changes: Any) -> FleetRows:
 def doctor_findings(fleet: FleetRows, *alerts: AlertRow) -> list[Finding]:
     """Return the warnings and problems of `edgectl doctor`."""
     return [each for each in diagnostics.run_checks(fleet, alerts, LOCAL) if each.level != "ok"]
+
+
+def hub_with_workload(status: dict[str, Any] | None, **workload: Any) -> HubState:
+    """Return a hub with one workload, for which n1 reports ``status``."""
+    deployment = builders.deployment(workloads=(builders.workload(**workload),), issued_at=NOW)
+    replicas = () if status is None else (builders.status(SLOT, **status),)
+    features = [conditions.FEATURE] if status and "conditions" in status else []
+    return hub(
+        signed(deployment), replicas=replicas, schemas=schemas.encode_capabilities(10, "", features)
+    )
+
+
+def dashboard(state, alerts=()):
+    extras = snapshot.DashboardExtras(alerts=alerts)
+    return attention.list_items(snapshot.take_snapshot(state, extras, NOW))

@@ -2,6 +2,7 @@
 
 import shlex
 import sys
+import tarfile
 from pathlib import Path
 
 from tests.support.podman_box import PodmanBox
@@ -45,3 +46,8 @@ def podman_program(box: PodmanBox, network: Path | None = None) -> Path:
     program.write_text(f'#!/bin/sh\nexec {shlex.join(command)} "$@"\n')
     program.chmod(0o755)
     return program
+
+
+def read_file(image, name):
+    with tarfile.open(fileobj=image.open_layer(image.index.layers[-1].digest)) as tar:
+        return tar.extractfile(name).read().decode().strip()

@@ -10,6 +10,9 @@ from edge import manifest
 from edge.ctl.kubernetes import translation
 from edge.ctl.kubernetes.objects import InputFile
 
+USES_CLAIM = {"persistentVolumeClaim": {"claimName": "data"}}
+HTTP = {"httpGet": {"port": 80, "path": "/up"}}
+
 
 def item(kind, name, /, **fields):
     return {"apiVersion": "v1", "kind": kind, "metadata": {"name": name}, **fields}
@@ -71,3 +74,20 @@ def translate(*objects, is_resolved=True, namespace="ns"):
     if is_resolved:
         manifest.parse(imported.manifest)
     return Result(imported, tomli.loads(imported.manifest))
+
+
+CLAIM = item("PersistentVolumeClaim", "data", spec={})
+
+
+def env(**values):
+    return [
+        {"name": name, "valueFrom" if isinstance(value, dict) else "value": value}
+        for name, value in values.items()
+    ]
+
+
+def cron_job(pod=None, **spec):
+    job = workload(pod=pod)["spec"]
+    return item(
+        "CronJob", "web", spec={"schedule": "0 2 * * *", "jobTemplate": {"spec": job}, **spec}
+    )

@@ -119,3 +119,25 @@ def wait(happens: Callable[[], bool], what: str) -> None:
     while not happens():
         assert time.monotonic() < end, f"waited in vain: {what}"
         time.sleep(0.5)
+
+
+class Hub:
+    """The programs of a hub's machine, started and stopped as systemd does it."""
+
+    def __init__(self, fleet: Fleet, machine: str) -> None:
+        self.fleet, self.machine, self.daemon = fleet, machine, ExitStack()
+
+    @property
+    def state(self) -> tuple[str, str]:
+        """The option that selects its state folder."""
+        return ("--state", str(self.fleet.folder / self.machine))
+
+    def start(self) -> None:
+        """Run it until it is stopped."""
+        words = (self.machine, "edge-hub", "run", *self.state)
+        self.daemon.enter_context(self.fleet.running(*words))
+        wait(lambda: self.fleet.listens(self.machine), "the hub listens")
+
+    def stop(self) -> None:
+        """End it."""
+        self.daemon.close()

@@ -5,6 +5,7 @@ from pathlib import Path
 
 DOCS = Path(__file__).parents[2] / "docs"
 CODE_BLOCK_OR_HEADING = re.compile(r"^```(?s:.*?)^```|^#+ (.*)", re.MULTILINE)
+FENCED_BLOCK = re.compile(r"^```(\w*)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 
 
 def anchor(heading: str) -> str:

@@ -1,4 +1,4 @@
-"""Runs a part of a test in another network namespace."""
+"""Runs a part of a test, or a whole script, in other namespaces."""
 
 import ctypes
 import socket
@@ -7,6 +7,15 @@ from contextlib import contextmanager
 from pathlib import Path
 
 CLONE_NEWNET = 0x4000_0000
+# The README's lab has the default name and addresses, so it needs its own namespaces. Killing the
+# test also removes the lab.
+UNSHARE = ("unshare", "--mount", "--net", "--pid", "--mount-proc", "--kill-child")
+ALONE = """
+mount -t tmpfs none /run
+mkdir /run/netns
+ip link set lo up
+exec sh -exc "$1"
+"""
 
 
 @contextmanager

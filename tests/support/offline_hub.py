@@ -146,3 +146,15 @@ async def soon(event: asyncio.Event) -> None:
 def row(document: Document, data: bytes) -> DocumentRow:
     """Return a document's database row, without verifying the signature."""
     return records.document_row(document, builders.digest(document), data, NOW)
+
+
+META = {"fleet": builders.FLEET, "anchor": root_fingerprint()}
+
+
+def stored(*envelopes: bytes) -> tuple[DocumentRow, ...]:
+    """Return the database rows for these envelopes."""
+    rows = []
+    for data in envelopes:
+        document, digest = builders.decode_unverified(data)
+        rows.append(records.document_row(document, digest, data, NOW))
+    return tuple(rows)

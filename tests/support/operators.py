@@ -3,10 +3,13 @@
 from edge import documents
 from edge.documents import Session
 from edge.sealing import SigningKey
+from hub.api.hub_routes import ApiInfo
 from hub.api.routes import Api
 from hub.intake.writer import StateWriter
 from tests.support import asgi, builders
 from tests.support.asgi import AsgiResponse
+
+DASHBOARD_URL = "https://fleet.example.org"
 
 
 class Operator:
@@ -31,3 +34,10 @@ class Operator:
 
     async def get(self, path: str, **headers: str) -> AsgiResponse:
         return await self.ask("GET", path, **headers)
+
+
+async def operator(writer: StateWriter, at: str = DASHBOARD_URL) -> Operator:
+    """Log in at a hub whose dashboard has this URL."""
+    client = Operator(writer, Api(writer, ApiInfo(url="", broker="", version="1", dashboard=at)))
+    await client.log_in()
+    return client

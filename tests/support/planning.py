@@ -1,14 +1,18 @@
 """Runs the reconcile planner repeatedly against a model of Podman."""
 
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from node.containers.replica import Container, Replica
 from node.reconcile import planner
+from node.reconcile.backoff import RestartRecord
+from node.reconcile.next_step import ReplicaStepInput
 from node.reconcile.planner import PlannerInput
-from tests.support.replicas import HOST, PodmanModel, image_id
+from tests.support.replicas import HOST, PodmanModel, a_replica, image_id
 
 SLOTS = ("web/web.1", "web/web.2", "db/db.1", "db/agent@n1")
 ROUNDS = 40  # far more than the longest way to converge: pull, swap ports, tidy
+WEB = a_replica()
 
 
 class Device:
@@ -81,3 +85,10 @@ def ready(*wanted: Replica) -> Device:
 def kinds(plan: planner.ReconcilePlan) -> list[type]:
     """Return the types of a plan's actions."""
     return [type(action) for action in plan.actions]
+
+
+def make_input(current: Container | None, **changes) -> ReplicaStepInput:
+    """Return the input for one replica whose container has run long enough."""
+    record = RestartRecord(process_key=current.process_key if current else "")
+    built = ReplicaStepInput(replica=WEB, host=HOST, current=current, record=record, now=100.0)
+    return replace(built, **changes)

@@ -1,5 +1,6 @@
 """A device's real store and forward, with real files, a manual clock and a model of the hub."""
 
+import json
 import os
 import shutil
 from collections.abc import Callable, Sequence
@@ -10,11 +11,13 @@ from random import Random
 import msgspec
 
 from edge import documents, trust
+from edge.model.metrics import AlertRule
 from edge.mqtt.events import PublishResult
 from edge.telemetry.series import BATCH_MAX_BYTES, SeriesBatch, SeriesKey, StoredBatches
 from node.device.device import open_device_state
 from node.device.problems import DeviceProblems
 from node.readings.clock import ClockSources
+from node.readings.local_alerts import LocalAlerts
 from node.readings.pipeline import ReadingPipeline
 from node.readings.recorder import Reading
 from node.readings.schedule import SeriesBudget
@@ -177,3 +180,27 @@ class SensorDevice:
             self.pipeline.maintain()
             await self.pipeline.send()
             self.hub.answer(self.now)
+
+
+FREEZER_KEY = series_key()
+
+
+class Freezer(SensorDevice):
+    """A device with one sensor and one limit."""
+
+    def __init__(self, folder: Path, duration: float, **settings) -> None:
+        super().__init__(folder, **settings)
+        self.events = []
+        rule = AlertRule(metric=FREEZER_KEY.name, above=-15.0, duration=duration)
+        self.workloads = {FREEZER_KEY.source: builders.workload(alerts={"warm": rule})}
+        self.alerts = LocalAlerts(self.pipeline, lambda *event: self.events.append(event))
+        self.alerts.update(self.workloads)
+
+    async def measure(self, value: float, seconds: int) -> None:
+        assert not self.record([Reading(FREEZER_KEY, value)])
+        for _ in range(seconds // 20):
+            self.alerts.update(self.workloads)
+            await self.run(20, step=20)
+
+    def active(self, source: str = FREEZER_KEY.source) -> list[dict]:
+        return json.loads(self.alerts.encode_active(source))

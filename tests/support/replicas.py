@@ -26,6 +26,7 @@ from node.containers.actions import (
 from node.containers.config import config_mounts
 from node.containers.container_spec import HostSettings
 from node.containers.log_config import LogLocations
+from node.containers.network.veth import ContainerEndpoint
 from node.containers.replica import Container, Replica, RuntimeSnapshot
 
 HOST = HostSettings(
@@ -197,3 +198,15 @@ class PodmanModel:
 def a_port(number: int) -> Port:
     """Return a published port."""
     return Port(host=number, container=80)
+
+
+def endpoint(number=2, workload="web", **changes):
+    """A container with an address."""
+    defaults = {
+        "name": f"tutti-{number}",
+        "address": f"240.0.0.{number}",
+        "slot": f"shop/{workload}.{number}",
+        "deployment": "shop",
+        "workload": workload,
+    }
+    return ContainerEndpoint(**(defaults | changes))

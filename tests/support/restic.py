@@ -17,6 +17,7 @@ from typing import Any, Self
 
 from edge.lab.registry import images
 from edge.manifest.backups import DEFAULT_IMAGE
+from tests.support import labs
 from tests.support.labs import Lab, wait
 
 S3_KEY = "tutti-key"
@@ -171,3 +172,19 @@ class RestServer(BackupServer):
 def _htpasswd_line(user: str, password: str) -> str:
     digest = hashlib.sha1(password.encode(), usedforsecurity=False).digest()
     return f"{user}:{{SHA}}{base64.b64encode(digest).decode()}\n"
+
+
+@contextmanager
+def backup_lab(folder, *sites):
+    with labs.lab(folder, *(f"--site={each}" for each in sites)) as lab:
+        try:
+            lab.edgectl("node", "approve", *(each.name for each in lab.layout.nodes))
+            push_image(lab)
+            yield lab
+        finally:
+            for command in ("events", "ps", "volumes", "status"):
+                print(lab.edgectl(command, code=None).stdout)
+
+
+def set_secret(lab, name, value, *options):
+    lab.edgectl("secret", "set", name, "--from-file", "-", "--yes", *options, given=value)

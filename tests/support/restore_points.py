@@ -3,7 +3,7 @@
 import errno
 import os
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -11,7 +11,7 @@ from random import Random
 
 import pytest
 
-from node.replication.engine import copy_store, jobs, transfer
+from node.replication.engine import copy_store, freezer, jobs, transfer
 from node.replication.engine.main import JobRunner
 from tests.support.replication import VOLUME, Pair, pair_in, tree
 
@@ -131,3 +131,15 @@ def killed_after(steps: int) -> Iterator[list[str]]:
         for name in WRITING_CALLS:
             patch.setattr(os, name, limit(name))
         yield refused
+
+
+def before_each_pause(monkeypatch: pytest.MonkeyPatch, action: Callable[[], object]) -> None:
+    paused = freezer.paused
+
+    @contextmanager
+    def act_and_pause(*arguments: object) -> Iterator[float]:
+        action()
+        with paused(*arguments) as deadline:
+            yield deadline
+
+    monkeypatch.setattr(freezer, "paused", act_and_pause)

@@ -6,6 +6,11 @@ from edge.documents import Deployment, Document, schemas
 from edge.model import Failure, ReplicaStatus, SealedText
 from edge.rollout.shapes import Limit, Rollout, Wave
 from edge.trust import Accepted, judge
+from hub.dashboard.model import snapshot
+from hub.dashboard.model.snapshot import DashboardExtras
+from hub.dashboard.pages import deployment
+from hub.dashboard.pages.deployment import DeploymentPage
+from hub.dashboard.parts.times import TimeFormatter
 from hub.fleet.devices import DevicePresence
 from hub.intake import decision
 from hub.intake.decision import SchedulingDecision
@@ -169,3 +174,18 @@ def partly_rolled_back() -> Hub:
     hub.run(1, N1)
     hub.decide()
     return hub
+
+
+def rolled_back():
+    site = rolling()
+    site.fail(2, N1)
+    site.decide()
+    return site.state
+
+
+def page(hub: Hub, name: str = "web") -> DeploymentPage:
+    """Build a deployment's page."""
+    taken = snapshot.take_snapshot(hub.state, DashboardExtras(), hub.now)
+    result = deployment.build_page(taken, name, TimeFormatter(now=hub.now))
+    assert result is not None
+    return result

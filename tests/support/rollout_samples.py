@@ -2,7 +2,8 @@
 
 from typing import Any
 
-from edge.api.deployments import ControlRow
+from edge.api.deployments import ControlRow, Expected, Status
+from edge.api.nodes import ReplicaRow
 from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
 
 
@@ -51,3 +52,27 @@ def rollout_view(*units: RolloutReplicaView, **changes: Any) -> RolloutView:
 def control_row(action: str, target: int = 2) -> ControlRow:
     """Return a control order for revision 2."""
     return ControlRow(version=1, action=action, target=target)
+
+
+def row(number=1, **changes):
+    """Return a healthy replica at revision 2."""
+    parts = {
+        "deployment": "web",
+        "workload": "web",
+        "replica": f"web.{number}",
+        "revision": 2,
+        "node": f"n{number}",
+        "site": "home",
+        "state": "running",
+        "healthy": True,
+        "slot": f"web/web.{number}",
+        "wanted": 2,
+    }
+    return ReplicaRow(**{**parts, **changes})
+
+
+def status(*rows, **changes):
+    """Return the status of revision 2 with these replicas expected."""
+    expected = tuple(Expected(slot=each.slot, node=each.node) for each in rows)
+    parts = {"name": "web", "version": 2, "expected": expected, "replicas": rows}
+    return Status(**{**parts, **changes})

@@ -6,6 +6,7 @@ from collections import deque
 from types import SimpleNamespace
 
 import msgspec
+import pytest
 from msgspec.structs import replace
 
 from edge import sealing
@@ -173,3 +174,8 @@ def open_site(tmp_path, monkeypatch, capsysbinary):
         assert not hub.submit(builders.node(DEVICES["n1"]))
         made.report("n1")
         yield made
+
+
+@pytest.fixture
+def site(tmp_path, monkeypatch, capsysbinary):
+    yield from open_site(tmp_path, monkeypatch, capsysbinary)

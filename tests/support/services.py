@@ -4,8 +4,11 @@ from typing import Any
 
 from hypothesis import strategies as st
 
+from edge.ctl.deploy.previews import network_policy, plan_text
+from edge.ctl.deploy.previews.plan import make_deploy_plan
 from edge.documents import Deployment
 from edge.model import Run, Serve
+from edge.placement import Placement
 from tests.support import builders
 from tests.support.replicas import a_workload
 
@@ -41,3 +44,18 @@ WORKLOAD = st.fixed_dictionaries(
 )
 DEPLOYMENT = st.dictionaries(st.sampled_from(WORDS), WORKLOAD, min_size=1)
 FLEETS = st.dictionaries(st.sampled_from(FLEET), DEPLOYMENT, min_size=1)
+
+
+def planned(before, after, name):
+    """Return the plan for deploying ``after[name]``."""
+    plan = make_deploy_plan(before.get(name), after[name], Placement(places={}), {})
+    return network_policy.add_policy_changes(plan, before, after[name])
+
+
+def call_lines(before, after, name):
+    """Return the plan's lines about calls."""
+    return [
+        line.strip()
+        for line in plan_text.format_plan(planned(before, after, name)).splitlines()
+        if line.startswith(("  network policy:", "  note:"))
+    ]

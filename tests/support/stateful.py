@@ -2,19 +2,28 @@
 
 from msgspec.structs import replace
 
+from edge.documents import schemas
 from edge.model import Volume, VolumeStatus
+from edge.model.replication import REPLICATION_FEATURE, CopyStatus, DataStatus, Replicate
 from edge.names import deployment_of, workload_of
 from edge.placement import volumes
 from edge.trust import Accepted, judge
+from hub.fleet import replication
 from hub.fleet.devices import DevicePresence
 from hub.intake import decision, decision_events
+from hub.integrations import metrics
+from hub.integrations.exposition import MetricsPage
 from hub.placement import moves
 from hub.store.state import HubState
 from tests.support import builders
 from tests.support.builders import HUB, NOW, Device, signed
 from tests.support.fleets import received_report
+from tests.support.health import api_rows, detected, doctor_findings
 
 DATA = (Volume(source="data", target="/data"),)
+DB = "notes/db.1"
+LATER = NOW + 50
+SCHEMAS = ("11", schemas.FEATURE_PREFIX + REPLICATION_FEATURE)
 
 
 def database(name="db", **changes):
@@ -143,3 +152,46 @@ class Fleet:
         verdict = judge(envelope, self.state.ledger, NOW)
         assert isinstance(verdict, Accepted), verdict
         self.state.add_document(verdict)
+
+
+class ReplicatingFleet(Fleet):
+    """Runs ``notes/db`` on n1, with devices that report what a test puts in ``reported``."""
+
+    def __init__(self, *data, **changes):
+        self.reported = {}
+        super().__init__()
+        self.deploy(database(**{"replicate": Replicate(), "failover": "available", **changes}))
+        self.reported["n1"] = {"data": data, "replicas": (builders.status(DB, 1),)}
+        self.settle()
+
+    def _report(self):
+        for name, device in self.devices.items():
+            fields = {"replicas": self.claims[name], "volumes": (), **self.reported.get(name, {})}
+            self.state.reports[device.id] = received_report(device, schemas=SCHEMAS, **fields)
+
+    def disconnect(self, name):
+        self.state.presence[self.devices[name].id] = DevicePresence(is_online=False, at=NOW)
+
+    def problems(self, kind="replication-lag"):
+        return detected(self.state, kind, LATER)
+
+    def findings(self):
+        findings = doctor_findings(api_rows(self.state, LATER))
+        subjects = {"replication", "volumes", "moves"}
+        return [(each.subject, each.level) for each in findings if each.subject in subjects]
+
+    def samples(self):
+        view, page = self.state.view(LATER), MetricsPage()
+        units = replication.replicated_units(
+            view.ledger.deployments, view.statuses.values(), view.placement.places, LATER, {}
+        )
+        metrics.add_replication_metrics(page, units)
+        return {
+            name.removeprefix("tutti_replication_"): [float(e.split()[-1]) for e in lines]
+            for name, lines in page.lines.items()
+        }
+
+
+def primary(age=5.0, **changes):
+    fields = {"slots": (DB,), "role": "primary", "copies": (CopyStatus(node="n2", age=age),)}
+    return DataStatus(**{**fields, **changes})

@@ -4,7 +4,7 @@ import socket
 from types import SimpleNamespace
 
 from edge.ctl import health_rows
-from tests.edge.mqtt.test_dial import CA_PEM
+from tests.support.certificates import CA_PEM
 
 
 def test_an_unreachable_broker_is_named_by_its_own_url():

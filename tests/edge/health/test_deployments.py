@@ -5,7 +5,6 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from edge import conditions
 from edge.ctl.output import tables
 from edge.documents import schemas
 from edge.health import Kind, find_problems
@@ -21,28 +20,19 @@ from tests.support.fleets import received_report
 from tests.support.health import (
     N1,
     N2,
+    NIGHTLY,
+    SLOT,
     api_rows,
     detected,
     disconnect,
     doctor_findings,
     hub,
+    hub_with_workload,
     kill_n1,
 )
 
-SLOT = "web/web.1"
 KINDS = {"workload-down", "replica-unhealthy", "job-failed", "job-missed", "log-forwarding-failed"}
-NIGHTLY = Run(at="0 2 * * *")
 FIRST_RUN = NOW + 18 * HOUR  # NOW is 08:00 UTC
-
-
-def fleet(status: dict[str, Any] | None, **workload: Any) -> HubState:
-    """Return a hub with one workload, for which n1 reports ``status``."""
-    deployment = builders.deployment(workloads=(builders.workload(**workload),), issued_at=NOW)
-    replicas = () if status is None else (builders.status(SLOT, **status),)
-    features = [conditions.FEATURE] if status and "conditions" in status else []
-    return hub(
-        signed(deployment), replicas=replicas, schemas=schemas.encode_capabilities(10, "", features)
-    )
 
 
 def at(state: HubState, now: float) -> HubState:
@@ -63,7 +53,7 @@ def doctor(state: HubState, now: float = NOW) -> set[str]:
 
 @pytest.mark.parametrize("replica_state", ["backing-off", "waiting", "starting", "running"])
 def test_workload_without_a_healthy_replica_is_down(replica_state: str) -> None:
-    state = fleet({"state": replica_state, "healthy": False})
+    state = hub_with_workload({"state": replica_state, "healthy": False})
     assert alerts(state) == ["workload-down"]
     assert "workloads" in doctor(state)
 
@@ -78,11 +68,13 @@ def test_unhealthy_replica_beside_a_healthy_one_is_reported() -> None:
 
 
 def test_healthy_collector_that_loses_lines_is_reported() -> None:
-    assert alerts(fleet({"reason": "log forwarding: lines were lost"})) == ["log-forwarding-failed"]
+    assert alerts(hub_with_workload({"reason": "log forwarding: lines were lost"})) == [
+        "log-forwarding-failed"
+    ]
 
 
 def test_one_healthy_replica_is_enough() -> None:
-    assert alerts(fleet({}, replicas=2)) == []
+    assert alerts(hub_with_workload({}, replicas=2)) == []
 
 
 @pytest.mark.parametrize(
@@ -96,36 +88,36 @@ def test_one_healthy_replica_is_enough() -> None:
     ],
 )
 def test_new_deployment_has_time_to_start_after_a_slow_pull(status, delay) -> None:
-    problems = detected(fleet({**status, "healthy": False}))
+    problems = detected(hub_with_workload({**status, "healthy": False}))
     assert [each.delay for each in problems if each.kind == "workload-down"] == [delay]
 
 
 def test_workload_is_not_down_while_its_old_revision_runs() -> None:
-    state = fleet({"state": "pulling", "healthy": False, "old_running": True})
+    state = hub_with_workload({"state": "pulling", "healthy": False, "old_running": True})
     assert alerts(state) == []
     kill_n1(state)
     assert alerts(state) == ["workload-down"]
 
 
 def test_unschedulable_workload_is_down() -> None:
-    state = fleet(None, require={"role": "gate"})
+    state = hub_with_workload(None, require={"role": "gate"})
     assert alerts(state) == ["workload-down"]
     assert "workloads" in doctor(state)
-    assert alerts(fleet(None, replicas=0, every="role=gate")) == ["workload-down"]
+    assert alerts(hub_with_workload(None, replicas=0, every="role=gate")) == ["workload-down"]
 
 
 def test_stopped_and_paused_workloads_are_not_down() -> None:
-    assert alerts(fleet({"state": "stopping", "healthy": False}, replicas=0)) == []
-    assert alerts(fleet({"state": "ready"})) == []
+    assert alerts(hub_with_workload({"state": "stopping", "healthy": False}, replicas=0)) == []
+    assert alerts(hub_with_workload({"state": "ready"})) == []
 
 
 def test_crash_loop_is_down_even_while_its_container_runs() -> None:
     restarted = frozenset({f"{SLOT} on n1"})
-    assert alerts(fleet({}), just_restarted=restarted) == ["workload-down"]
+    assert alerts(hub_with_workload({}), just_restarted=restarted) == ["workload-down"]
 
 
 def test_workload_is_down_only_if_neighbours_confirm_that_its_device_is() -> None:
-    state = fleet({})
+    state = hub_with_workload({})
     disconnect(state, N1)
     assert alerts(state) == []
     kill_n1(state)
@@ -134,13 +126,13 @@ def test_workload_is_down_only_if_neighbours_confirm_that_its_device_is() -> Non
 
 
 def test_replica_that_failed_over_is_no_problem() -> None:
-    state = fleet({})
+    state = hub_with_workload({})
     kill_n1(state, builders.status(SLOT, term=2))
     assert (alerts(state), doctor(state)) == ([], set())
 
 
 def test_site_without_a_healthy_replica_is_down_although_another_has_one() -> None:
-    state = fleet({"healthy": False}, replicas=2)
+    state = hub_with_workload({"healthy": False}, replicas=2)
     state.reports[N2.id] = received_report(N2, replicas=(builders.status("web/web.2"),))
     replicas = [structs.replace(e, site=f"site-{e.node}") for e in api_rows(state).replicas]
     (problem,) = detected(state, replicas=replicas)
@@ -161,14 +153,16 @@ def test_site_without_a_healthy_replica_is_down_although_another_has_one() -> No
 def test_job_has_failed_until_a_run_succeeds(replica_state, outcome, expected) -> None:
     job = JobStatus(outcome=outcome, ended_at=NOW)
     is_healthy = replica_state not in {"failed", "backing-off"}
-    state = fleet({"state": replica_state, "healthy": is_healthy, "job": job}, run=NIGHTLY)
+    state = hub_with_workload(
+        {"state": replica_state, "healthy": is_healthy, "job": job}, run=NIGHTLY
+    )
     assert alerts(state) == expected
     assert ("jobs" in doctor(state)) == bool(expected)
 
 
 def idle_job(next_at: float, ended_at: float = NOW, **status: Any) -> HubState:
     job = JobStatus(outcome="done", ended_at=ended_at, next_at=next_at)
-    return fleet({"state": "ready", "job": job, **status}, run=NIGHTLY)
+    return hub_with_workload({"state": "ready", "job": job, **status}, run=NIGHTLY)
 
 
 def test_job_on_a_dead_device_is_missed_once_it_is_too_late_to_start() -> None:
@@ -190,7 +184,7 @@ def test_missed_run_is_named_only_if_the_device_reports_its_runs() -> None:
     now = FIRST_RUN + DAY + 3 * HOUR
     first_run = schedule.format_local_time(FIRST_RUN, NIGHTLY.zone)
     (reported,) = detected(at(idle_job(FIRST_RUN + 2 * DAY), now), "job-missed", now)
-    (unreported,) = detected(at(fleet(None, run=NIGHTLY), now), "job-missed", now)
+    (unreported,) = detected(at(hub_with_workload(None, run=NIGHTLY), now), "job-missed", now)
     assert (first_run in reported.text, first_run in unreported.text) == (True, False)
 
 
@@ -211,7 +205,7 @@ def test_run_on_another_device_or_not_yet_reported_is_not_missed() -> None:
 def test_function_has_failed_only_after_three_runs_in_a_row(run: Run, failures: int) -> None:
     """An older device reports no count, so each of its failures is reported."""
     job = JobStatus(outcome="failed", ended_at=NOW, done_at=NOW - 60, failures=failures)
-    state = fleet({"state": "failed", "healthy": False, "job": job}, run=run)
+    state = hub_with_workload({"state": "failed", "healthy": False, "job": job}, run=run)
     is_tolerated = run.is_function and failures in {1, 2}
     assert alerts(state) == ([] if is_tolerated else ["job-failed"])
     assert bool(doctor(state)) != is_tolerated
@@ -220,7 +214,7 @@ def test_function_has_failed_only_after_three_runs_in_a_row(run: Run, failures: 
 @pytest.mark.parametrize("done_at", [0.0, NOW - DAY, NOW + DAY])
 def test_function_without_a_recent_success_has_failed_after_one_run(done_at: float) -> None:
     job = JobStatus(outcome="failed", ended_at=NOW, done_at=done_at, failures=1)
-    state = fleet({"state": "failed", "healthy": False, "job": job}, run=Run(http=8095))
+    state = hub_with_workload({"state": "failed", "healthy": False, "job": job}, run=Run(http=8095))
     assert alerts(state) == ["job-failed"]
     assert doctor(state)
 
@@ -231,7 +225,7 @@ def test_run_is_missed_if_the_previous_one_still_runs(spread: float) -> None:
     started = FIRST_RUN + schedule.jitter(run, "n1")
     for days, expected in ((0, []), (1, ["job-missed"])):
         job = JobStatus(next_at=round(started + (days + 1) * DAY))
-        state = fleet({"state": "running", "since": started // 1, "job": job}, run=run)
+        state = hub_with_workload({"state": "running", "since": started // 1, "job": job}, run=run)
         for now in (started + days * DAY + 10, started + (days + 1) * DAY - 10):
             assert alerts(at(state, now), now) == expected
             assert ("jobs" in doctor(state, now)) == bool(expected)
@@ -242,13 +236,18 @@ def test_skipped_run_stays_missed_after_a_run_that_outlasted_the_interval(took, 
     """A manual run that merely overlaps the scheduled time has done that run's work."""
     now = FIRST_RUN + DAY + 20
     job = JobStatus(outcome="done", ended_at=now, took=took, next_at=FIRST_RUN + 2 * DAY)
-    assert alerts(at(fleet({"state": "ready", "job": job}, run=NIGHTLY), now), now) == expected
+    assert (
+        alerts(at(hub_with_workload({"state": "ready", "job": job}, run=NIGHTLY), now), now)
+        == expected
+    )
 
 
 @pytest.mark.parametrize("run", [Run(http=8095), NIGHTLY])
 def test_starting_run_is_a_problem_only_if_it_is_stuck(run: Run) -> None:
     job = JobStatus(outcome="done", ended_at=NOW + HOUR)
-    state = fleet({"state": "starting", "healthy": False, "since": NOW, "job": job}, run=run)
+    state = hub_with_workload(
+        {"state": "starting", "healthy": False, "since": NOW, "job": job}, run=run
+    )
     busy, stuck = NOW + HOUR + 5, NOW + 2 * HOUR
     assert (alerts(at(state, busy), busy), doctor(state, busy)) == ([], set())
     assert alerts(at(state, stuck), stuck) == (["workload-down"] if run.is_function else [])
@@ -256,7 +255,7 @@ def test_starting_run_is_a_problem_only_if_it_is_stuck(run: Run) -> None:
 
 
 def test_replica_that_cannot_leave_a_drained_device_is_listed() -> None:
-    active = api_rows(fleet({}))
+    active = api_rows(hub_with_workload({}))
     nodes = [structs.replace(each, scheduling="drained") for each in active.nodes]
     drained = structs.replace(active, nodes=nodes)
     assert Kind.DRAIN_UNFINISHED not in {each.kind for each in find_problems(active)}

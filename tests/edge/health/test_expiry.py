@@ -26,7 +26,6 @@ from hub.keys import authority
 from hub.keys.enrolment import IssuedCertificate
 from hub.settings import Settings
 from hub.store.state import HubState
-from tests.hub.api.test_access_routes import operator
 from tests.support import builders, offline_hub
 from tests.support.builders import NOW, signed
 from tests.support.health import (
@@ -36,6 +35,7 @@ from tests.support.health import (
     doctor_findings,
     hub,
 )
+from tests.support.operators import operator
 
 
 @pytest.fixture

@@ -24,7 +24,6 @@ from hub.integrations import metrics
 from hub.integrations.exposition import MetricsPage
 from hub.store.state import HubState
 from hub.upgrades.attempts import BOOT_MARGIN
-from tests.hub.integrations.test_metrics import samples
 from tests.support import builders
 from tests.support.builders import NOW, signed
 from tests.support.fleets import received_report
@@ -35,6 +34,7 @@ from tests.support.health import (
     disconnect,
     hub,
 )
+from tests.support.metric_samples import samples
 
 DEADLINE = builders.rollout().progress_deadline + BOOT_MARGIN
 

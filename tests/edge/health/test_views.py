@@ -23,8 +23,6 @@ from hub.api import health_rows
 from hub.dashboard.model import snapshot
 from hub.dashboard.pages import router
 from hub.dashboard.parts import attention, headline
-from tests.edge.health.test_deployments import NIGHTLY, fleet
-from tests.edge.health.test_volumes import ReplicatingFleet, primary
 from tests.support import builders, rollout_hub
 from tests.support.backup_hub import BackupHub, record
 from tests.support.builders import DAY, NOW, signed
@@ -33,15 +31,20 @@ from tests.support.health import (
     LOCAL,
     N1,
     N2,
+    NIGHTLY,
     api_rows,
+    dashboard,
     detected,
     disconnect,
     doctor_findings,
     hub,
+    hub_with_workload,
     kill_n1,
     sick_neighbour,
     sick_report,
 )
+from tests.support.rollout_hub import rolled_back
+from tests.support.stateful import ReplicatingFleet, primary
 
 FULL = DeviceProblem("disk-full", "the disk of / is full", "remove a volume")
 LOST_LINES = conditions.create(conditions.LOG_FORWARDING, "failed", problem="lost lines")
@@ -54,13 +57,13 @@ def offline(state, *devices):
 
 
 def dead(*taken_over):
-    state = fleet({})
+    state = hub_with_workload({})
     kill_n1(state, *taken_over)
     return state
 
 
 def blocked():
-    state = offline(fleet({}), N1)
+    state = offline(hub_with_workload({}), N1)
     state.reports[N2.id] = received_report(N2, neighbours=(sick_neighbour(N1),))
     return state
 
@@ -70,19 +73,12 @@ def disk(free, *problems):
 
 
 def down(state, **status):
-    return fleet({"state": state, "healthy": False, **status})
+    return hub_with_workload({"state": state, "healthy": False, **status})
 
 
 def failed_runs(run, count):
     job = JobStatus(outcome="failed", ended_at=NOW, done_at=NOW, failures=count)
-    return fleet({"state": "failed", "healthy": False, "job": job}, run=run)
-
-
-def rolled_back():
-    site = rollout_hub.rolling()
-    site.fail(2, rollout_hub.N1)
-    site.decide()
-    return site.state
+    return hub_with_workload({"state": "failed", "healthy": False, "job": job}, run=run)
 
 
 def paused():
@@ -103,7 +99,7 @@ def removed_operator():
 
 
 def without_broker():
-    state = fleet({})
+    state = hub_with_workload({})
     state.broker_problem = "timed out"
     return state
 
@@ -129,26 +125,42 @@ def backups(**status):
 
 
 STATES = {
-    "healthy": (lambda: fleet({}), "", ""),
+    "healthy": (lambda: hub_with_workload({}), "", ""),
     "no broker": (without_broker, "error", "broker-unreachable"),
-    "stopped": (lambda: fleet(None, replicas=0), "", ""),
-    "stopping": (lambda: fleet({}, replicas=0), "warning", ""),
-    "crash loop": (lambda: fleet({"restarts": 9, "since": NOW}), "error", ""),
+    "stopped": (lambda: hub_with_workload(None, replicas=0), "", ""),
+    "stopping": (lambda: hub_with_workload({}, replicas=0), "warning", ""),
+    "crash loop": (lambda: hub_with_workload({"restarts": 9, "since": NOW}), "error", ""),
     "backing off": (lambda: down("backing-off"), "error", "workload-down"),
     "waiting": (lambda: down("waiting"), "error", "workload-down"),
     "unhealthy": (lambda: down("running"), "error", "workload-down"),
-    "no room": (lambda: fleet(None, require={"a": "b"}), "error", "work-unplaced workload-down"),
-    "no match": (lambda: fleet(None, replicas=0, every="a=b"), "error", "workload-down"),
-    "no secret": (lambda: fleet(None, replicas=0, secrets={"a": "/a"}), "error", "secret-unsealed"),
-    "no voters": (lambda: fleet({}, failover="strict"), "error", ""),
+    "no room": (
+        lambda: hub_with_workload(None, require={"a": "b"}),
+        "error",
+        "work-unplaced workload-down",
+    ),
+    "no match": (
+        lambda: hub_with_workload(None, replicas=0, every="a=b"),
+        "error",
+        "workload-down",
+    ),
+    "no secret": (
+        lambda: hub_with_workload(None, replicas=0, secrets={"a": "/a"}),
+        "error",
+        "secret-unsealed",
+    ),
+    "no voters": (lambda: hub_with_workload({}, failover="strict"), "error", ""),
     "revoked voter": (lambda: revoked_voter(failover="strict"), "warning", "voter-lost"),
     "unused revoked voter": (revoked_voter, "notice", ""),
-    "lost logs": (lambda: fleet({"conditions": (LOST_LINES,)}), "warning", "log-forwarding-failed"),
+    "lost logs": (
+        lambda: hub_with_workload({"conditions": (LOST_LINES,)}),
+        "warning",
+        "log-forwarding-failed",
+    ),
     "job failed": (lambda: failed_runs(NIGHTLY, 1), "error", "job-failed"),
     "function failed once": (lambda: failed_runs(Run(http=8095), 1), "notice", ""),
     "function keeps failing": (lambda: failed_runs(Run(http=8095), 3), "error", "job-failed"),
-    "idle device offline": (lambda: offline(fleet({}), N2), "warning", ""),
-    "device offline": (lambda: offline(fleet({}), N1), "error", "device-gone"),
+    "idle device offline": (lambda: offline(hub_with_workload({}), N2), "warning", ""),
+    "device offline": (lambda: offline(hub_with_workload({}), N1), "error", "device-gone"),
     "site offline": (lambda: offline(hub(), N1, N2), "warning", ""),
     "device dead": (dead, "error", "device-gone workload-down"),
     "failed over": (lambda: dead(builders.status("web/web.1", term=2)), "warning", ""),
@@ -207,11 +219,6 @@ def lasting_alerts(state):
     for now in (NOW, NOW + DAY):
         current = lifecycle.update_alerts(current, detected(state), now)
     return tuple(each.row for each in current.alerts.open)
-
-
-def dashboard(state, alerts=()):
-    extras = snapshot.DashboardExtras(alerts=alerts)
-    return attention.list_items(snapshot.take_snapshot(state, extras, NOW))
 
 
 @pytest.mark.parametrize(("build", "severity", "kinds"), STATES.values(), ids=STATES)
@@ -273,7 +280,7 @@ def test_the_headline_counts_a_waiting_replica_as_down_with_its_alert():
 
 @pytest.mark.parametrize("has_alerts", [False, True])
 def test_a_standby_that_waits_for_its_lease_does_not_hide_the_outage(has_alerts):
-    state = fleet({}, failover="strict")
+    state = hub_with_workload({}, failover="strict")
     kill_n1(state, builders.status("web/web.1", term=2, state="waiting", healthy=False))
     extras = snapshot.DashboardExtras(alerts=lasting_alerts(state) if has_alerts else ())
     taken = snapshot.take_snapshot(state, extras, NOW)

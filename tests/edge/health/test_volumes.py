@@ -5,80 +5,24 @@ from msgspec.structs import replace
 
 from edge.api.alerts import AlertRow
 from edge.ctl.deploy.revisions import overrides
-from edge.documents import schemas
 from edge.health import Kind
 from edge.model import Volume, VolumeStatus
 from edge.model.replication import (
-    REPLICATION_FEATURE,
     CopyStatus,
-    DataStatus,
     Replicate,
     TailStatus,
 )
 from hub.dashboard.model import snapshot
 from hub.dashboard.pages import router
 from hub.dashboard.parts import attention
-from hub.fleet import replication
 from hub.fleet.devices import DevicePresence
-from hub.integrations import metrics
-from hub.integrations.exposition import MetricsPage
-from tests.support import builders
 from tests.support.builders import NOW
-from tests.support.fleets import received_report
 from tests.support.health import (
     api_rows,
-    detected,
-    doctor_findings,
 )
-from tests.support.stateful import Fleet, database
+from tests.support.stateful import DB, LATER, ReplicatingFleet, database, primary
 
-DB = "notes/db.1"
-LATER = NOW + 50
-SCHEMAS = ("11", schemas.FEATURE_PREFIX + REPLICATION_FEATURE)
 DIVERGED = VolumeStatus(deployment="notes", volume="data-diverged-1")
-
-
-class ReplicatingFleet(Fleet):
-    """Runs ``notes/db`` on n1, with devices that report what a test puts in ``reported``."""
-
-    def __init__(self, *data, **changes):
-        self.reported = {}
-        super().__init__()
-        self.deploy(database(**{"replicate": Replicate(), "failover": "available", **changes}))
-        self.reported["n1"] = {"data": data, "replicas": (builders.status(DB, 1),)}
-        self.settle()
-
-    def _report(self):
-        for name, device in self.devices.items():
-            fields = {"replicas": self.claims[name], "volumes": (), **self.reported.get(name, {})}
-            self.state.reports[device.id] = received_report(device, schemas=SCHEMAS, **fields)
-
-    def disconnect(self, name):
-        self.state.presence[self.devices[name].id] = DevicePresence(is_online=False, at=NOW)
-
-    def problems(self, kind="replication-lag"):
-        return detected(self.state, kind, LATER)
-
-    def findings(self):
-        findings = doctor_findings(api_rows(self.state, LATER))
-        subjects = {"replication", "volumes", "moves"}
-        return [(each.subject, each.level) for each in findings if each.subject in subjects]
-
-    def samples(self):
-        view, page = self.state.view(LATER), MetricsPage()
-        units = replication.replicated_units(
-            view.ledger.deployments, view.statuses.values(), view.placement.places, LATER, {}
-        )
-        metrics.add_replication_metrics(page, units)
-        return {
-            name.removeprefix("tutti_replication_"): [float(e.split()[-1]) for e in lines]
-            for name, lines in page.lines.items()
-        }
-
-
-def primary(age=5.0, **changes):
-    fields = {"slots": (DB,), "role": "primary", "copies": (CopyStatus(node="n2", age=age),)}
-    return DataStatus(**{**fields, **changes})
 
 
 def test_a_recent_copy_is_no_problem():

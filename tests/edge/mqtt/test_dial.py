@@ -14,11 +14,9 @@ from edge.errors import TrustError, Unreachable
 from edge.mqtt import dial
 from edge.mqtt.dial import ReadSizeLimitedSocket
 from hub.keys import authority
+from tests.support.certificates import CA_KEY, CA_PEM, NOW
 
-NOW = 1_790_000_000.0
 WINDOW = tls.Validity(not_before=NOW - 1000, not_after=NOW + 1000)
-CA_KEY = authority.generate_key()
-CA_PEM = authority.create_ca_certificate(CA_KEY, "shop", NOW)
 CA = authority.load_ca(CA_PEM, CA_KEY)
 
 

@@ -10,8 +10,8 @@ from edge.errors import ManifestError
 from edge.manifest import parser
 from edge.model import Run
 from edge.secrets import secret_values
-from tests.edge.ctl.secrets.test_recipients import view
 from tests.support import builders as a
+from tests.support.deploy_plans import large_device
 
 MANIFEST = """name = "shop"
 [secret]
@@ -49,7 +49,7 @@ def test_bad_entry_is_refused_at_its_line_without_showing_a_value(entry):
 
 def test_only_the_site_without_its_own_value_waits():
     held = frozenset({"shop/pw", "shop/pw~a"})
-    nodes = [view(f"{site}1", site=site, sealed=held) for site in "ab"]
+    nodes = [large_device(f"{site}1", site=site, sealed=held) for site in "ab"]
     placed = placement.assign([a.deployment("shop", workloads=(DB,))], nodes, {})
     assert placed.places == {"shop/db~a": "a1"}
     assert "shop/pw~b" in str(placed.unplaced)

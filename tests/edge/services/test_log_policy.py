@@ -7,10 +7,9 @@ from edge.ctl.deploy.previews import network_policy
 from edge.documents import schemas
 from edge.rollout import replacement
 from edge.services import log_policy
-from tests.edge.ctl.deploy.previews.test_network_policy import call_lines
-from tests.edge.test_manifest_sections import refusal, workload
+from tests.edge.manifest_snippets import refusal, workload
 from tests.support import compose_files
-from tests.support.services import fleet
+from tests.support.services import call_lines, fleet
 
 FROM, TO = {"logs_from": ("shop/web",)}, {"logs_to": ("logs/ship",)}
 OPEN = fleet(logs={"ship": FROM}, shop={"web": TO, "db": {}})

@@ -22,6 +22,7 @@ from hub.intake.writer import StateWriter
 from hub.store.database import Database
 from hub.store.records import WriteBatch
 from tests.support import builders, metric_samples, offline_hub
+from tests.support.alerting import evaluate_for
 from tests.support.builders import Device, signed
 from tests.support.deploy_keys import key_list
 from tests.support.offline_hub import Clock
@@ -35,13 +36,6 @@ async def prepare(writer: StateWriter) -> None:
     offline_hub.report(writer, N1)
     await offline_hub.post(writer, signed(builders.deployment()))
     writer.state.presence[N1.id] = DevicePresence(is_online=False, at=writer.clock())
-
-
-async def evaluate_for(evaluator: AlertEvaluator, clock: Clock, seconds: float) -> None:
-    """Evaluate at the loop's interval for this many seconds."""
-    for _ in range(int(seconds / EVALUATION_INTERVAL)):
-        clock.now += EVALUATION_INTERVAL
-        await evaluator.evaluate()
 
 
 async def test_alert_survives_a_restart_and_is_emitted_once(tmp_path: Path) -> None:

@@ -2,8 +2,10 @@
 
 import pytest
 
-from tests.hub.alerts.test_sensor_monitor import COLD, WARM, at, curve, room
+from tests.hub import cold_room_hub
+from tests.hub.cold_room_hub import COLD, WARM, at, curve
 
+room = cold_room_hub.room
 __all__ = ["room"]
 pytestmark = pytest.mark.long
 

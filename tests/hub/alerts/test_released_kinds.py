@@ -13,13 +13,13 @@ from hub.alerts import detection, lifecycle, loop, storage
 from hub.alerts.models import Alert, AlertList
 from hub.alerts.notifications import receivers, transports
 from hub.broker import messages
-from tests.edge.health.test_views import dashboard, rolled_back
-from tests.hub.alerts.notifications.test_delivery import deliver_all, load_notifier
 from tests.support import builders, offline_hub
+from tests.support.alerting import deliver_all, load_notifier
 from tests.support.backup_hub import DB, BackupHub
 from tests.support.builders import NOW
-from tests.support.health import api_rows, detected, doctor_findings, hub
+from tests.support.health import api_rows, dashboard, detected, doctor_findings, hub
 from tests.support.receivers import receiving
+from tests.support.rollout_hub import rolled_back
 
 BOTH = ["rollout-failed", "rollout-stuck"]
 SHAPES = {

@@ -13,9 +13,8 @@ from edge.telemetry.series import BatchSeries, SeriesBatch
 from hub.alerts.loop import AlertEvaluator
 from hub.alerts.notifications import receivers
 from hub.fleet.devices import DevicePresence
-from tests.hub.alerts.notifications.test_delivery import deliver_all, load_notifier
-from tests.hub.alerts.test_loop import evaluate_for
 from tests.support import builders, offline_hub
+from tests.support.alerting import deliver_all, evaluate_for, load_notifier
 from tests.support.builders import Device, signed
 from tests.support.receivers import receiving
 

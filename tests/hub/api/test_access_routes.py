@@ -6,23 +6,13 @@ from msgspec.structs import replace
 
 from edge.documents import Scope
 from edge.trust import Ledger
-from hub.api.hub_routes import ApiInfo
-from hub.api.routes import Api
 from hub.intake.writer import StateWriter
 from hub.keys import links
 from tests.support import builders, offline_hub
 from tests.support.asgi import AsgiResponse
-from tests.support.operators import Operator
+from tests.support.operators import DASHBOARD_URL, Operator, operator
 
-DASHBOARD_URL = "https://fleet.example.org"
 LINK_REQUEST = b'{"name": "kitchen", "lasts": 3600}'
-
-
-async def operator(writer: StateWriter, at: str = DASHBOARD_URL) -> Operator:
-    """Log in at a hub whose dashboard has this URL."""
-    client = Operator(writer, Api(writer, ApiInfo(url="", broker="", version="1", dashboard=at)))
-    await client.log_in()
-    return client
 
 
 @pytest.fixture

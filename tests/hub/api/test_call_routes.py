@@ -9,31 +9,19 @@ from contextlib import closing
 import pytest
 
 from edge import audit, documents
-from edge.documents import Session, schemas
+from edge.documents import Session
 from edge.errors import StoreError
 from edge.mqtt.events import MqttMessage
 from edge.remote import frames
 from edge.remote.frames import RemoteCallFrame
-from hub.api.hub_routes import ApiInfo
 from hub.api.routes import Api
+from tests.hub.api import call_records
+from tests.hub.api.call_records import CALL, CURRENT_SCHEMAS, INFO, N1, record
 from tests.support import asgi, offline_hub
-from tests.support.builders import FLEET, OPERATOR, Device
+from tests.support.builders import FLEET, OPERATOR
 
-N1 = Device("n1")
-CALL = bytes(range(16))
+writer = call_records.writer
 CALLS_PATH = "/v1/nodes/n1/calls"
-INFO = ApiInfo(url="https://hub:8443", broker="mqtts://hub", version="9")
-CURRENT_SCHEMAS = schemas.encode_capabilities(schemas.newest_schema())
-
-
-@pytest.fixture
-async def writer(tmp_path):
-    """A hub that has a report from n1."""
-    offline_hub.init_hub(tmp_path)
-    async with offline_hub.open_writer(tmp_path) as opened:
-        await offline_hub.adopt_and_enrol(opened, N1)
-        offline_hub.report(opened, N1, schemas=CURRENT_SCHEMAS)
-        yield opened
 
 
 @pytest.fixture
@@ -122,11 +110,6 @@ async def test_a_call_requires_a_session(ask):
 
 
 HELLO = CALL + bytes([frames.CLIENT_HELLO_FRAME]) + bytes(32)
-
-
-def record(signer=OPERATOR, **changes):
-    fields = {"fleet": FLEET, "action": "exec", "node": "n1", "call": CALL.hex(), **changes}
-    return audit.sign_record(audit.AuditRecord(issued_at=1.0, **fields), signer).decode()
 
 
 async def logged_calls(ask):

@@ -9,16 +9,16 @@ from edge.api.audit import AuditItem
 from edge.documents import Session
 from hub.api.routes import Api
 from hub.store.records import WriteBatch
-from tests.hub.api import test_call_routes
+from tests.hub.api import call_records
 from tests.support import asgi
 from tests.support import builders as a
 
-writer = test_call_routes.writer
+writer = call_records.writer
 
 
 @pytest.fixture
 async def ask(writer):
-    app = Api(writer, test_call_routes.INFO).app
+    app = Api(writer, call_records.INFO).app
     nonce = (await asgi.send_request(app, "GET", "/v1/challenge")).json["nonce"]
     session = Session(fleet=a.FLEET, nonce=nonce, hub=writer.identity.key.public)
     reply = await asgi.send_request(
@@ -29,7 +29,7 @@ async def ask(writer):
 
 
 def record(**changes):
-    return test_call_routes.record(**{"action": audit.EXPORT_ACTION, "target": "web/pw", **changes})
+    return call_records.record(**{"action": audit.EXPORT_ACTION, "target": "web/pw", **changes})
 
 
 async def logged(ask, schema=13):

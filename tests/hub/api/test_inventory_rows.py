@@ -7,10 +7,10 @@ from hub.api import inventory_rows
 from hub.fleet.revisions import HISTORY_LIMIT
 from hub.store import state
 from hub.store.state import DatabaseSnapshot
-from tests.hub.intake.test_mqtt import N1, N2, FakeHub
-from tests.hub.store.test_state import META, stored
 from tests.support import builders as a
 from tests.support.builders import HUB, NOW, OPERATOR, enrolled, signed
+from tests.support.intake import N1, N2, FakeHub
+from tests.support.offline_hub import META, stored
 
 SYSTEM = SystemInfo(os="Debian 13", kernel="6.12", podman="5.4.2", needs_reboot=True)
 NEWEST = schemas.encode_capabilities(schemas.newest_schema())

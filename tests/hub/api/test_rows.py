@@ -12,7 +12,7 @@ from hub.api import rows
 from hub.fleet import devices, neighbours
 from hub.placement.moves import DeploymentsToSchedule
 from hub.store.state import FleetView
-from tests.hub.placement.test_replicated_data import DB, PROMOTE, REDIS, Site, replicated
+from tests.hub.replicated_site import DB, PROMOTE, REDIS, Site, replicated
 from tests.support import builders, call_count
 from tests.support.builders import NOW, Device, enrolled, ledger_of, signed
 from tests.support.fleets import cache_of, received_report, statuses_of

@@ -3,9 +3,11 @@
 import pytest
 
 from hub.container import commands
-from tests.hub.store.test_move_database import edge_hub, hub  # noqa: F401
+from tests.hub import hub_commands
 
-# ruff: noqa: F811 - the imported fixtures are parameters
+edge_hub = hub_commands.edge_hub
+hub = hub_commands.hub
+
 
 ROOT_MOUNT = "1 0 0:1 / / ro - overlay overlay rw\n"
 

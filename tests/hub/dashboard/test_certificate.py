@@ -1,7 +1,6 @@
 import asyncio
 import socket
 import ssl
-import subprocess
 from collections import Counter
 from pathlib import Path
 
@@ -12,24 +11,10 @@ from edge.errors import ConfigError
 from hub.dashboard import certificate
 from hub.dashboard.certificate import CERTIFICATE_FILE, PRIVATE_KEY_FILE
 from hub.settings import Settings
+from tests.support.certificates import self_signed
 
 DAY = 24 * 3600.0
 YEAR_2096 = 4e9
-
-
-def self_signed(folder: Path, name: str) -> tuple[Path, Path]:
-    """Create a self-signed certificate and its key."""
-    chain, key = folder / f"{name}.crt", folder / f"{name}.pem"
-    subprocess.run(
-        [
-            *("openssl", "req", "-x509", "-nodes", "-newkey", "ec", "-days", "30"),
-            *("-pkeyopt", "ec_paramgen_curve:prime256v1", "-subj", f"/CN={name}"),
-            *("-out", str(chain), "-keyout", str(key)),
-        ],
-        check=True,
-        capture_output=True,
-    )
-    return chain, key
 
 
 def test_installs_a_valid_certificate_with_a_private_key_file(tmp_path: Path) -> None:

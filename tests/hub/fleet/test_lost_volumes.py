@@ -8,7 +8,7 @@ from edge.model.backup_status import BackupRecord
 from hub.fleet import lost_volumes
 from hub.fleet.backup_records import VolumeBackup, volume_key
 from hub.keys.enrolment import IssuedCertificate
-from tests.hub.placement.test_replicated_data import DB, Site
+from tests.hub.replicated_site import DB, Site
 from tests.support import backup_hub, builders
 from tests.support.builders import NOW
 from tests.support.health import detected

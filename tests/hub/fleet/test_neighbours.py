@@ -1,21 +1,17 @@
 from collections.abc import Mapping
-from random import Random
 
 import pytest
 
-from edge import sealing
 from edge.documents import Report
 from edge.model import Neighbour
 from edge.names import NodeName
 from hub.fleet import devices, neighbours
 from hub.fleet.devices import DevicePresence, LivenessData
 from hub.fleet.neighbours import HEARTBEAT_MAX_AGE, Connectivity, ForwardedHeartbeat
-from netmesh import wire
-from netmesh.cipher import PairwiseKeyCipher
-from netmesh.gossip import HEARTBEAT_KEY, GossipStore
 from tests.support import builders
 from tests.support.builders import NOW, Device, enrolled, ledger_of, signed
 from tests.support.fleets import received_report
+from tests.support.intake import heartbeats_of
 
 N1, N2, N3, N4 = DEVICES = tuple(Device(f"n{number}") for number in (1, 2, 3, 4))
 BY_NAME = {each.name: each for each in DEVICES}
@@ -190,18 +186,6 @@ def test_ignores_observers_that_are_revoked_offline_or_at_another_site() -> None
 
 N1, N2 = Device("n1"), Device("n2")
 LEDGER = ledger_of(enrolled(N1, N2))
-
-
-def heartbeats_of(device: Device, count: int, *, by: Device | None = None) -> list[str]:
-    """Return a device's first heartbeats, encoded as neighbours forward them."""
-    signer = by or device
-    own = GossipStore(
-        me=device.id,
-        cipher=PairwiseKeyCipher(signer.mesh, signer.sign),
-        sequence=Random(1).randrange(100),
-    )
-    gossip = (own.announce(HEARTBEAT_KEY, b"1") for _ in range(count))
-    return [sealing.to_text(wire.encode_gossip_entry(each)) for each in gossip]
 
 
 def forwarding_report(beat: str, of: Device = N2) -> Report:

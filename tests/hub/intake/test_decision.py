@@ -8,30 +8,10 @@ from hub.fleet.devices import DevicePresence
 from hub.fleet.neighbours import ForwardedHeartbeat
 from hub.intake import decision
 from hub.placement.assignments import AssignmentChanges
-from hub.store.state import HubState
 from tests.support import builders
-from tests.support.builders import HUB, NOW, Device, empty_ledger, enrolled, signed
+from tests.support.builders import HUB, NOW, enrolled, signed
 from tests.support.fleets import places_of, received_report
-
-N1, N2 = Device("n1"), Device("n2")
-
-
-def state(*envelopes: bytes, hub: str = HUB.public) -> HubState:
-    """Return the state of a hub to which n1 and n2 have reported."""
-    hub_state = HubState(hub=hub, ledger=empty_ledger())
-    for each in (*enrolled(N1, N2), *envelopes):
-        verdict = judge(each, hub_state.ledger, NOW)
-        assert isinstance(verdict, Accepted), verdict
-        hub_state.add_document(verdict)
-    hub_state.reports = {each.id: received_report(each) for each in (N1, N2)}
-    return hub_state
-
-
-def decide_and_apply(hub_state: HubState) -> decision.SchedulingDecision:
-    decided = decision.compute_scheduling_decision(hub_state, NOW)
-    signed_documents = [decision.sign_document(each, HUB) for each in decided.plan.assignments]
-    decision.apply_scheduling_decision(hub_state, decided, signed_documents)
-    return decided
+from tests.support.intake import N1, N2, decide_and_apply, state
 
 
 def test_deployment_is_placed_and_assigned() -> None:

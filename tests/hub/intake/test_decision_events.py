@@ -6,9 +6,9 @@ from edge.documents.voices import Door
 from edge.trust import judge
 from hub.intake import decision, decision_events
 from hub.store.state import HubState
-from tests.hub.intake.test_decision import N1, N2, decide_and_apply, state
 from tests.support import builders
 from tests.support.builders import NOW, signed
+from tests.support.intake import N1, N2, decide_and_apply, state
 
 WEB = builders.deployment()
 

@@ -1,5 +1,3 @@
-from collections import Counter
-
 import msgspec
 import pytest
 
@@ -8,9 +6,7 @@ from edge.documents import schemas
 from edge.documents.upgrades import UpgradePermit
 from edge.model import Held, Neighbour
 from edge.model.replication import DataStatus
-from edge.mqtt.events import MqttMessage
 from edge.names import NodeName, Slot
-from edge.trust import Accepted, judge
 from edge.upgrades.releases import REBOOTING_FEATURE
 from hub.fleet.devices import DevicePresence
 from hub.intake import mqtt
@@ -18,41 +14,11 @@ from hub.intake.mqtt import (
     NO_EFFECTS,
     STALE_REPORTS_BEFORE_ALARM,
     MessageEffects,
-    MessageHandler,
 )
 from hub.placement.inputs import ReplicaOwner
-from hub.store.state import HubState
-from tests.hub.fleet.test_neighbours import heartbeats_of
 from tests.support import builders, rollout_hub
-from tests.support.builders import HUB, NOW, Device, empty_ledger, enrolled, signed
-
-N1, N2 = Device("n1"), Device("n2")
-
-
-class FakeHub:
-    """A `MessageHandler` with a hub state that knows n1 and n2, and a manual clock."""
-
-    def __init__(self) -> None:
-        self.counters: Counter[str] = Counter()
-        self.handler = MessageHandler(counters=self.counters)
-        self.state = HubState(hub=HUB.public, ledger=empty_ledger())
-        self.now = NOW
-        for each in enrolled(N1, N2):
-            self.add_document(each)
-
-    def add_document(self, data: bytes) -> None:
-        verdict = judge(data, self.state.ledger, self.now)
-        assert isinstance(verdict, Accepted)
-        self.state.add_document(verdict)
-
-    def receive(self, leaf: str, payload: bytes, *, retain: bool = False) -> MessageEffects:
-        topic = f"edge/v1/shop/nodes/{leaf}"
-        message = MqttMessage(topic=topic, payload=payload, retain=retain)
-        return self.handler.receive(self.state, message, self.now)
-
-    def report(self, seq: int = 1, *, retain: bool = False, **changes) -> MessageEffects:
-        data = signed(builders.report(N1, seq, **changes))
-        return self.receive("n1/report", data, retain=retain)
+from tests.support.builders import NOW, signed
+from tests.support.intake import N1, N2, FakeHub, heartbeats_of
 
 
 @pytest.fixture

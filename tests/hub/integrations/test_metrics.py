@@ -7,15 +7,9 @@ from edge.telemetry import keys
 from hub.integrations import metrics
 from hub.integrations.exposition import MetricsPage
 from tests.support import builders
+from tests.support.metric_samples import samples
 
 N1 = NodeRow(name="n1", id="d-1", site="kiel", labels={}, state="ready", last_seen=7.0, version="1")
-
-
-def samples(output: MetricsPage) -> dict[str, float]:
-    """Return each sample's value, by name and labels."""
-    lines = "".join(output.render()).splitlines()
-    pairs = (line.rsplit(" ", 1) for line in lines if not line.startswith("#"))
-    return {name: float(value) for name, value in pairs}
 
 
 def node_samples(latest: dict[str, float], row: NodeRow = N1) -> dict[str, float]:

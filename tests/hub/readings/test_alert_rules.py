@@ -3,9 +3,11 @@
 import pytest
 
 from edge.model import AlertRule, ValueTable
-from tests.hub.alerts.test_sensor_monitor import WARM, ColdRoom, room
+from tests.hub import cold_room_hub
+from tests.hub.cold_room_hub import WARM, ColdRoom
 from tests.support import builders, offline_hub
 
+room = cold_room_hub.room
 __all__ = ["room"]
 pytestmark = pytest.mark.long
 

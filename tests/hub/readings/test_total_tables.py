@@ -13,7 +13,7 @@ from hub.readings import time_zones, total_tables, totals
 from hub.readings.database import MetricsDatabase
 from hub.readings.records import ReceivedPoints
 from hub.readings.total_rollup import TotalsRollup
-from tests.hub.readings.test_totals import DAY, HOUR, describe, inverter, list_rows, readings
+from tests.hub.readings.meters import DAY, HOUR, describe, inverter, list_rows, readings
 
 KEY = SeriesKey("app/meter~north", "", "energy_kwh_total")
 END = 100 * DAY

@@ -7,32 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edge.telemetry.series import SeriesPoint
-from hub.readings import totals
-from hub.readings.time_zones import load_calendar
-
-HOUR = 3600
-DAY = 24 * HOUR
-
-
-def readings(*values, start=DAY, every=HOUR, seconds=60):
-    """Return points whose windows end at ``start`` and then at regular intervals."""
-    return [
-        SeriesPoint(start + number * every - seconds, seconds, value, value, value)
-        for number, value in enumerate(values)
-        if value is not None
-    ]
-
-
-def list_rows(points, per="hour", zone="UTC", since=0, until=None):
-    calendar = load_calendar(per, zone)
-    periods = totals.sum_periods(totals.find_increases(points, None), calendar)
-    until = until or points[-1].at + points[-1].seconds
-    return list(totals.list_rows(periods, calendar, since, until))
-
-
-def describe(rows):
-    return " ".join("-" if e.value is None else f"{'~' * e.is_estimated}{e.value:g}" for e in rows)
+from tests.hub.readings.meters import DAY, HOUR, describe, inverter, list_rows, readings
 
 
 @pytest.mark.parametrize(
@@ -110,15 +85,6 @@ def test_zeros_between_the_readings_of_a_rising_counter_never_change_its_sum(
     for per in ("hour", "day"):
         total = sum(each.value or 0 for each in list_rows(points, per))
         assert total == pytest.approx(levels[-1] - levels[0], abs=0.01)
-
-
-def inverter(days):
-    """Return half-hourly values that rise by 10 from 06:00 to 18:00, and are 0 at night."""
-    return [
-        8000 + 10 * day + 10 * (n - 12) / 24 if 12 <= n <= 36 else 0
-        for day in range(days)
-        for n in range(48)
-    ]
 
 
 def test_an_inverter_that_sleeps_at_night_has_its_daily_yield():

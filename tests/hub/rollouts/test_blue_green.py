@@ -13,8 +13,8 @@ from hub.rollouts.models import (
     RolloutScope,
     RolloutStep,
 )
-from tests.hub.rollouts.test_state_machine import NEW, OLD, failed, fleet, proved, unit
-from tests.hub.rollouts.test_state_machine import given as has
+from tests.hub.rollouts.units import NEW, OLD, failed, fleet, proved, unit
+from tests.hub.rollouts.units import given as has
 from tests.support import builders
 
 BLUE_GREEN = Rollout(

@@ -1,9 +1,8 @@
 """A revision stays marked as rolled back after later deploys."""
 
-from tests.hub.api.test_access_routes import operator
-from tests.hub.dashboard.pages.test_deployment import page
 from tests.support import builders, offline_hub, rollout_hub
-from tests.support.rollout_hub import N1, version
+from tests.support.operators import operator
+from tests.support.rollout_hub import N1, page, version
 
 
 def test_dashboard_tells_a_failed_revision_from_a_replaced_one():

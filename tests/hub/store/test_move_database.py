@@ -1,51 +1,20 @@
 """Moving a fleet to PostgreSQL and back with `edge-hub` commands."""
 
-import os
 import sqlite3
 from contextlib import closing
 from pathlib import Path
 
-import pytest
-
 from edge.api.hub import Event
-from hub import cli, settings
+from hub import settings
 from hub.store import connect
 from hub.store.credentials import REVOKED_TOKENS_DB_KEY
 from hub.store.records import WriteBatch
+from tests.hub import hub_commands
+from tests.hub.hub_commands import NOTE
 from tests.support import builders, offline_hub, postgres
 
-NOTE = "# the hub of our shops\r\nannounce = false"
-
-
-@pytest.fixture
-def edge_hub(capsys):
-    """Runs a command and returns its stderr; the exit code must be ``code``."""
-
-    def run(state: Path, *arguments: object, code: int = 0) -> str:
-        with pytest.raises(SystemExit) as exited:
-            cli.main([*map(str, arguments), "--state", str(state)])
-        stderr = capsys.readouterr().err
-        assert exited.value.code == code, stderr
-        return stderr
-
-    mask = os.umask(0o022)
-    yield run
-    os.umask(mask)
-
-
-@pytest.fixture
-async def hub(tmp_path: Path) -> Path:
-    """The folder of a hub with a device that runs something."""
-    folder, device = tmp_path / "hub", builders.Device("n1")
-    folder.mkdir()
-    offline_hub.init_hub(folder)
-    (folder / "hub.toml").write_text(NOTE)
-    async with offline_hub.open_writer(folder) as writer:
-        await offline_hub.adopt_and_enrol(writer, device)
-        offline_hub.report(writer, device)
-        await offline_hub.post(writer, builders.signed(builders.deployment()))
-        await writer.flush()
-    return folder
+edge_hub = hub_commands.edge_hub
+hub = hub_commands.hub
 
 
 def opened(state: Path):

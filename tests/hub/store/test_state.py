@@ -6,20 +6,10 @@ from hub.store import records, state
 from hub.store.records import DocumentRow
 from hub.store.state import DatabaseSnapshot, HubState
 from tests.support import builders, deploy_keys
-from tests.support.builders import FLEET, HUB, NOW, Device, enrolled, signed
-from tests.support.offline_hub import root_fingerprint
+from tests.support.builders import HUB, NOW, Device, enrolled, signed
+from tests.support.offline_hub import META, stored
 
 N1 = Device("n1")
-META = {"fleet": FLEET, "anchor": root_fingerprint()}
-
-
-def stored(*envelopes: bytes) -> tuple[DocumentRow, ...]:
-    """Return the database rows for these envelopes."""
-    rows = []
-    for data in envelopes:
-        document, digest = builders.decode_unverified(data)
-        rows.append(records.document_row(document, digest, data, NOW))
-    return tuple(rows)
 
 
 def restored(*envelopes: bytes, **changes: object) -> HubState:

@@ -1,10 +1,5 @@
 """The agent verifies documents, stores them before acting, and survives restarts."""
 
-import os
-import resource
-from collections.abc import Iterator
-from contextlib import contextmanager
-
 import pytest
 from msgspec.structs import replace
 
@@ -13,70 +8,14 @@ from edge.ctl.deploy.revisions import overrides
 from edge.errors import StoreError, TrustError
 from edge.registry import access
 from edge.registry.access import RegistryAccess
-from node.desired.agent import Agent
 from node.desired.report import build_report
-from node.desired.site_decision import FailoverDecision
-from node.device import device as devices
-from node.device import identity, journal
-from node.device.device import Device
-from node.settings import Settings
+from tests.support import agents
 from tests.support import builders as a
+from tests.support.agents import agent, assigned, sealed_for
+from tests.support.file_limits import full_disk
 
-KEYS = "keys.json"
+folder = agents.folder
 WEB = a.place("web/web.1")
-
-
-@pytest.fixture
-def folder(tmp_path):
-    """Return the state folder of a device that enrolled as n1."""
-    (tmp_path / "anchor").write_text(f"shop {a.empty_ledger().anchor}\n")
-    keys = identity.create(tmp_path / KEYS, os.urandom)
-    device = reopen_device(tmp_path)
-    member = documents.Member(
-        fleet=a.FLEET, device=keys.device, name="n1", version=1, voucher="v1", keys=keys.public
-    )
-    signed = documents.sign(member, a.JOIN, keys.sign)
-    for each in (a.signed(a.trusted()), a.signed(a.voucher()), signed):
-        verdict = a.trust.judge(each, device.ledger, a.NOW)
-        device.ledger.record(verdict)
-        device.store.save_documents([verdict], device.ledger)
-    return tmp_path
-
-
-def reopen_device(folder) -> Device:
-    settings = Settings(state=folder)
-    return devices.open_device_state(settings, None, os.urandom, lambda: a.NOW)
-
-
-class AllPermits(frozenset):
-    """A set that contains every update permit."""
-
-    def __contains__(self, _):
-        return True
-
-
-ALONE = FailoverDecision(permits=AllPermits())
-"""A site decision that permits every update."""
-
-
-def agent(folder, site: FailoverDecision = ALONE) -> Agent:
-    """Return the agent of a freshly started daemon."""
-    log = journal.load(folder / "events.jsonl")
-    return Agent(device=reopen_device(folder), journal=log, facts=a.facts(), site_decision=site)
-
-
-def assigned(node: Agent, *places: object, seq: int = 1) -> bytes:
-    """Return the hub's assignment to this device."""
-    document = documents.Assignment(
-        fleet=a.FLEET,
-        node="n1",
-        device=node.device.identity.device,
-        generation=1,
-        term=1,
-        seq=seq,
-        replicas=tuple(places),
-    )
-    return a.signed(document)
 
 
 def report_of(agent):
@@ -293,30 +232,6 @@ def test_device_awaiting_approval_is_not_ready(folder):
     assert not node.device_status().is_ready
 
 
-def sealed_for(
-    node: Agent, name: str = "sensor/token", value: bytes = b"hunter2", version: int = 1
-) -> bytes:
-    """Return a secret sealed to this very device."""
-    me = node.device.identity
-    inside = documents.SecretValue(
-        fleet=a.FLEET,
-        name=name,
-        version=version,
-        recipient=me.device,
-        value=a.sealing.to_text(value),
-    )
-    sealed = a.sealing.seal(me.seal.public, documents.sign(inside, a.OPERATOR))
-    outside = documents.Secret(
-        fleet=a.FLEET,
-        name=name,
-        version=version,
-        recipient=me.device,
-        box=a.sealing.to_text(sealed),
-        issued_at=a.NOW,
-    )
-    return a.signed(outside)
-
-
 def test_damaged_node_document_stops_no_replica(folder):
     """The device's labels are unknown until the document is resent."""
     node = agent(folder)
@@ -340,17 +255,6 @@ def test_damaged_node_document_stops_no_replica(folder):
     assert [each.slot for each in again.replicas()] == ["web/web.1"]
     again.receive(envelope.bundle(messages))
     assert [each.slot for each in again.replicas()] == ["web/web.1"]
-
-
-@contextmanager
-def full_disk() -> Iterator[None]:
-    """Let no file of this process grow, as on a disk without a free block."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_FSIZE)
-    resource.setrlimit(resource.RLIMIT_FSIZE, (0, hard))
-    try:
-        yield
-    finally:
-        resource.setrlimit(resource.RLIMIT_FSIZE, (soft, hard))
 
 
 def test_documents_are_requested_again_after_a_full_disk(folder):

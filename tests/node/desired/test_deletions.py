@@ -4,7 +4,7 @@ import pytest
 
 from node.desired import deletions
 from node.uplink.neighbours import sync_server
-from tests.node.desired.test_inventory import N1, device
+from tests.node.desired.ledgers import N1, device
 from tests.support import builders as a
 
 NAMES = [f"p{number}" for number in range(60)]

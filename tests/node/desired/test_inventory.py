@@ -2,20 +2,11 @@
 
 from edge.trust import Ledger
 from node.desired import inventory
+from tests.node.desired.ledgers import N1, N2, device
 from tests.support import builders as a
-from tests.support.verification import record_accepted
 
-N1, N2 = a.Device("n1"), a.Device("n2")
 SLOT = a.plan_slot("web/web.1", N2)
 PLAN = a.plan(seq=7, slots=(SLOT,), members=(a.site_member(N2, node_version=1),))
-
-
-def device(*documents) -> Ledger:
-    """Return n1's ledger with these documents added."""
-    ledger = a.ledger_of(a.enrolled(N1), me=N1.id, counts_uses=False)
-    for each in documents:
-        record_accepted(ledger, each)
-    return ledger
 
 
 def streams(ledger: Ledger, *missing: str) -> set[str]:

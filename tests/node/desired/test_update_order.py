@@ -10,10 +10,12 @@ from node.desired.observed import ObservedState
 from node.desired.resolved import resolve_revision
 from node.desired.site_decision import FailoverDecision
 from node.desired.update_order import dependency_hold
-from tests.node.desired.test_agent import agent, assigned, folder
+from tests.support import agents
 from tests.support import builders as a
+from tests.support.agents import agent, assigned
 from tests.support.replicas import a_port
 
+folder = agents.folder
 __all__ = ["folder"]
 DB = a.workload("db")
 MIGRATE = a.workload("migrate", run=Run(), needs=("db",))

@@ -24,7 +24,7 @@ from node.failover.owners import ReplicaOwner
 from node.failover.state_machine import FailoverStateMachine
 from node.failover.takeover_order import TAKEOVER_DELAY_PER_RANK
 from node.lease.protocol import LeaseGranted, LeaseRequest
-from tests.node.failover.test_state_machine import (
+from tests.node.failover.inputs import (
     HOLDER,
     ME,
     OTHER,

@@ -1,15 +1,7 @@
 """Takeovers when the site plan does not list a slot, or its owner is unknown."""
 
 from node.failover.owners import ReplicaOwner
-from tests.node.failover.test_state_machine import (
-    HOLDER,
-    SLOT,
-    after,
-    failover,
-    kinds,
-    site_input,
-    view,
-)
+from tests.node.failover.inputs import HOLDER, SLOT, after, failover, kinds, site_input, view
 
 
 def test_slot_missing_from_the_site_plan_is_not_taken_over() -> None:

@@ -10,10 +10,13 @@ from node.failover import claims
 from node.failover.claims import OwnershipClaim
 from node.lease import protocol
 from node.lease.protocol import LeaseGranted, LeaseRequest
-from tests.node.desired.test_agent import assigned
-from tests.node.failover.test_loop import N2, SLOT, clock, folder, give, start
+from tests.support import agents, failover_loop
 from tests.support import builders as a
+from tests.support.agents import assigned
+from tests.support.failover_loop import N2, SLOT, clock, give
 
+folder = agents.folder
+start = failover_loop.start
 __all__ = ["folder", "start"]
 OTHER_SLOT = "web/db.1"
 

@@ -20,11 +20,13 @@ from node.rollout.budget_messages import (
     UpdateIntent,
 )
 from node.rollout.update_permits import WAITING_FOR_PERMIT_STATUS
-from tests.node.desired.test_agent import assigned, folder
-from tests.node.failover import test_loop as sites
-from tests.node.failover.test_loop import N2, SLOT, FakeMesh, Start, start
+from tests.support import agents, failover_loop
 from tests.support import builders as a
+from tests.support.agents import assigned
+from tests.support.failover_loop import N2, SLOT, FakeMesh, Start
 
+start = failover_loop.start
+folder = agents.folder
 __all__ = ["folder", "start"]
 KEY = budget_messages.gossip_key("web")
 NEW = 2
@@ -33,7 +35,7 @@ NEW = 2
 def device(start: Start, **rollout: object) -> FailoverLoop:
     """A device that runs the slot, healthy, under a rollout of its deployment."""
     site = start()
-    sites.give(site)
+    failover_loop.give(site)
     newest = site.agent.ledger.deployments["web"]
     site.agent.ledger.deployments["web"] = msgspec.structs.replace(
         newest, rollout=a.rollout(**rollout)
@@ -75,7 +77,7 @@ def add_neighbour(site: FailoverLoop, intent: UpdateIntent | None = None) -> Non
     site.site_config.roster = SiteMemberList(site="s", members={N2.id: entry})
     announced_intent = {KEY: budget_messages.encode_update_intent(intent)} if intent else {}
     peer = Peer(device=N2.id, name="n2", state="alive", since=0.0)
-    sites.clock[0] = 200.0  # long after the start
+    failover_loop.clock[0] = 200.0  # long after the start
     mesh(site).view = MeshView(at=200.0, peers={N2.id: peer}, gossip={N2.id: announced_intent})
 
 

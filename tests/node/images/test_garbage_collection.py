@@ -13,12 +13,14 @@ from node.images import retention
 from node.images.garbage_collection import PULLED_IMAGES_FILE, ImageCollector, PulledImages
 from node.images.registry_proxy import partial
 from node.images.retention import UNUSED_IMAGE_TTL, ImageRemoval
-from tests.node.desired.test_agent import agent, folder
-from tests.node.rollout.test_manager import SLOT, baking_agent
+from tests.support import agents
 from tests.support import builders as a
+from tests.support.agents import agent
+from tests.support.baking_device import SLOT, baking_agent
 from tests.support.fake_runtime import FakeRuntime
 from tests.support.replicas import a_replica, image, image_id
 
+folder = agents.folder
 __all__ = ["folder"]
 SPACE = FreeSpace(disk_free=8192 * MIB, memory_total=1, memory_available=1)
 PULL = Pull(image=image(), platform=image().platforms[0], reason="needed")

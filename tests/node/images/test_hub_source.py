@@ -4,9 +4,10 @@ from pathlib import Path
 from types import SimpleNamespace
 
 from node.images import hub_source
-from tests.node.desired.test_agent import agent, folder
-from tests.support import builders
+from tests.support import agents, builders
+from tests.support.agents import agent
 
+folder = agents.folder
 __all__ = ["folder"]
 
 

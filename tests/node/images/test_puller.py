@@ -5,66 +5,28 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
 from edge.disk_space import FreeSpace
 from edge.errors import EdgeError, RuntimeFailure, TemporaryError
 from edge.model import MIB
 from edge.registry.access import RegistryAccess
-from node.containers.actions import Pull
 from node.containers.runtime import ProxyPull
 from node.images import retention
 from node.images.garbage_collection import PulledImages
 from node.images.puller import ImagePuller
 from node.images.registry_proxy.messages import (
     ImageReady,
-    ProxyReply,
     PullError,
-    ServeImageRequest,
-    ServeLayerRequest,
 )
 from node.images.signature_policy import load_signature_policy
+from tests.node.images.fake_proxy import PULL, FakeProxy
 from tests.support import virtual_time
 from tests.support.fake_runtime import FakeRuntime
-from tests.support.replicas import image
 
-PULL = Pull(image=image(), platform=image().platforms[0], reason="needed")
 LOCKED = PullError(id="", problem="log in", is_locked_out=True)
 FEDORA = b"""{"default": [{"type": "insecureAcceptAnything"}], "transports": {
  "docker": {"registry.example/own": [{"type": "signedBy", "keyPath": "/etc/key"}]},
  "docker-daemon": {"": [{"type": "insecureAcceptAnything"}]}}}"""
-
-
-class FakeProxy:
-    """A registry proxy that returns a preset reply."""
-
-    def __init__(self, answer: ProxyReply, later: PullError | None = None) -> None:
-        self.answer, self.later = answer, later
-        self.open: set[str] = set()
-        self.partial = ""
-        self.is_lingering = False
-
-    async def start(self, ident: str) -> None:
-        self.open.add(ident)
-
-    async def serve(self, request: ServeImageRequest) -> ProxyReply:
-        self.open.add(request.id)
-        self.partial = request.partial
-        return self.answer
-
-    async def serve_layer(self, _request: ServeLayerRequest) -> ProxyReply:
-        platform = PULL.platform
-        return replace(self.answer, image_id=platform.image_id, manifest=platform.manifest)
-
-    def pull_error(self, _ident: str) -> PullError | None:
-        return self.later
-
-    def progress(self, _ident: str) -> str:
-        return "5 of 50 MiB"
-
-    async def close(self, ident: str, *, expects_more: bool = False) -> None:
-        self.is_lingering |= expects_more
-        self.open.discard(ident)
 
 
 def new_puller(proxy: FakeProxy, access: RegistryAccess | None = None) -> ImagePuller:

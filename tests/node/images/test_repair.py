@@ -16,7 +16,7 @@ from node.images.garbage_collection import PulledImages
 from node.images.puller import ImagePuller
 from node.images.registry_proxy.messages import ImageReady, ProxyReply, PullError
 from node.images.repair import DAY, REGISTRY_RETRY_INTERVAL, ImageRepairer
-from tests.node.images.test_puller import FakeProxy
+from tests.node.images.fake_proxy import FakeProxy
 from tests.support.fake_runtime import FakeRuntime
 from tests.support.replicas import image
 

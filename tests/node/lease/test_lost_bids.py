@@ -2,26 +2,15 @@
 
 import pytest
 
-from node.lease.manager import DesiredLease, LeaseManager
+from node.lease.manager import LeaseManager
 from node.lease.protocol import Voter
-
-SLOT = "shop/db.1"
+from tests.node.lease.bids import SLOT, bid
 
 
 @pytest.fixture
 def site():
     voters = {each: Voter(me=each, version=1, voters=frozenset("abc")) for each in "abc"}
     return {name: LeaseManager(me=name, voter=voter) for name, voter in voters.items()}
-
-
-def bid(site, name, term, now, reachable):
-    """Ask for the lease, or give it up with term 0. Return whether the device holds it."""
-    wanted = {SLOT: DesiredLease(term=term, lease=8.0)} if term else {}
-    for peer, message in site[name].step(wanted, frozenset(), now):
-        if peer in reachable:
-            for _, reply in site[peer].receive(name, message, now):
-                site[name].receive(peer, reply, now)
-    return SLOT in site[name].held_leases(now)
 
 
 @pytest.mark.parametrize("terms", [(2,), (3,), (3, 4)])

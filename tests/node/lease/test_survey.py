@@ -4,7 +4,7 @@ import pytest
 
 from node.lease.manager import LeaseManager
 from node.lease.protocol import EXTENDED_LEASE_MAX, LeaseReport, Voter
-from tests.node.lease.test_lost_bids import bid
+from tests.node.lease.bids import bid
 
 
 def boot(name, now):

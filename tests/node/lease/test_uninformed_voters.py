@@ -4,7 +4,7 @@ import pytest
 
 from node.lease.manager import LeaseManager
 from node.lease.protocol import EXTENDED_LEASE_MAX, Voter
-from tests.node.lease.test_lost_bids import SLOT, bid
+from tests.node.lease.bids import SLOT, bid
 
 
 @pytest.fixture

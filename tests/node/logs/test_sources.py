@@ -3,33 +3,11 @@
 import pytest
 from msgspec.structs import replace
 
-from node.containers.log_config import LogLocations
 from node.device import journal
 from node.logs.messages import DEVICE_LOG_NAME
 from node.logs.records import NANOS_PER_SECOND
-from node.logs.sources import EventLogReader, LogCatalog
-from tests.support.logs import line, texts
-from tests.support.replicas import a_container, a_replica
-
-
-def make_catalog(folder, *containers):
-    """Return a log catalog in which each container has logged its own name."""
-    for each in containers:
-        userdata = folder / "store/overlay-containers" / each.id / "userdata"
-        userdata.mkdir(parents=True)
-        (userdata / "ctr.log").write_bytes(line(1, each.name))
-    return LogCatalog(
-        containers=lambda: containers,
-        journal=journal.load(folder / "events"),
-        store=folder / "store",
-        folders=LogLocations(str(folder / "disk"), str(folder / "memory")),
-    )
-
-
-WEB, WEB_2, DB = (
-    a_container(a_replica(slot), id=f"{number}" * 64)
-    for number, slot in enumerate(("web/web.1", "web/web.2", "db/db.1"), start=1)
-)
+from node.logs.sources import EventLogReader
+from tests.support.logs import DB, WEB, WEB_2, line, make_catalog, texts
 
 
 @pytest.mark.parametrize(

@@ -9,8 +9,7 @@ from node.logs import messages, streaming
 from node.logs.messages import EndOfExistingLogs, LogChunk, LogStreamDecoder
 from node.logs.sources import LogCatalog
 from node.logs.streaming import LogSession
-from tests.node.logs.test_sources import DB, WEB, WEB_2, make_catalog
-from tests.support.logs import line, lines, texts
+from tests.support.logs import DB, WEB, WEB_2, line, lines, make_catalog, texts
 
 
 def write(catalog: LogCatalog, container, content: bytes) -> None:

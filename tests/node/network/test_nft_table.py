@@ -10,10 +10,10 @@ from hypothesis import strategies as st
 from edge.model import Port, Serve
 from edge.services.policy import Service, ServiceRecord
 from netmesh.view import MeshView, Peer
-from node.containers.network.veth import ContainerEndpoint
 from node.network import nft_table, overlay, peers
 from node.network.nft_table import FunctionPort, NetworkState
 from node.network.peers import RemoteReplica
+from tests.support.replicas import endpoint
 
 ELEMENTS = st.dictionaries(st.sampled_from("abc"), st.sampled_from(["", "1 . 2"]))
 TABLES = st.fixed_dictionaries({"ports": ELEMENTS, "itself": ELEMENTS})
@@ -40,18 +40,6 @@ def test_diff_script_turns_one_table_into_the_other(current, desired):
     text = nft_table.render_nft_update_script(desired, current)
     assert apply_script(current, text) == desired
     assert bool(text) == (desired != current)
-
-
-def endpoint(number=2, workload="web", **changes):
-    """A container with an address."""
-    defaults = {
-        "name": f"tutti-{number}",
-        "address": f"240.0.0.{number}",
-        "slot": f"shop/{workload}.{number}",
-        "deployment": "shop",
-        "workload": workload,
-    }
-    return ContainerEndpoint(**(defaults | changes))
 
 
 def test_published_port_keeps_its_bind_address():

@@ -9,9 +9,11 @@ from edge.model import Health
 from edge.registry import access
 from edge.registry.access import RegistryAccess
 from node.network import permissions
-from tests.node.desired.test_agent import agent, assigned, folder, sealed_for
+from tests.support import agents
 from tests.support import builders as a
+from tests.support.agents import agent, assigned, sealed_for
 
+folder = agents.folder
 __all__ = ["folder"]
 
 BOBS = Scope(name="bobs", sites=("home",))

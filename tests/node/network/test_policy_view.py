@@ -10,11 +10,13 @@ from node.desired.observed import ObservedState
 from node.desired.site_decision import FailoverDecision
 from node.network import peers, policy_view
 from node.rollout.limits import ReplicaOwnership
-from tests.node.desired.test_agent import agent, folder
+from tests.support import agents
 from tests.support import builders as a
+from tests.support.agents import agent
 from tests.support.replicas import a_container
 from tests.support.services import SQL
 
+folder = agents.folder
 __all__ = ["folder"]
 
 API = a.workload("api")

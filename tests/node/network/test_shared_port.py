@@ -16,8 +16,15 @@ from node.network.nft_table import NetworkState
 from node.network.peers import RemoteReplica
 from node.network.stale_connections import Backends, Connection
 from node.reconcile.planner import PlannerInput, plan_container_actions
-from tests.node.network.test_nft_table import endpoint
-from tests.support.replicas import HEALTH, HOST, a_container, a_replica, a_workload, image_id
+from tests.support.replicas import (
+    HEALTH,
+    HOST,
+    a_container,
+    a_replica,
+    a_workload,
+    endpoint,
+    image_id,
+)
 
 WEB = ("shop", "web")
 OLD = endpoint(2, ports=(Port(host=53, container=53, protocol="udp"),))

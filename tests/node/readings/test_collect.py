@@ -12,13 +12,15 @@ from edge.model.metrics import Collect
 from node.functions.subscriptions import SubscriptionFactory
 from node.network import permissions
 from node.readings.collect import ReadingCollector
-from tests.integration.test_collect_messages import send
-from tests.integration.test_runs_messages import is_listening, mosquitto
-from tests.node.desired.test_agent import agent, folder
+from tests.support import agents
+from tests.support.agents import agent
 from tests.support.broker_site import HOST, eventually, free_port
 from tests.support.collecting_device import ListRecorder, deploy, idle_network
+from tests.support.loopback_broker import is_listening, mosquitto
+from tests.support.mqtt_floods import send
 from tests.support.mqtt_packets import publish
 
+folder = agents.folder
 __all__ = ["folder"]
 
 

@@ -1,39 +1,10 @@
 """Limits on the device, with its real store and forward."""
 
-import json
-from pathlib import Path
-
 import pytest
 
-from edge.model.metrics import AlertRule
 from edge.util import files
-from node.readings.local_alerts import LocalAlerts
 from node.readings.recorder import Reading
-from tests.support import builders
-from tests.support.readings import START, SensorDevice, series_key
-
-KEY = series_key()
-
-
-class Freezer(SensorDevice):
-    """A device with one sensor and one limit."""
-
-    def __init__(self, folder: Path, duration: float, **settings) -> None:
-        super().__init__(folder, **settings)
-        self.events = []
-        rule = AlertRule(metric=KEY.name, above=-15.0, duration=duration)
-        self.workloads = {KEY.source: builders.workload(alerts={"warm": rule})}
-        self.alerts = LocalAlerts(self.pipeline, lambda *event: self.events.append(event))
-        self.alerts.update(self.workloads)
-
-    async def measure(self, value: float, seconds: int) -> None:
-        assert not self.record([Reading(KEY, value)])
-        for _ in range(seconds // 20):
-            self.alerts.update(self.workloads)
-            await self.run(20, step=20)
-
-    def active(self, source: str = KEY.source) -> list[dict]:
-        return json.loads(self.alerts.encode_active(source))
+from tests.support.readings import FREEZER_KEY, START, Freezer, series_key
 
 
 async def test_an_offline_device_alerts_its_own_workload_until_the_value_is_back(tmp_path):
@@ -43,7 +14,7 @@ async def test_an_offline_device_alerts_its_own_workload_until_the_value_is_back
     assert not device.active()
     await device.measure(6, 60)
     assert [(e["sensor"], e["peak"], e["since"]) for e in device.active()] == [
-        (KEY.sensor, 7, START)
+        (FREEZER_KEY.sensor, 7, START)
     ]
     assert not device.active("other/other.1")
     await device.measure(-18, 0)
@@ -56,7 +27,7 @@ async def test_the_hub_gets_what_it_needs_ahead_of_the_schedule(tmp_path, durati
     device = Freezer(tmp_path, duration, uplink="wan")
     await device.measure(-18, 1200)
     await device.measure(7, duration + 40)
-    assert device.hub.points[KEY, START + 1200] == (7, 7, 7)
+    assert device.hub.points[FREEZER_KEY, START + 1200] == (7, 7, 7)
     assert device.hub.received[-1].until == START + 1200 + duration
 
 
@@ -86,11 +57,11 @@ async def test_an_alert_ends_with_its_rule(tmp_path):
 async def test_an_alert_sends_only_its_own_open_window_at_once(tmp_path):
     device = Freezer(tmp_path, 0.0)
     await device.measure(-18, 20)
-    device.record([Reading(KEY, 7), Reading(series_key(1), -18)])
+    device.record([Reading(FREEZER_KEY, 7), Reading(series_key(1), -18)])
     await device.run(1, step=1)
-    assert device.hub.points == {(KEY, START): (-18, 7, 7)}
+    assert device.hub.points == {(FREEZER_KEY, START): (-18, 7, 7)}
     await device.measure(-19, 60)
-    assert device.hub.points[KEY, START] == (-19, -19, 7)
+    assert device.hub.points[FREEZER_KEY, START] == (-19, -19, 7)
 
 
 async def test_a_second_alert_has_its_own_start_and_peak(tmp_path):
@@ -105,7 +76,7 @@ async def test_a_crossing_reaches_the_hub_before_it_has_lasted_for_the_duration(
     await device.measure(-18, 80)
     await device.measure(7, 0)
     await device.run(1, step=1)
-    assert device.hub.points[KEY, START + 60] == (7, 7, 7)
+    assert device.hub.points[FREEZER_KEY, START + 60] == (7, 7, 7)
 
 
 @pytest.mark.parametrize("earlier", ["start_daemon", "restart_daemon", "cut_power"])
@@ -117,7 +88,7 @@ async def test_a_crossing_outlasts_a_power_cut_of_an_offline_device(tmp_path, ea
     device.cut_power()
     device.hub.is_connected = True
     await device.run(180)
-    assert device.hub.points == {(KEY, START): (7, 7, 7)}
+    assert device.hub.points == {(FREEZER_KEY, START): (7, 7, 7)}
 
 
 async def test_a_saved_crossing_does_not_replace_a_later_reading(tmp_path):
@@ -128,7 +99,7 @@ async def test_a_saved_crossing_does_not_replace_a_later_reading(tmp_path):
     await device.measure(6, 180)
     device.cut_power()
     await device.run(180)
-    assert device.hub.points == {(KEY, START): (6, 6, 7)}
+    assert device.hub.points == {(FREEZER_KEY, START): (6, 6, 7)}
 
 
 async def test_a_local_alert_does_not_wait_for_the_end_of_a_window(tmp_path):
@@ -167,4 +138,4 @@ async def test_a_crossing_is_sent_at_once_on_a_lan_with_many_series(tmp_path):
     await device.run(80, series=32, step=20)
     assert device.pipeline.budget.schedule.every > 60
     await device.measure(7, 20)
-    assert device.hub.points[KEY, START + 60][1] == 7
+    assert device.hub.points[FREEZER_KEY, START + 60][1] == 7

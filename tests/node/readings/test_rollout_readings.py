@@ -8,9 +8,10 @@ from edge.model.metrics import AlertRule
 from edge.telemetry.series import SeriesKey
 from node.readings.recorder import Reading
 from node.rollout.bake_time import BakeState, BakingRevision
-from tests.node.desired.test_agent import folder
+from tests.support import agents
 from tests.support.collecting_device import CollectingDevice, deploy
 
+folder = agents.folder
 __all__ = ["folder"]
 KEY = SeriesKey("web/web.1", "", "rejects")
 

@@ -5,9 +5,10 @@ import json
 import pytest
 
 from edge.model.metrics import AlertRule
-from tests.node.desired.test_agent import folder
+from tests.support import agents
 from tests.support.collecting_device import CollectingDevice, deploy
 
+folder = agents.folder
 __all__ = ["folder"]
 
 

@@ -6,7 +6,7 @@ from edge.model import Run
 from node.containers.replica import Replica
 from node.reconcile import job_step, planner
 from node.rollout.bake_time import BakeCriteria, BakeTracker
-from tests.node.reconcile.test_job_step import JobDevice, job, workflow_step
+from tests.support.job_device import JobDevice, job, workflow_step
 from tests.support.replicas import exited
 
 SLOT = "web/web.1"

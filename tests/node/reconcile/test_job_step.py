@@ -7,79 +7,18 @@ from edge.errors import ConfigError
 from edge.model import NO_TIMEOUT, ReplicaStatus, Run
 from edge.names import Slot
 from node.containers.actions import Create, ProvideSecrets, Pull, Remove, Start, Stop, WipeSecrets
-from node.containers.replica import Hold, Replica
-from node.reconcile import job_step, outcome, planner
-from node.runs.scheduler import JobScheduler
-from tests.support.decisions import with_holds
-from tests.support.planning import Device, kinds
+from node.containers.replica import Hold
+from node.reconcile import job_step
+from tests.support.job_device import JobDevice, job, workflow_step
+from tests.support.planning import kinds
 from tests.support.replicas import (
-    PodmanModel,
     a_container,
     a_port,
     a_replica,
     a_workload,
     exited,
     image,
-    image_id,
 )
-
-WALL = 1_800_000_000.0
-
-
-class JobDevice(Device):
-    """A device with the records of its jobs in a folder."""
-
-    def __init__(self, folder) -> None:
-        super().__init__(PodmanModel())
-        self.model.images = {image_id(1), image_id(2)}
-        self.statuses: tuple[ReplicaStatus, ...] = ()
-        self.is_woken = False
-        self.runs = JobScheduler(
-            folder=folder,
-            node="n1",
-            outputs_folder=str(folder / "handed"),
-            wall=lambda: WALL + self.now,
-            floor=lambda: 0.0,
-            clock=lambda: self.now,
-            emit_event=lambda *_, **__: None,
-            wake_reconciler=lambda: setattr(self, "is_woken", True),
-            record_note=lambda *_: None,
-        )
-
-    def look(self, *wanted: Replica) -> planner.ReconcilePlan:
-        """Plan once, as the daemon does."""
-        here = self.model.sighting.containers
-        jobs = self.runs.advance(wanted, here, frozenset(), self.history)
-        statuses = {each.slot: each for each in self.statuses}
-        ready = [with_holds(e, replicas=jobs, statuses=statuses, containers=here) for e in jobs]
-        plan = self.plan(ready, jobs=self.runs.states)
-        self.statuses = plan.statuses
-        return plan
-
-    def work(self, *wanted: Replica) -> planner.ReconcilePlan:
-        """Perform plans until one is empty; return that."""
-        for _ in range(20):
-            self.is_woken, before = False, self.statuses
-            plan = self.look(*wanted)
-            if not (plan.actions or self.is_woken or plan.statuses != before):
-                return plan
-            for chain in plan.chains:
-                for action in chain.actions:
-                    if isinstance(action, Start):
-                        self.runs.mark_started(action.slot, action.version)
-                    self.model.perform(action)
-                self.history = outcome.record_actions_succeeded(self.history, chain, self.now)
-        raise AssertionError(f"did not converge: {plan.actions}")
-
-    def end(self, code: int = 0) -> None:
-        """Make the running container exit with a code."""
-        (one,) = self.model.running("web/web.1")
-        self.model.add(exited(one, code, exited_at=one.started_at + 3))
-
-
-def job(run: Run | None = None, **changes) -> Replica:
-    changes = {"run": run or Run(), **changes}
-    return a_replica(workload=a_workload(**changes))
 
 
 @pytest.fixture
@@ -158,13 +97,6 @@ def test_only_a_failed_job_is_unhealthy_during_bake_time():
     assert job_step.job_health_sample(status).is_unhealthy
     running = job_step.job_health_sample(replace(status, state="running"))
     assert (running.is_unhealthy, running.has_begun) == (False, False)
-
-
-def workflow_step(*needs: str, name: str = "web", run: Run | None = None) -> Replica:
-    """Return a job that depends on other jobs of its deployment."""
-    built = a_workload(name=name, run=run or Run(), needs=needs)
-    before = tuple(each.partition(":")[0] for each in needs)
-    return a_replica(f"web/{name}.1", workload=built, inputs=before)
 
 
 def test_workflow_steps_run_in_order_within_one_run(device):

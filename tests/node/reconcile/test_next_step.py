@@ -7,20 +7,11 @@ from edge.conditions import STOP_HOLD
 from edge.model import Port
 from node.containers import container_spec
 from node.containers.actions import Create, Remove, Start, Stop, WipeSecrets
-from node.containers.replica import Container, Hold
+from node.containers.replica import Hold
 from node.reconcile import backoff, next_step
 from node.reconcile.backoff import RestartRecord
-from node.reconcile.next_step import ReplicaStepInput
+from tests.support.planning import WEB, make_input
 from tests.support.replicas import HOST, a_container, a_replica, a_workload, exited
-
-WEB = a_replica()
-
-
-def make_input(current: Container | None, **changes) -> ReplicaStepInput:
-    """Return the input for one replica whose container has run long enough."""
-    record = RestartRecord(process_key=current.process_key if current else "")
-    built = ReplicaStepInput(replica=WEB, host=HOST, current=current, record=record, now=100.0)
-    return replace(built, **changes)
 
 
 def test_running_replica_needs_no_action():

@@ -8,7 +8,7 @@ from node.containers.actions import Start, Stop
 from node.reconcile import backoff, next_step, outcome
 from node.reconcile.backoff import RestartRecord
 from node.reconcile.planner import ActionChain
-from tests.node.reconcile.test_next_step import make_input
+from tests.support.planning import make_input
 from tests.support.replicas import a_container, a_replica, a_workload
 
 HEALTH = Health(http="http://:80/")

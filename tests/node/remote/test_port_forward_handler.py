@@ -6,12 +6,12 @@ import pytest
 
 from edge.documents import Scope
 from edge.remote.channel import DataChunk
-from tests.node.remote import test_dispatcher
-from tests.node.remote.test_dispatcher import start_call
+from tests.node.remote import call_ends
+from tests.node.remote.call_ends import start_call
 from tests.support import builders as a
 
-target = test_dispatcher.target
-dispatcher = test_dispatcher.dispatcher
+target = call_ends.target
+dispatcher = call_ends.dispatcher
 BANNER = b"SSH-2.0-test\r\n"
 
 

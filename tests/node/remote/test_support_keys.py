@@ -10,14 +10,14 @@ from edge.model import Run
 from edge.remote import permission
 from edge.remote.permission import RemoteCallTarget
 from node.remote.handlers import HANDLERS
-from tests.edge.remote import test_permission
-from tests.node.remote import test_dispatcher
-from tests.node.remote.test_dispatcher import SLOT, start_call
+from tests.node.remote import call_ends
+from tests.node.remote.call_ends import SLOT, start_call
 from tests.support import builders as a
+from tests.support import remote_commands
 from tests.support.deploy_keys import CI, HELPDESK, LIFETIME, VIEWER, with_support_key
 
-target = test_dispatcher.target
-dispatcher = test_dispatcher.dispatcher
+target = call_ends.target
+dispatcher = call_ends.dispatcher
 
 ALLOWED = {
     "log": {"slot": SLOT},
@@ -35,15 +35,15 @@ def accept(ledger, document, *signers):
 
 @pytest.fixture
 def ledger():
-    result = test_permission.ledger()
+    result = remote_commands.ledger()
     accept(result, with_support_key(), a.ROOT)
     return result
 
 
 def verify(ledger, call, signer=HELPDESK, now=a.NOW):
     body = msgspec.json.encode(ALLOWED[call]).decode()
-    command = msgspec.structs.replace(test_permission.command(), call=call, body=body)
-    keys = {"nonce": test_permission.NONCE, "key": test_permission.KEY}
+    command = msgspec.structs.replace(remote_commands.command(), call=call, body=body)
+    keys = {"nonce": remote_commands.NONCE, "key": remote_commands.KEY}
     return permission.verify_signed_command(documents.sign(command, signer), ledger, now, **keys)
 
 

@@ -10,55 +10,32 @@ from edge.errors import StoreError
 from edge.rollout.shapes import Wave, Window
 from edge.secrets import sealed_text
 from node.desired.agent import Agent
-from node.desired.report import build_report
 from node.desired.site_decision import FailoverDecision
 from node.rollout import bake_time
-from node.rollout.bake_time import HealthSample
-from node.rollout.limits import ReplicaOwnership
-from tests.node.desired.test_agent import ALONE, agent, assigned, folder, full_disk
+from tests.support import agents
 from tests.support import builders as a
+from tests.support.agents import ALONE, agent, assigned
+from tests.support.baking_device import (
+    OLD,
+    SLOT,
+    baking_agent,
+    newest,
+    report,
+    sample,
+    site_decision,
+    versions,
+)
+from tests.support.file_limits import full_disk
 
+folder = agents.folder
 __all__ = ["folder"]
-SLOT = "web/web.1"
-OLD = a.deployment()
 LATE = a.rollout(waves=(Wave(nodes=("n5",)), Wave(share=10_000)))
 CANARY = a.Device("n5")
-
-
-def newest(**changes: Any) -> a.Deployment:
-    """Return revision 2, with n1 in its first wave."""
-    revision = a.deployment(version=2, **{"rollout": a.rollout(), "fallback": 1} | changes)
-    changed = (msgspec.structs.replace(each, env={"BUILD": "2"}) for each in revision.workloads)
-    return msgspec.structs.replace(revision, workloads=tuple(changed))
-
-
-def baking_agent(folder, **changes: Any) -> Agent:
-    """Return a device that ran revision 1 and is baking revision 2."""
-    node = agent(folder)
-    first = [a.signed(OLD), assigned(node, a.place(SLOT))]
-    node.receive(envelope.bundle(first))
-    second = [a.signed(newest(**changes)), assigned(node, a.place(SLOT, 2), seq=2)]
-    node.receive(envelope.bundle(second))
-    return node
-
-
-def versions(node: Agent) -> list[int]:
-    return [each.version for each in node.replicas()]
-
-
-def sample(version: int = 2, **changes: Any) -> HealthSample:
-    """Return a health sample of the slot, healthy by default."""
-    fields = {"has_begun": True, "is_healthy": True, "is_unhealthy": False}
-    return HealthSample(slot=SLOT, version=version, failures=0, reason="", **{**fields, **changes})
 
 
 def events(node: Agent) -> list[str]:
     kinds = {"trial", "proved", "bad", "went back"}
     return [each.kind for each in node.journal.events if each.kind in kinds]
-
-
-def report(node: Agent) -> a.Report:
-    return build_report(node, counter=(1, 1), instance="i", address="", replicas=())
 
 
 def test_new_revision_bakes_and_this_survives_a_restart(folder):
@@ -339,13 +316,6 @@ def test_failure_survives_a_damaged_newest_revision(folder):
     assert versions(again) == [1]
     again.receive(envelope.bundle([a.signed(newest())]))
     assert versions(again) == [1]
-
-
-def site_decision(**order: Any) -> FailoverDecision:
-    """Return a site decision with this ownership that permits every update."""
-    return FailoverDecision(
-        ownership=ReplicaOwnership(**order), standby={SLOT: 2}, permits=ALONE.permits
-    )
 
 
 @pytest.mark.parametrize(("previous", "runs"), [(1, 1), (2, 2), (0, 2)])

@@ -11,8 +11,10 @@ from msgspec.structs import replace
 from edge import envelope
 from edge.rollout.shapes import Wave
 from node.desired.agent import Agent
-from tests.node.desired.test_agent import agent, assigned, folder, full_disk
-from tests.node.rollout.test_manager import (
+from tests.support import agents
+from tests.support import builders as a
+from tests.support.agents import agent, assigned
+from tests.support.baking_device import (
     OLD,
     SLOT,
     baking_agent,
@@ -22,9 +24,10 @@ from tests.node.rollout.test_manager import (
     site_decision,
     versions,
 )
-from tests.support import builders as a
 from tests.support.decisions import with_holds
+from tests.support.file_limits import full_disk
 
+folder = agents.folder
 __all__ = ["folder"]
 KEEP_FOR = 60.0
 BLUE_GREEN = a.rollout(strategy="blue-green", waves=(Wave(share=10_000),), keep_for=KEEP_FOR)

@@ -3,17 +3,8 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edge.telemetry import aggregation
 from node.telemetry import backlog
-from node.telemetry.backlog import BacklogEntry
-
-
-def entry(number, temperature=40.0, workload="", **more):
-    """Return a 15-minute window."""
-    values = {"temp_c": temperature}
-    return BacklogEntry(
-        workload, aggregation.window_from_sample(values, number * 900.0, 900.0), **more
-    )
+from tests.support.metric_samples import entry
 
 
 @given(st.lists(st.integers(-40, 120), min_size=1, max_size=60), st.integers(200, 4000))

@@ -4,7 +4,7 @@ import pytest
 
 from edge.errors import StoreError
 from node.telemetry import backlog_file
-from tests.node.telemetry.test_backlog import entry
+from tests.support.metric_samples import entry
 
 ENTRIES = (entry(1), entry(2, workload="web/a"))
 

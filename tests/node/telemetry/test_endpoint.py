@@ -3,42 +3,10 @@
 import asyncio
 import os
 import stat
-from contextlib import asynccontextmanager, suppress
+from contextlib import suppress
 
 from node.telemetry.endpoint import SOCKET_NAME, CustomMetricsServer
-
-OK = b"HTTP/1.1 204"
-
-
-def workload_folder(tmp_path, name="web/a"):
-    """Create the folder that the runtime mounts into a container."""
-    folder = tmp_path / name
-    folder.mkdir(parents=True)
-    return folder
-
-
-@asynccontextmanager
-async def serving(endpoint):
-    """Serve while the block runs."""
-    async with asyncio.TaskGroup() as group:
-        task = group.create_task(endpoint.run())
-        yield
-        task.cancel()
-
-
-async def post(folder, text):
-    """Post metrics as a workload does, and return the response."""
-    descriptor = os.open(folder, os.O_PATH)
-    try:
-        path = f"/proc/self/fd/{descriptor}/{SOCKET_NAME}"
-        reader, writer = await asyncio.open_unix_connection(path)
-    finally:
-        os.close(descriptor)
-    body = text.encode()
-    writer.write(b"POST / HTTP/1.1\r\nContent-Length: %d\r\n\r\n" % len(body) + body)
-    answer = await reader.read()
-    writer.close()
-    return answer
+from tests.support.metrics_endpoint import OK, post, serving, workload_folder
 
 
 async def test_take_returns_the_aggregated_metrics_once(tmp_path):

@@ -24,6 +24,7 @@ from tests.support import builders as a
 RELEASE = a.release(version="99.0.0")
 RECORD = Record(system="package", architecture="amd64")
 FLEET = world.initial_fleet()
+UPGRADE = a.upgrade(releases=(RELEASE,))
 
 
 class VictimSpec(DeviceSpec):
@@ -121,3 +122,9 @@ def upgrade_fixture() -> Iterator[ScriptedUpgrade]:
         Scenario(seed=1, sites={}, deployments={}, duration=0)
     ) as simulation:
         yield ScriptedUpgrade(simulation)
+
+
+def start_trial(device: ScriptedUpgrade) -> None:
+    device.receive(UPGRADE, device.permit())
+    device.receive(device.permit(attempt=1))
+    assert device.status.state == "verifying"

@@ -14,9 +14,9 @@ from node.upgrade.older_releases import event_log
 from tests.node.upgrade.fixtures import (
     RELEASE,
     ScriptedUpgrade,
+    start_trial,
     upgrade_fixture,  # noqa: F401
 )
-from tests.node.upgrade.test_service import start_trial
 from tests.support import builders
 
 NO_NFT = "DNS for containers is unavailable: nft -f failed: ; run `edge-node install` again"

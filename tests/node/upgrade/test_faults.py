@@ -12,10 +12,12 @@ from node.upgrade import self_test
 from node.upgrade.exchange import Exchange
 from node.upgrade.messages import Health, Request
 from node.upgrade.updater import Updater
-from tests.node.upgrade.test_slots import Card, PowerCut, _no_reboot_or_fsync  # noqa: F401
+from tests.node.upgrade import memory_card
+from tests.node.upgrade.memory_card import Card, PowerCut
 from tests.support import builders as a
 from tests.support.packaged_device import HEALTHY, PackagedDevice
 
+no_reboot_or_fsync = memory_card.no_reboot_or_fsync
 ROLLOUT = a.rollout(healthy_for=120, progress_deadline=300)
 
 

@@ -17,23 +17,17 @@ from node.upgrade import events, health_gate, service
 from tests.node.upgrade.fixtures import (
     RECORD,
     RELEASE,
+    UPGRADE,
     ScriptedUpgrade,
+    start_trial,
     upgrade_fixture,  # noqa: F401
 )
 from tests.support import builders as a
-
-UPGRADE = a.upgrade(releases=(RELEASE,))
 
 
 def reported(device: ScriptedUpgrade) -> tuple[str, ...]:
     fields = {"counter": (1, 1), "instance": "i", "address": "", "replicas": ()}
     return build_report(device.agent, upgrade=device.status, **fields).schemas
-
-
-def start_trial(device: ScriptedUpgrade) -> None:
-    device.receive(UPGRADE, device.permit())
-    device.receive(device.permit(attempt=1))
-    assert device.status.state == "verifying"
 
 
 def test_only_a_device_with_an_updater_reports_the_feature(device: ScriptedUpgrade):

@@ -8,7 +8,7 @@ from edge import manifest, substitution
 from edge.ctl.apply import export
 from edge.rollout.shapes import Limit, Rollout, Wave
 from edge.rollout.strategies import STRATEGIES
-from tests.edge.test_manifest import FIELDS, HOSTS, subset, text_of
+from tests.edge.manifest_strategies import FIELDS, HOSTS, subset, text_of
 from tests.support import builders
 from tests.support.services import POSTED, POSTED_BEFORE
 

@@ -7,9 +7,9 @@ import pytest
 
 from edge.ctl.commands import image
 from edge.errors import EdgeError
-from tests.edge.ctl.commands import test_validate
+from tests.edge.ctl import local_commands
 
-edgectl = test_validate.edgectl
+edgectl = local_commands.edgectl
 
 
 def write_manifest(build):

@@ -5,14 +5,15 @@ import json
 
 import pytest
 
-from tests.edge.ctl.commands.test_validate import edgectl  # noqa: F401 - a fixture
+from tests.edge.ctl import local_commands
 from tests.support import manual
 
+edgectl = local_commands.edgectl
 EXAMPLE = str(manual.DOCS / "examples/gateways/compose.yaml")
 
 
 @pytest.fixture
-def dry_run(edgectl, monkeypatch):  # noqa: F811 - the fixture
+def dry_run(edgectl, monkeypatch):
     monkeypatch.setenv("BACKUP_SERVER", "https://backup.example")
     return lambda *words, code=0: edgectl("metrics", "dry-run", EXAMPLE, *words, code=code)
 

@@ -18,12 +18,8 @@ from edge.placement.left_behind import LeftBehindVolume
 from tests.support import builders, scripted_site
 from tests.support.scripted_site import COPY, DB, DEVICES, LISTED, data_status, db
 
+site = scripted_site.site
 pytestmark = pytest.mark.slow
-
-
-@pytest.fixture
-def site(tmp_path, monkeypatch, capsysbinary):
-    yield from scripted_site.open_site(tmp_path, monkeypatch, capsysbinary)
 
 
 def test_a_drain_waits_until_the_data_has_moved(site):

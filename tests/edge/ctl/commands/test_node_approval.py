@@ -7,12 +7,11 @@ from edge import trust
 from edge.ctl import health_rows
 from edge.ctl.hub.api import HubClient
 from edge.trust import approvals
-from tests.edge.ctl.commands import test_move
-from tests.support import builders
+from tests.support import builders, scripted_site
 from tests.support.scripted_site import DEVICES
 
 pytestmark = pytest.mark.slow
-site = test_move.site
+site = scripted_site.site
 N3 = DEVICES["n3"]
 
 

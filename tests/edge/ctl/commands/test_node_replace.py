@@ -19,12 +19,11 @@ from edge.sealing import SigningKey
 from edge.util.units import DAY
 from hub.fleet.devices import DevicePresence
 from node.lease.protocol import EXTENDED_LEASE_MAX
-from tests.edge.ctl.commands import test_move
-from tests.support import builders, offline_hub
+from tests.support import builders, offline_hub, scripted_site
 from tests.support.scripted_site import DEVICES, db
 
 pytestmark = pytest.mark.slow
-site = test_move.site
+site = scripted_site.site
 START = "node replace n1 --yes --file join.toml --no-wait"
 OLD = DEVICES["n1"].id
 

@@ -6,12 +6,11 @@ import pytest
 
 from edge.ctl.fleet.fleet import open_fleet
 from edge.model import Held
-from tests.edge.ctl.commands import test_move
-from tests.support import builders
+from tests.support import builders, scripted_site
 from tests.support.scripted_site import DEVICES
 
 pytestmark = pytest.mark.slow
-site = test_move.site
+site = scripted_site.site
 
 
 def test_a_lost_join_token_can_be_revoked_which_ends_its_warning(site):

@@ -6,13 +6,12 @@ from edge.ctl.output.exits import ExitCode
 from edge.model import VolumeStatus
 from edge.model.replication import CopyStatus, Replicate
 from edge.sickness import Cause
-from tests.edge.ctl.commands import test_move
-from tests.support import builders
+from tests.support import builders, scripted_site
 from tests.support.health import sick_report
 from tests.support.scripted_site import COPY, DB, LISTED, data_status, db
 
 pytestmark = pytest.mark.slow
-site = test_move.site
+site = scripted_site.site
 WEB = "shop/web.1"
 ORIGINAL = data_status(copies=(CopyStatus(node="n2", age=5.0),))
 

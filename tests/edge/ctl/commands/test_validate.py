@@ -5,28 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from edge.ctl import main
+from tests.edge.ctl import local_commands
 
+edgectl = local_commands.edgectl
 COMPOSE = "name: shop\nservices:\n  web:\n    image: registry.example/web:1\n"
 POD = "apiVersion: v1\nkind: Pod\nmetadata:\n  name: web\n"
 IMPORT = "edgectl import"
-
-
-@pytest.fixture
-def edgectl(tmp_path, monkeypatch, capsys):
-    """Run a command in an empty folder, check its exit code, and return its output."""
-    (tmp_path / "project").mkdir()
-    monkeypatch.chdir(tmp_path / "project")
-    monkeypatch.setenv("EDGE_HOME", str(tmp_path / "home"))
-    monkeypatch.delenv("EDGE_CONTEXT", raising=False)
-
-    def run(*words, code=0):
-        result = main.run(lambda: main.cli.main(words, "edgectl", standalone_mode=False))
-        output = capsys.readouterr()
-        assert result == code, output.err
-        return output
-
-    return run
 
 
 def test_init_writes_a_valid_manifest(edgectl):

@@ -15,12 +15,11 @@ from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.hub.api import HubClient
 from hub.api.hub_routes import ApiInfo
 from hub.dashboard.service import DashboardService
-from tests.edge.ctl.commands import test_move
-from tests.support import asgi, builders, console
+from tests.support import asgi, builders, console, scripted_site
 from tests.support.scripted_site import DB, DEVICES, db
 
 pytestmark = pytest.mark.slow
-site = test_move.site
+site = scripted_site.site
 
 
 class Client:

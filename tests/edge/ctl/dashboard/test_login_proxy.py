@@ -17,10 +17,10 @@ from edge.ctl.dashboard.console_server import ConsoleServer
 from edge.ctl.dashboard.server import DashboardServer
 from edge.ctl.fleet.fleet import open_fleet
 from edge.errors import ConfigError
-from tests.edge.ctl.commands import test_move
+from tests.support import scripted_site
 from tests.support.scripted_site import DB, db
 
-site = test_move.site
+site = scripted_site.site
 URLS = ("https://Fleet.example:443/", "https://console.example:9443")
 
 

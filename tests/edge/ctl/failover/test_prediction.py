@@ -18,27 +18,11 @@ from node.failover import takeover_order
 from node.lease.protocol import LeaseGranted, LeaseHolder
 from tests.support import builders as a
 from tests.support.call_count import count_calls
+from tests.support.deploy_plans import failover_input, node
 
 
 def predict_takeovers(site, lost):
     return FailureSimulator(site).takeovers(lost)
-
-
-def node(name, site="home", **changes):
-    facts = {"architecture": "amd64", "memory": 1024 * MIB, "cpus": 4}
-    return NodeView(name=NodeName(name), site=site, **{**facts, **changes})
-
-
-def failover_input(*names, places=("n1",), voters=(), others=None, **workload):
-    """Return a deployment ``web`` whose replicas are on ``places``."""
-    requested = a.workload("web", replicas=len(places), **workload)
-    return FailoverInput(
-        deployment=a.deployment("web", workloads=(requested,)),
-        nodes=tuple(each if isinstance(each, NodeView) else node(each) for each in names),
-        places={Slot(f"web/web.{at}"): NodeName(name) for at, name in enumerate(places, 1)},
-        others=others or {},
-        voters={"home": tuple(voters)} if voters else {},
-    )
 
 
 def describe(inputs):

@@ -6,54 +6,18 @@ from edge.api.alerts import RESOLVING_SUFFIX, AlertRow
 from edge.api.conditions import condition_rows
 from edge.api.deployments import RolloutRow, UnitRow, UnplacedRow
 from edge.api.hub import Event
-from edge.api.nodes import NODE_STATES, JobRow, NodeRow, ReplicaRow
+from edge.api.nodes import NODE_STATES, JobRow
 from edge.ctl.fleet import overview
-from edge.documents import Maintenance
-from edge.health import FleetRows, Kind, find_problems
+from edge.health import Kind, find_problems
 from edge.model import Volume
 from edge.placement.left_behind import LeftBehindVolume
+from tests.edge.ctl.healthy_fleet import HEALTHY, NODE, REPLICA, findings, summarise, with_workloads
 from tests.support import builders as a
-from tests.support.health import doctor_findings
 
-NODE = NodeRow(name="n1", id="d-1", site="a", labels={}, state="ready")
-REPLICA = ReplicaRow(
-    deployment="web",
-    workload="web",
-    replica="web.1",
-    slot="web/web.1",
-    revision=1,
-    wanted=1,
-    node="n1",
-    site="a",
-    state="running",
-    healthy=True,
-)
 ALERT = AlertRow(id="1", kind="disk", text="a disk is full " * 20, began_at=1.0)
 DISCONNECTED = Event(at=1.0, kind="disconnected", subject="broker", text="timed out")
 LEFT_BEHIND = LeftBehindVolume(volume="data", node="n1", slot="web/web.1", runs_on="n2")
 UNMATCHED = {"web": [UnplacedRow(workload="db")]}
-HEALTHY = FleetRows(
-    now=a.NOW,
-    ledger=a.empty_ledger(deployments={"web": a.deployment()}),
-    nodes=[NODE],
-    hub_revisions={"web": 1},
-    replicas=[REPLICA],
-    rollouts=[RolloutRow(name="web", version=1)],
-)
-
-
-def summarise(verified=HEALTHY.ledger.deployments, alerts=(), silenced_sites=(), **changes):
-    windows = {site: a.maintenance(site=site) for site in silenced_sites}
-    ledger = a.empty_ledger(deployments=verified, others={Maintenance: windows})
-    return overview.summarise(replace(HEALTHY, ledger=ledger, **changes), alerts)
-
-
-def findings(**changes):
-    return doctor_findings(replace(HEALTHY, **changes))
-
-
-def with_workloads(*workloads, **changes):
-    return summarise(verified={"web": a.deployment(workloads=workloads)}, **changes)
 
 
 def test_status_and_doctor_say_why_a_replica_is_outdated():

@@ -5,8 +5,19 @@ import pytest
 from edge import manifest
 from edge.errors import ManifestError
 from edge.rollout import crontab, order
-from tests.edge.ctl.kubernetes.test_translation import CLAIM, HTTP, USES_CLAIM, cron_job, env
-from tests.support.kubernetes_objects import container, item, mounting, service, translate, workload
+from tests.support.kubernetes_objects import (
+    CLAIM,
+    HTTP,
+    USES_CLAIM,
+    container,
+    cron_job,
+    env,
+    item,
+    mounting,
+    service,
+    translate,
+    workload,
+)
 
 SIDECAR = container("proxy", restartPolicy="Always")
 

@@ -9,7 +9,12 @@ from edge import manifest
 from edge.errors import ManifestError
 from edge.model import ROOT_CAPABILITIES
 from tests.support.kubernetes_objects import (
+    CLAIM,
+    HTTP,
+    USES_CLAIM,
     container,
+    cron_job,
+    env,
     item,
     mounting,
     service,
@@ -18,20 +23,10 @@ from tests.support.kubernetes_objects import (
     workload,
 )
 
-CLAIM = item("PersistentVolumeClaim", "data", spec={})
-USES_CLAIM = {"persistentVolumeClaim": {"claimName": "data"}}
 EMPTY_DIR = {"emptyDir": {}}
 MOUNT = [{"name": "v", "mountPath": "/data"}]
-HTTP = {"httpGet": {"port": 80, "path": "/up"}}
 READINESS_ONLY = {"restart": False, "start_period": "5m"}
 REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
-
-
-def env(**values):
-    return [
-        {"name": name, "valueFrom" if isinstance(value, dict) else "value": value}
-        for name, value in values.items()
-    ]
 
 
 def secret_key(key, name="db", **more):
@@ -40,13 +35,6 @@ def secret_key(key, name="db", **more):
 
 def pod_field(path):
     return {"fieldRef": {"fieldPath": path}}
-
-
-def cron_job(pod=None, **spec):
-    job = workload(pod=pod)["spec"]
-    return item(
-        "CronJob", "web", spec={"schedule": "0 2 * * *", "jobTemplate": {"spec": job}, **spec}
-    )
 
 
 def ingress(name="in", *, host="shop.example", path="/", backend="web", annotations=None, **spec):

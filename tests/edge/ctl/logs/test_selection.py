@@ -6,7 +6,7 @@ from edge.api.nodes import NodeRow
 from edge.ctl.logs import selection
 from edge.ctl.logs.lines import LogTarget
 from edge.ctl.output.exits import CommandExit, ExitCode
-from tests.edge.ctl.remote.test_targets import row
+from tests.edge.ctl.hub_rows import target_row
 
 
 def node(name: str, site: str = "home", **labels: str) -> NodeRow:
@@ -15,7 +15,7 @@ def node(name: str, site: str = "home", **labels: str) -> NodeRow:
 
 
 NODES = (node("n1"), node("n2", role="till"), node("n3", "shop", role="till"))
-ROWS = (row("web/web.1"), row("web/web.2", "n2"), row("db/db.1", "n3"))
+ROWS = (target_row("web/web.1"), target_row("web/web.2", "n2"), target_row("db/db.1", "n3"))
 
 
 def select(name: str = "", *labels: tuple[str, str]) -> list[LogTarget]:
@@ -52,7 +52,7 @@ def test_no_match_is_not_found(query):
 
 
 def test_rejects_too_many_logs_at_once():
-    many = [row(f"web/web.{number}") for number in range(1, 1000)]
+    many = [target_row(f"web/web.{number}") for number in range(1, 1000)]
     with pytest.raises(CommandExit, match="999 logs") as caught:
         selection.find_log_sources("web", (), many, lambda: NODES)
     assert caught.value.code is ExitCode.USAGE

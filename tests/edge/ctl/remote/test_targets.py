@@ -2,35 +2,17 @@
 
 import pytest
 
-from edge.api.nodes import ReplicaRow
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.remote import targets
-from edge.names import workload_of
-
-
-def row(slot, node="n1", *, healthy=True):
-    """Return a replica as the hub shows it."""
-    deployment, _, replica = slot.partition("/")
-    return ReplicaRow(
-        deployment=deployment,
-        workload=workload_of(slot),
-        replica=replica,
-        revision=1,
-        node=node,
-        site="home",
-        state="running",
-        healthy=healthy,
-        slot=slot,
-    )
-
+from tests.edge.ctl.hub_rows import target_row
 
 ROWS = (
-    row("web/web.2"),
-    row("web/web.1", healthy=False),
-    row("shop/till.1"),
-    row("shop/db.1"),
-    row("shop/reader@n2", "n2"),
-    row("lost/lost.1", node=""),
+    target_row("web/web.2"),
+    target_row("web/web.1", healthy=False),
+    target_row("shop/till.1"),
+    target_row("shop/db.1"),
+    target_row("shop/reader@n2", "n2"),
+    target_row("lost/lost.1", node=""),
 )
 
 
@@ -70,7 +52,11 @@ def test_rejects_a_name_that_matches_several_workloads():
 
 
 def test_the_choice_is_named_only_among_several_sites():
-    rows = [row("shop/db~a", healthy=False), row("shop/db~b"), row("shop/db~b.2")]
+    rows = [
+        target_row("shop/db~a", healthy=False),
+        target_row("shop/db~b"),
+        target_row("shop/db~b.2"),
+    ]
     (notice,) = targets.site_choice_notices(rows, "shop/db")
     assert "shop/db~b" in notice
     assert not list(targets.site_choice_notices(rows, "shop/db~a"))

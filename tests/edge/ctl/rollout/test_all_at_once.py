@@ -3,38 +3,15 @@
 import pytest
 from msgspec import structs
 
-from edge.api.deployments import Expected, FailureRow, Status, UnplacedRow
-from edge.api.nodes import JobRow, ReplicaRow
+from edge.api.deployments import Expected, FailureRow, UnplacedRow
+from edge.api.nodes import JobRow
 from edge.ctl.rollout import all_at_once, outcome, rollout_text
 from edge.ctl.rollout.outcome import RolloutDone, RolloutFailed, RolloutInProgress
 from edge.model import Run
 from tests.support import builders as a
+from tests.support.rollout_samples import row, status
 
 TWO = (a.workload("web", replicas=2),)
-
-
-def row(number=1, **changes):
-    """Return a healthy replica at revision 2."""
-    parts = {
-        "deployment": "web",
-        "workload": "web",
-        "replica": f"web.{number}",
-        "revision": 2,
-        "node": f"n{number}",
-        "site": "home",
-        "state": "running",
-        "healthy": True,
-        "slot": f"web/web.{number}",
-        "wanted": 2,
-    }
-    return ReplicaRow(**{**parts, **changes})
-
-
-def status(*rows, **changes):
-    """Return the status of revision 2 with these replicas expected."""
-    expected = tuple(Expected(slot=each.slot, node=each.node) for each in rows)
-    parts = {"name": "web", "version": 2, "expected": expected, "replicas": rows}
-    return Status(**{**parts, **changes})
 
 
 def classify(found, workloads=TWO):

@@ -2,26 +2,12 @@
 
 import pytest
 
-from edge.api.nodes import ReplicaRow
 from edge.ctl.rollout import drain_status
 from edge.model import Volume
+from tests.edge.ctl.hub_rows import row
 from tests.support import builders as a
 
 N1 = frozenset({"n1"})
-
-
-def row(slot="web/web.1", node="n1", **changes):
-    """Return a replica as the hub shows it."""
-    deployment, _, replica = slot.partition("/")
-    given = {"revision": 1, "site": "home", "state": "running", "healthy": True}
-    return ReplicaRow(
-        deployment=deployment,
-        workload=replica.partition("@")[0].partition(".")[0],
-        replica=replica,
-        node=node,
-        slot=slot,
-        **{**given, "wanted": 1, **changes},
-    )
 
 
 def drain_notes(found, failover="none"):

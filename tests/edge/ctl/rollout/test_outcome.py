@@ -12,7 +12,7 @@ from edge.ctl.rollout.outcome import (
     RolloutSuperseded,
 )
 from edge.status import rollout_status
-from tests.edge.ctl.fleet.test_overview import findings, summarise
+from tests.edge.ctl.healthy_fleet import findings, summarise
 from tests.support.rollout_samples import bad, control_row, proved, rollout_view, unit
 
 

@@ -6,16 +6,9 @@ from hypothesis import strategies as st
 from edge.ctl.secrets import recipients
 from edge.ctl.secrets.recipients import RecipientCandidates
 from edge.names import NodeName, SiteName, Slot
-from edge.placement import Held, NodeView
+from edge.placement import Held
 from tests.support import builders as a
-
-GIB = 1024**3
-
-
-def view(name, **changes):
-    """Return a device of the site ``home`` that could run anything."""
-    parts = {"site": SiteName("home"), "architecture": "amd64", "memory": GIB}
-    return NodeView(name=NodeName(name), **{**parts, **changes})
+from tests.support.deploy_plans import large_device
 
 
 def deployment(**changes):
@@ -31,13 +24,13 @@ def chosen(asked, *nodes, current=None):
     )
 
 
-FOUR = tuple(view(f"n{number}") for number in range(1, 5))
+FOUR = tuple(large_device(f"n{number}") for number in range(1, 5))
 
 
 def test_every_seals_for_each_matching_device():
-    sensors = [view(name, labels={"role": "sensor"}) for name in ("n2", "n3")]
+    sensors = [large_device(name, labels={"role": "sensor"}) for name in ("n2", "n3")]
     requested = deployment(every="role=sensor")
-    assert chosen(requested, view("n1"), *sensors) == ("n2", "n3")
+    assert chosen(requested, large_device("n1"), *sensors) == ("n2", "n3")
 
 
 def test_replicas_seal_for_their_devices_and_two_standbys():
@@ -46,9 +39,9 @@ def test_replicas_seal_for_their_devices_and_two_standbys():
 
 
 def test_offline_devices_are_chosen_only_for_replicas_that_fit_nowhere_else():
-    offline = [view(name, reporting=False) for name in ("n1", "n2")]
+    offline = [large_device(name, reporting=False) for name in ("n1", "n2")]
     assert chosen(deployment(replicas=1), *offline) == ("n1", "n2")
-    assert chosen(deployment(replicas=1), *offline, view("n3")) == ("n3",)
+    assert chosen(deployment(replicas=1), *offline, large_device("n3")) == ("n3",)
 
 
 def test_follows_the_current_placement():
@@ -58,7 +51,7 @@ def test_follows_the_current_placement():
 
 def test_prefers_standbys_that_already_hold_the_secret():
     """The fewer devices ever held it, the better."""
-    holder = view("n4", sealed=frozenset({"web/token"}))
+    holder = large_device("n4", sealed=frozenset({"web/token"}))
     requested = deployment(replicas=1, takers=1)
     assert chosen(requested, *FOUR[:3], holder) == ("n1", "n4")
 
@@ -66,7 +59,7 @@ def test_prefers_standbys_that_already_hold_the_secret():
 def test_fact_selects_no_recipient():
     """A device can claim any fact."""
     requested = deployment(every="fact.arch=arm64")
-    assert chosen(requested, view("n1", labels={"fact.arch": "arm64"})) == ()
+    assert chosen(requested, large_device("n1", labels={"fact.arch": "arm64"})) == ()
     (text,) = recipients.self_reported_label_errors(requested)
     assert "requires fact.arch" in text
 
@@ -85,13 +78,13 @@ def test_device_of_another_site_gets_nothing():
 
 
 def test_drained_device_is_not_a_standby():
-    nodes = (FOUR[0], view("n2", scheduling="drained"), FOUR[2])
+    nodes = (FOUR[0], large_device("n2", scheduling="drained"), FOUR[2])
     assert chosen(deployment(replicas=1), *nodes) == ("n1", "n3")
 
 
 def test_unapproved_device_can_be_a_recipient():
     """Its approval is submitted together with the sealed copy."""
-    assert chosen(deployment(replicas=1), view("n1", ready=False)) == ("n1",)
+    assert chosen(deployment(replicas=1), large_device("n1", ready=False)) == ("n1",)
 
 
 def test_secret_names_are_distinct():
@@ -103,7 +96,9 @@ def test_secret_names_are_distinct():
 @given(st.integers(0, 6), st.integers(0, 5), st.integers(0, 4), st.sets(st.integers(1, 6)))
 def test_recipients_never_exceed_replicas_plus_standbys(count, replicas, takers, holders):
     nodes = [
-        view(f"n{number}", sealed=frozenset({"web/token"}) if number in holders else frozenset())
+        large_device(
+            f"n{number}", sealed=frozenset({"web/token"}) if number in holders else frozenset()
+        )
         for number in range(1, count + 1)
     ]
     requested = deployment(replicas=replicas, takers=takers)
@@ -112,7 +107,7 @@ def test_recipients_never_exceed_replicas_plus_standbys(count, replicas, takers,
 
 
 def test_each_site_has_its_own_standbys():
-    shop = [view(f"s{number}", site=SiteName("shop")) for number in range(1, 5)]
+    shop = [large_device(f"s{number}", site=SiteName("shop")) for number in range(1, 5)]
     requested = deployment(every="site", takers=1)
     assert chosen(requested, *FOUR, *shop) == ("n1", "n2", "s1", "s2")
 
@@ -122,10 +117,10 @@ def test_colocated_workloads_share_their_standbys():
     web = a.workload("web", secrets=token)
     db = a.workload("db", require={"disk": "ssd"})
     requested = a.deployment("shop", workloads=(db, web), together=True)
-    fast = [view(name, labels={"disk": "ssd"}) for name in ("n5", "n6")]
+    fast = [large_device(name, labels={"disk": "ssd"}) for name in ("n5", "n6")]
     assert chosen(requested, *FOUR, *fast) == ("n5", "n6")
 
 
 def test_an_older_device_is_a_standby_of_a_per_site_workload_that_it_can_read():
-    old = [view(name, schema=11) for name in ("n1", "n2")]
+    old = [large_device(name, schema=11) for name in ("n1", "n2")]
     assert chosen(deployment(every="site", replicas=0), *old) == ("n1", "n2")

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from edge.api.nodes import DataStatusRow, NodeRow
+from edge.api.nodes import DataStatusRow
 from edge.control_labels import DRAIN_LEAVE_DATA_LABEL
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.waiting import loop, watch
@@ -13,18 +13,12 @@ from edge.ctl.waiting.drain import Drain
 from edge.ctl.waiting.moves import REFUSAL_TIMEOUT, FleetRows, Move, MoveTracker
 from edge.model import Volume
 from edge.model.replication import CopyStatus, Replicate
-from tests.edge.ctl.rollout.test_drain_status import row
+from tests.edge.ctl.hub_rows import DB, OTHER, node, row
 from tests.support import builders as a
-
-DB, OTHER = "shop/db.1", "shop/cache.1"
 
 
 def status(move, slot=DB, **changes):
     return DataStatusRow(slots=(slot,), role="primary", move=move, **{"request": 5, **changes})
-
-
-def node(name, *data, **changes):
-    return NodeRow(name=name, id=name, site="home", labels={}, state="ready", data=data, **changes)
 
 
 def wait(hub, timeout, target="", **options):

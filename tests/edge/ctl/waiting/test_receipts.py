@@ -5,8 +5,7 @@ from msgspec.structs import replace
 
 from edge.api.nodes import HandoverRow
 from edge.ctl.waiting.receipts import Receipts, ended_handovers
-from tests.edge.ctl.rollout.test_drain_status import row
-from tests.edge.ctl.waiting.test_moves import DB, node
+from tests.edge.ctl.hub_rows import DB, node, row
 
 
 def record(state, sync="a", source="n1", target="n2", **changes):

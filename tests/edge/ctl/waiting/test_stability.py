@@ -6,8 +6,8 @@ from edge.ctl.waiting import stability
 from edge.ctl.waiting.deploy import DeploymentRows, deploy_steps
 from edge.ctl.waiting.operation import Steps
 from edge.ctl.waiting.stability import StabilityTracker
-from tests.edge.ctl.rollout.test_all_at_once import row, status
 from tests.support import builders as a
+from tests.support.rollout_samples import row, status
 
 
 def reported(code=1, **changes):

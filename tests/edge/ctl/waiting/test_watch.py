@@ -18,8 +18,8 @@ from edge.ctl.waiting.operation import BestEffort
 from edge.ctl.waiting.reboot import Reboot
 from edge.errors import RequestError, Unreachable
 from edge.remote.bodies import REBOOT_DEADLINE, RebootProgress
-from tests.edge.ctl.rollout import test_all_at_once as samples
 from tests.support import builders as a
+from tests.support import rollout_samples
 from tests.support.deploy_plans import next_version, version
 from tests.support.rollout_samples import bad, proved, rollout_view, unit
 
@@ -282,7 +282,7 @@ def test_finished_rollout_needs_a_healthy_replica_within_the_default_timeout(mon
 
 
 def test_a_replica_does_not_settle_while_the_hub_is_unreachable():
-    hub = FakeHub(samples.status(samples.row()), *[Unreachable("down")] * 10)
+    hub = FakeHub(rollout_samples.status(rollout_samples.row()), *[Unreachable("down")] * 10)
     steps = deploy_steps(a.deployment("web", 2), is_compose=True, is_new=True)
     with pytest.raises(CommandExit) as caught:
         watch.wait_for_revision(SimpleNamespace(ui=terminal, hub=hub), steps, 10)

@@ -1,7 +1,6 @@
 """Notification delivery to real webhook receivers on loopback."""
 
 import json
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -11,12 +10,11 @@ from edge.api.alerts import AlertRow
 from edge.errors import StoreError
 from hub.alerts.loop import AlertEvaluator
 from hub.alerts.notifications import receivers, transports
-from hub.alerts.notifications.delivery import RESEND_INTERVAL, AlertNotifier
-from hub.intake.writer import StateWriter
+from hub.alerts.notifications.delivery import RESEND_INTERVAL
 from hub.store.database import Database
 from hub.store.records import WriteBatch
-from tests.hub.alerts.test_loop import evaluate_for
 from tests.support import offline_hub
+from tests.support.alerting import deliver_all, evaluate_for, load_notifier, write_config
 from tests.support.offline_hub import Clock
 from tests.support.receivers import HERE, Receiver, receiving
 
@@ -24,30 +22,9 @@ ROW = AlertRow(id="1", kind="flapping", text="n1 flaps", began_at=1.0)
 OTHER = AlertRow(id="2", kind="flapping", text="n2 flaps", began_at=2.0)
 
 
-def load_notifier(
-    writer: StateWriter, folder: Path, log: Callable[[str], None] = print
-) -> AlertNotifier:
-    """Return a notifier as the hub creates it at startup."""
-    notifier = AlertNotifier(writer=writer, folder=folder, log=log)
-    notifier.load_outbox()
-    return notifier
-
-
-def write_config(folder: Path, *servers: str) -> None:
-    """Write an ``alerts.toml`` with these webhook URLs."""
-    tables = (f'[webhook.w{at}]\nurl = "{url}"\n' for at, url in enumerate(servers))
-    (folder / receivers.ALERTS_CONFIG_FILE).write_text("".join(tables))
-
-
 def received_ids(server: Receiver) -> list[str]:
     """Return the IDs of the alerts that a receiver got."""
     return [json.loads(body)["data"]["id"] for _, body in server.posted]
-
-
-async def deliver_all(delivery: AlertNotifier) -> None:
-    """Deliver until no receiver accepts more."""
-    while await delivery.deliver():
-        pass
 
 
 async def test_each_receiver_resumes_after_a_restart(tmp_path: Path) -> None:

@@ -8,18 +8,9 @@ from edge.rollout.shapes import Window
 from hub.dashboard.model import snapshot
 from hub.dashboard.model.snapshot import DashboardExtras
 from hub.dashboard.pages import deployment, router
-from hub.dashboard.pages.deployment import DeploymentPage
 from hub.dashboard.parts.times import TimeFormatter
 from tests.support import builders, corner_shops, rollout_hub
-from tests.support.rollout_hub import N1, Hub
-
-
-def page(hub: Hub, name: str = "web") -> DeploymentPage:
-    """Build a deployment's page."""
-    taken = snapshot.take_snapshot(hub.state, DashboardExtras(), hub.now)
-    result = deployment.build_page(taken, name, TimeFormatter(now=hub.now))
-    assert result is not None
-    return result
+from tests.support.rollout_hub import N1, Hub, page
 
 
 def paused() -> Hub:

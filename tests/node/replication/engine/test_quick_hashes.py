@@ -9,8 +9,8 @@ import pytest
 from node.replication.engine import jobs, operations, scanner, transfer
 from node.replication.engine.operations import CHUNK_BYTES
 from node.replication.engine.snapshots import SnapshotTaker
-from tests.node.replication.engine.test_snapshots import before_each_pause
 from tests.support.replication import VOLUME, Pair, tree
+from tests.support.restore_points import before_each_pause
 
 CONTENT = b"x" * 3 * CHUNK_BYTES
 

@@ -3,26 +3,13 @@
 import os
 import shutil
 import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from types import SimpleNamespace
 
 import pytest
 
 from node.replication.engine import freezer, jobs, operations, reading, scanner, snapshots, transfer
 from tests.support.replication import VOLUME, Pair, tree
-
-
-def before_each_pause(monkeypatch: pytest.MonkeyPatch, action: Callable[[], object]) -> None:
-    paused = freezer.paused
-
-    @contextmanager
-    def act_and_pause(*arguments: object) -> Iterator[float]:
-        action()
-        with paused(*arguments) as deadline:
-            yield deadline
-
-    monkeypatch.setattr(freezer, "paused", act_and_pause)
+from tests.support.restore_points import before_each_pause
 
 
 def assert_fails_and_recovers(pair: Pair, monkeypatch: pytest.MonkeyPatch, reason: str) -> None:

@@ -8,8 +8,8 @@ from edge.ctl.deploy.previews import lan_clients
 from edge.ctl.deploy.previews.plan import DeployPlan
 from edge.ctl.failover import prediction
 from edge.model import Port
-from tests.edge.ctl.failover.test_prediction import failover_input, node
 from tests.support import builders
+from tests.support.deploy_plans import failover_input, node
 
 PLAN = DeployPlan(name="web", version=1, is_new_version=True, changes=())
 PORTS = (Port(host=8080, container=80),)

@@ -4,12 +4,10 @@ import msgspec
 import pytest
 
 from edge.ctl.deploy.previews import network_policy, plan_text
-from edge.ctl.deploy.previews.plan import make_deploy_plan
 from edge.ctl.deploy.revisions import port_conflicts
 from edge.errors import EdgeError
 from edge.model import Port, Serve
-from edge.placement import Placement
-from tests.support.services import POSTED, POSTED_BEFORE, SQL, fleet
+from tests.support.services import POSTED, POSTED_BEFORE, SQL, call_lines, fleet, planned
 
 CLOSED = fleet(shop={"db": {"serves": SQL}, "web": {}}, reports={"daily": {}})
 DB = {"serves": SQL, "accepts": ("reports/daily",)}
@@ -18,21 +16,6 @@ NOT_CALLED = """note: reports/daily may not call shop/db: \
 add calls = ["shop/db"] to [workload.daily] of reports"""
 NOT_ACCEPTED = """note: reports/daily may not call shop/db: \
 add accepts = ["reports/daily"] to [workload.db] of shop"""
-
-
-def planned(before, after, name):
-    """Return the plan for deploying ``after[name]``."""
-    plan = make_deploy_plan(before.get(name), after[name], Placement(places={}), {})
-    return network_policy.add_policy_changes(plan, before, after[name])
-
-
-def call_lines(before, after, name):
-    """Return the plan's lines about calls."""
-    return [
-        line.strip()
-        for line in plan_text.format_plan(planned(before, after, name)).splitlines()
-        if line.startswith(("  network policy:", "  note:"))
-    ]
 
 
 def test_deployment_without_services_lists_no_calls():

@@ -17,7 +17,7 @@ from edge.ctl.waiting.operation import Steps
 from edge.documents import Scope
 from edge.model import Run
 from edge.rollout.shapes import Wave
-from tests.edge.ctl.fleet.test_overview import REPLICA, findings, summarise, with_workloads
+from tests.edge.ctl.healthy_fleet import REPLICA, findings, summarise, with_workloads
 from tests.support import builders as a
 from tests.support.rollout_samples import bad, proved, rollout_view, unit
 

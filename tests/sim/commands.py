@@ -1,0 +1,71 @@
+"""A simulated fleet, and the real `edgectl` commands that tests run in it."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from edge.ctl.output import toml
+from edge.sim.operator import DEPLOY_TIME
+from edge.sim.scenario.scenario import Scenario
+from edge.sim.simulation import Simulation
+from tests.sim.combined import edgectl
+from tests.sim.combined.facts import Facts
+
+SERVICE = {"image": "registry.example/app:1", "health": {"tcp": ":80", "every": "2s"}}
+REPLICATED = SERVICE | {
+    "volumes": ["data:/data"],
+    "replicate": {"every": "10s", "failover_after": "5s"},
+}
+CRASH = {"env": {"SIM_FAULT": "crash"}}
+ROLLOUT = {"healthy_for": "3s"}
+DATA = SERVICE | {"volumes": ["data:/data"], "failover": "none"}
+
+
+@pytest.fixture
+def world(request: pytest.FixtureRequest) -> Iterator[Simulation]:
+    sites = getattr(request, "param", {"a": 3})
+    simulation = Simulation(Scenario(seed=1, sites=sites, deployments={}, duration=0.0))
+    with edgectl.workstation(simulation, Facts(simulation).record):
+        yield simulation.run(DEPLOY_TIME)
+
+
+def run(world: Simulation, line: str) -> int:
+    process = edgectl.Process(world, line, lambda _: None)
+    process.start()
+    process.resume()
+    while process.exit_code is None:
+        world.run(world.kernel.now + 1.0)
+    return process.exit_code
+
+
+def run_later(world: Simulation, line: str, delay: float) -> None:
+    process = edgectl.Process(world, line, lambda _: None)
+    process.start()
+    world.kernel.after(delay, process.resume)
+
+
+def deploy(world: Simulation, workloads: dict, **settings: object) -> int:
+    text = toml.format_manifest({"name": "shop", "workload": workloads, **settings})
+    Path("shop.toml").write_text(text)
+    return run(world, "deploy shop.toml --yes --timeout 60s")
+
+
+def last_output(world) -> str:
+    """Return what the last command printed."""
+    outputs = [""]
+    for entry in world.trace.lines:
+        if entry.node == "ctl" and entry.kind == "output":
+            outputs[-1] += f"{entry.text}\n"
+        elif entry.node == "ctl" and entry.kind == "exit":
+            outputs.append("")
+    return outputs[-2]
+
+
+def warnings(world) -> str:
+    return "".join(each for each in last_output(world).splitlines() if "warning:" in each)
+
+
+def write(workloads: dict, **settings: object) -> None:
+    text = toml.format_manifest({"name": "shop", "workload": workloads, **settings})
+    Path("shop.toml").write_text(text)
