@@ -269,7 +269,11 @@ def _start_time() -> float:
 
 
 def _reexec() -> NoReturn:
-    """Re-execute this command, to free the memory of an enrolment, or to begin a wipe."""
+    """Replace this process with a new run of the same command line.
+
+    This frees the memory that an enrolment has used. It also starts a requested wipe, which runs
+    before the daemon does.
+    """
     command = [sys.executable, *sys.orig_argv[1:]]
     os.environ[ENROLLED_AT_ENV_VAR] = str(time.clock_gettime(time.CLOCK_BOOTTIME))
     os.execv(sys.executable, command)  # noqa: S606 - this same program

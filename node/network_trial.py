@@ -65,9 +65,10 @@ class ProxyChange(Struct, frozen=True):
         await self.hub.set_proxy(self.new)
 
     async def revert(self) -> None:
-        """Return to the old proxy.
+        """Return to the old proxy setting, and reconnect to the broker.
 
-        If that no longer works, the open connection stays, so that the operator can try again.
+        If the old proxy no longer works, the current connection is left open instead, so that the
+        operator can still reach the device and try again.
         """
         if self.old and self.hub.is_connected:
             try:
@@ -260,7 +261,10 @@ class NetworkTrialService(OptionalService):
     async def _begin_downtime(
         self, request: NetworkRequest, change: ProxyChange | FileChange
     ) -> str:
-        """Announce the trial to the neighbours and keep the lock, or return why it must wait."""
+        """Announce the trial's downtime to the neighbours; return "", or why it must wait.
+
+        On success, the lock that allows one trial at a time stays held.
+        """
         await self._lock.acquire()
         self._downtime.grace = LINK_GRACE if isinstance(change, FileChange) else 0
         blocker = "cancelled"
@@ -303,9 +307,10 @@ class NetworkTrialService(OptionalService):
             await self._hub.set_proxy(self._hub.agent.device.proxy)
 
     async def _follow_connection(self, trial: Trial) -> None:
-        """Check the hub's API, then allow confirmation while the new connection lasts.
+        """Mark the trial as ready for confirmation for as long as the new broker connection lasts.
 
-        The API needs its own check, because it has another port than the broker.
+        The hub's API must answer first. It has another port than the broker, so it may be blocked
+        even though the broker is reachable.
         """
         while self._has_route(trial):
             if trial.progress.state == "trying":

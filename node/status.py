@@ -76,7 +76,11 @@ def read(run: Path) -> dict[str, Any]:
 
 
 def write_enrolment_error(run: Path, text: str) -> None:
-    """Save why the enrolment fails, for `edge-node status`. An unattended one saves it itself."""
+    """Save why the enrolment fails, so that `edge-node status` can show it.
+
+    An unattended enrolment (`node.boot.join`) does not use this, because it writes that file
+    itself.
+    """
     with suppress(StoreError, OSError):
         run.mkdir(mode=0o711, parents=True, exist_ok=True)
         files.write(run / ENROLMENT_FILE, msgspec.json.encode({"state": "looking", "text": text}))

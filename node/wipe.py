@@ -156,7 +156,10 @@ class _Wiper:
                 self._delete(f"/volumes/{name}")
 
     async def _remove_copies(self) -> None:
-        """Remove the replicated copies through the replication process, as the daemon may not."""
+        """Remove the device's copies of replicated volumes.
+
+        The replication process deletes the files, because the daemon lacks the permission.
+        """
         store = Path(self._api.get("/info")["store"]["volumePath"], jobs.STORE_FOLDER)
         if not await asyncio.to_thread(store.exists):
             return

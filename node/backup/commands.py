@@ -32,7 +32,10 @@ class ResticCommands:
     def __init__(
         self, run: Callable[[ResticCommand], Awaitable[ResticOutput]], turn: asyncio.Lock
     ) -> None:
-        """Create the client. ``turn`` keeps a device's backups from needing memory at once."""
+        """Create the client.
+
+        ``turn`` is a lock that all of a device's backups share, to limit restic's use of memory.
+        """
         self._run_restic = run
         self._turn = turn
 
@@ -174,7 +177,8 @@ def _batches(snapshot_ids: Sequence[str]) -> Iterator[Sequence[str]]:
 def _measure(root: str) -> FolderSize:
     """Return the number and size of the regular files in a folder, as restic counts them.
 
-    Files in the top folder only describe the copy, so a copy with no others counts as empty.
+    The files directly in ``root`` are metadata about the copy. So the copy counts as empty unless a
+    subfolder has a file.
     """
     files = size = 0
     is_empty = True

@@ -34,7 +34,7 @@ CLOCK_POLL_INTERVAL = 300.0
 
 
 class _Delay(Struct, frozen=True, kw_only=True):
-    """Postpones a first upload or a retry, unless the settings or secrets change."""
+    """A delay before a first upload or a retry. It ends if the settings or secrets change."""
 
     settings: object
     until: float
@@ -102,7 +102,10 @@ class BackupManager(OptionalService):
                 )
 
     def seconds_until_due(self, target: BackupTarget, history: str) -> float:
-        """Return 0 if a backup is due, or else the seconds until the caller should ask again."""
+        """Return 0 if a backup is due, or else the seconds until the caller should ask again.
+
+        ``history`` identifies the lineage of the unit's data. A new lineage needs a new backup.
+        """
         state = self._store.get(target)
         source = self._source(target)
         delay = self._current_delay(target)
@@ -156,7 +159,10 @@ class BackupManager(OptionalService):
         return ""
 
     async def maintain(self, target: BackupTarget) -> None:
-        """After a successful upload, check and prune the repository. This needs no local copy."""
+        """Verify the repository and remove its expired snapshots, once after each upload.
+
+        The local copy of the volumes is not needed for this.
+        """
         listing = self._unmaintained.pop(target.slot, None)
         if listing is None:
             return

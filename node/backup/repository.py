@@ -133,9 +133,10 @@ class UnitRepository(Struct, frozen=True, kw_only=True):
         return snapshot
 
     async def check(self, listing: RepositoryListing) -> None:
-        """Raise `BackupError` if another source uses the repository, or if it is damaged.
+        """Raise `BackupError` if the repository is damaged, or another deployment or site uses it.
 
-        A check that has failed is repeated at each call.
+        Each periodic check reads one part of the data. After a failure, it runs again at the next
+        call instead of waiting for its interval.
         """
         if other := listing.other_source(self.source):
             raise failures.shared_repository(other)
@@ -172,9 +173,11 @@ class UnitRepository(Struct, frozen=True, kw_only=True):
             self.store.update(self.target, locked_at=None)
 
     async def _retry_if_locks_are_stale(self, command: Callable[[], Awaitable[T]]) -> T:
-        """Run a command. If it fails on locks that nothing renews, remove them and retry.
+        """Run a restic command. If abandoned locks block it, remove them and run it again.
 
-        restic decides by the date in a lock, so it keeps one from a clock that was far ahead.
+        A running restic replaces its lock regularly, so locks count as abandoned if no new one has
+        appeared for `STALE_LOCK_AGE`. restic's own test uses the date in the lock, and so never
+        removes a lock that was written by a clock far in the future.
         """
         try:
             return await command()
@@ -210,9 +213,11 @@ class UnitRepository(Struct, frozen=True, kw_only=True):
         return own
 
     def _record_attempt(self, own: list[BackupSnapshot], copy: LocalCopy) -> int:
-        """Save and return the counter of a new snapshot.
+        """Choose the sequence number of a new snapshot, save it and return it.
 
-        Also record any existing snapshot with data that this device never had, or has lost.
+        Also save the ID of a snapshot whose data this device lacks, if there is one. That happens
+        if the unit started empty although it had a backup, or if the device's disk was reset to an
+        older image.
         """
         state = self.state
         history = copy.history
@@ -238,8 +243,9 @@ class UnitRepository(Struct, frozen=True, kw_only=True):
     def _next_counter(self, own: list[BackupSnapshot], term: int) -> int:
         """Return the sequence number of a new snapshot, which orders snapshots without a clock.
 
-        A leader adds its term to the highest stored counter. So an upload that a deposed leader
-        finishes late has a lower counter than all of its successor's, and is not restored instead.
+        For a ``leader`` workload, the number rises by the leader's ``term`` instead of by one. A
+        new leader has a higher term, so its snapshots rank above an upload that the old leader
+        finishes late. A restore therefore does not choose that late upload.
         """
         if not term:
             return self._highest_counter(own) + 1

@@ -69,9 +69,10 @@ def choose_snapshot(
 
 
 def _is_current(snapshot: BackupSnapshot, record: BackupRecord) -> bool:
-    """Return whether a snapshot is the recorded backup, or a later one.
+    """Return whether a snapshot is the last known backup (``record``), or a later one.
 
-    The history must match too, because both sides of a split may have used the same counter.
+    With equal sequence numbers, the history IDs must match too. Both sides of a network split may
+    have used the same number for different data.
     """
     tags = snapshot.tags
     is_recorded = (tags.counter, tags.history) == (record.counter, record.history)

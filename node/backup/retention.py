@@ -1,6 +1,7 @@
-"""Keeps empty, partial and wrongly dated snapshots from pushing out good ones.
+"""Decides which backup snapshots expire, so that bad snapshots never replace good ones.
 
-Each function takes the snapshots of one source, the oldest first.
+A snapshot is bad if it is empty, incomplete or wrongly dated. Each function takes the snapshots of
+one deployment at one site or device, the oldest first.
 """
 
 from collections import Counter
@@ -14,10 +15,11 @@ KEPT_PER_HISTORY = 3
 
 
 def expired_snapshots(snapshots: Sequence[BackupSnapshot], backup: Backup) -> list[str]:
-    """Return the IDs of the snapshots to forget, the oldest first.
+    """Return the IDs of the snapshots to remove under ``backup.keep``, the oldest first.
 
-    A snapshot ages only through later complete ones, by at most one interval of the schedule for
-    each. So neither a clock that jumps nor a long outage expires many at once.
+    A snapshot's age is the sum of the gaps between the complete snapshots from it to the newest.
+    Each gap counts as at most one interval of the backup schedule. So neither a clock that jumps
+    nor a long outage expires many snapshots at once.
     """
     complete = [each for each in snapshots if each.is_complete]
     if not (backup.keep and complete):
@@ -39,10 +41,12 @@ def expired_snapshots(snapshots: Sequence[BackupSnapshot], backup: Backup) -> li
 
 
 def choose_host(snapshots: Sequence[BackupSnapshot], tags: SnapshotTags, taken_at: float) -> str:
-    """Return the restic host name for a new snapshot, which groups it for retention.
+    """Return the restic host name to store in a new snapshot.
 
-    `restic forget` on an append-only server knows only dates, but applies its policy to each host
-    separately. So a new name begins wherever later snapshots must not expire earlier ones.
+    On an append-only server, the administrator's `restic forget` expires snapshots by date,
+    separately for each host name. A new name therefore protects the earlier snapshots. One is
+    chosen if the data has a new history ID, if the clock has gone back, or if an empty or
+    incomplete snapshot could push out good ones.
     """
     new_host = f"tutti-{tags.history[:8]}-{tags.counter}"
     history = [each for each in snapshots if each.tags.history == tags.history]
@@ -67,9 +71,10 @@ def find_forgotten_upload(
 
 
 def choose_history(snapshots: Sequence[BackupSnapshot], history: str, branch: int) -> str:
-    """Return the history ID for a new snapshot, with a suffix if the history has branched.
+    """Return the history ID, which names the lineage of the data, for a new snapshot.
 
-    ``branch`` is the counter at which this device last had to branch it, or 0.
+    The ID gets a suffix if the data has diverged from its own backups, as after a disk was reset to
+    an older image. ``branch`` is the sequence number at which this device last noticed that, or 0.
     """
     related = (each.tags.history for each in snapshots if each.tags.base_history == history)
     suffixes = (each.partition(BRANCH_SEPARATOR)[2] for each in related)

@@ -61,7 +61,10 @@ class BackupSnapshot(Struct, frozen=True, kw_only=True):
         return self.is_complete and not self.tags.empty
 
     def has_any_volume(self, volumes: Collection[str]) -> bool:
-        """Return whether the snapshot has any of these volumes; True if either side names none."""
+        """Return whether the snapshot contains any of ``volumes``.
+
+        The result is also True if ``volumes`` is empty, or if the snapshot's tags list no volumes.
+        """
         own = self.tags.volumes
         return not (own and volumes) or any(each in volumes for each in own)
 

@@ -134,7 +134,7 @@ class BackupStore:
                 self._folder.save(LISTINGS_FILE, listings)
 
     def record_locks(self, target: BackupTarget, seen: SeenLocks) -> float:
-        """Save a repository's locks; return the time since which no new lock has appeared."""
+        """Save a repository's current locks, and return when a new lock was last noticed."""
         stored = self._folder.load(LOCKS_FILE) or {}
         earlier = stored.get(target.slot)
         if earlier and seen.ids <= earlier.ids:

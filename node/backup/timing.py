@@ -35,7 +35,7 @@ def retry_delay(backup: Backup, failures: int) -> float:
 
 
 def longest_gap(backup: Backup, taken_at: float) -> float:
-    """Return the most seconds from a snapshot until the next scheduled one."""
+    """Return the longest possible time from ``taken_at`` to the next scheduled backup."""
     run = _as_job(backup, SPREAD_MAX)
     return _next_time(run, taken_at) + run.spread - taken_at
 

@@ -68,7 +68,7 @@ def _is_working(status: ReplicaStatus, agent: Agent) -> bool:
 
 
 def lacks_standby_images(agent: Agent) -> bool:
-    """Return whether an image is missing that only a backup, a failover or an update needs."""
+    """Return whether this device still lacks an image for a standby replica or for backups."""
     architecture = agent.facts.architecture
     standbys = agent.standby_replicas()
     helpers = backup_helpers((*agent.replicas(), *standbys))

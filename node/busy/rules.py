@@ -1,14 +1,17 @@
-"""Decides which restarts wait for a busy application.
+"""Decides which restarts must wait because an application reports that it is busy.
 
-A *guard* is a replica whose running revision has ``busy.updates``. It protects itself, its
-``together`` group, and the replicas at its site that it needs, even indirectly.
+A *guard* is a replica whose running revision has ``busy.updates``. Its ``busy`` probe can delay its
+own restart, that of its ``together`` group, and that of its direct and indirect dependencies at its
+site.
 
-- A device gossips its requests to restart a protected workload, and the devices with guards gossip
-  their answers. Nothing restarts before each of its guards has answered.
-- A guard's ``at_most`` counts from its first busy answer, until its device has completed the
-  update. So an update that restarts several replicas in turn has one limit.
-- After a failover or a boot, a replica starts in the revision that it had. Until it is healthy, it
-  is not updated, and as a guard it counts as busy.
+A device gossips a request before it restarts such a workload, and the devices with guards gossip
+their probes' answers. The restart waits until every guard has answered.
+
+``at_most`` limits the delay. It counts from a guard's first busy answer until the guard's device
+has completed the update, so several restarts in one update share the limit.
+
+After a failover or a boot, a replica starts in the revision that it had. It is not updated until it
+is healthy. If it is a guard, it counts as busy until then.
 """
 
 from collections.abc import Iterable, Mapping
@@ -85,7 +88,11 @@ class BusyTimer(Struct, frozen=True, kw_only=True):
         return self.waited + max(0.0, now - self.counted_at)
 
     def advance(self, revision: int, now: float) -> "BusyTimer":
-        """Return the timer to save. It changes only for a new revision, or at the save interval."""
+        """Return the timer with the elapsed time added, for the caller to save.
+
+        To limit disk writes, it is returned unchanged until `TIMER_SAVE_INTERVAL` has passed or
+        ``revision`` is newer than the timer's.
+        """
         if revision <= self.revision and 0 <= now - self.counted_at < TIMER_SAVE_INTERVAL:
             return self
         revision = max(revision, self.revision)

@@ -152,7 +152,10 @@ class BusyService(OptionalService):
         return bool(self._container(slot) or (replica and replica.workload.run))
 
     def _questions(self, guard: Guard, requests: Iterable[RestartRequest]) -> list[Question]:
-        """Return the planned restarts, here or on neighbours, to ask one ``busy`` probe about."""
+        """Return the (reason, revision) of each planned restart that a replica's probe can delay.
+
+        These are restarts on this device, and those of the replica's dependencies on neighbours.
+        """
         questions = {(e.reason, e.revision) for e in requests if guard.protects(e.slot)}
         for workload in guard.site_needs:
             key = rules.request_key(guard.replica.deployment, workload)
@@ -176,7 +179,10 @@ class BusyService(OptionalService):
     def _sync_probes(
         self, start_task: StartTask, guards: list[Guard], questions: Mapping[Slot, list[Question]]
     ) -> None:
-        """Start and cancel probe tasks, so that each question to a running replica has one."""
+        """Run one ``busy`` probe task for each pair of a running replica and a planned restart.
+
+        Tasks for any other pair are cancelled.
+        """
         wanted = {
             _BusyProbe(container.slot, container.process_key, question): container
             for guard in guards
@@ -207,7 +213,11 @@ class BusyService(OptionalService):
             await asyncio.sleep(BUSY_PROBE_INTERVAL if is_busy else IDLE_PROBE_INTERVAL)
 
     def _advance_timers(self, questions: Mapping[Slot, list[Question]], now: float) -> None:
-        """Start a timer when a probe first reports busy, and drop it once no restart waits."""
+        """Update and save the timers that measure how long each replica has delayed a restart.
+
+        A timer starts when the replica's ``busy`` probe first reports busy. It is removed when no
+        restart is requested any more and the update has finished.
+        """
         asked = {
             f"{reason} {slot}": revision
             for slot, each in questions.items()
@@ -229,9 +239,10 @@ class BusyService(OptionalService):
         self._expired &= timers.keys()
 
     def _is_update_unfinished(self, key: str, timer: BusyTimer) -> bool:
-        """Return whether an update is unfinished although no restart is requested at the moment.
+        """Return whether a local replica has yet to reach the revision that a timer belongs to.
 
-        That happens between two replicas' restarts, or while the update window is closed.
+        The timer must then keep running even while no restart is requested, as between two
+        replicas' restarts or while the update window is closed. A failed revision does not count.
         """
         agent = self._agent
         reason, _, slot = key.partition(" ")
@@ -302,7 +313,11 @@ class BusyService(OptionalService):
     def _find_hold(
         self, request: RestartRequest, local: list[BusyAnswer], now: float
     ) -> Hold | None:
-        """Return a hold if a restart must wait. A hung neighbour delays it by ``at_most`` too."""
+        """Return a hold if a planned restart must wait for a ``busy`` probe, or None.
+
+        A neighbour's answer is ignored once the restart has waited for that probe's ``at_most``, so
+        a hung neighbour cannot block it for ever.
+        """
         key = rules.answer_key(deployment_of(request.slot), workload_of(request.slot))
         waited = now - self._requested_at[request]
         answers = {name: e for name, e in self._peer_entries(key, BusyAnswer) if waited < e.at_most}

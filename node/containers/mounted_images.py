@@ -25,9 +25,10 @@ class MountedImages:
 
     @contextmanager
     def provide(self, image_ids: Mapping[str, str]) -> Iterator[None]:
-        """Create a volume for each name and image ID, while the caller creates the container.
+        """Create the volumes for a container's mounted images; ``image_ids`` is by volume name.
 
-        No volume is pruned meanwhile, because Podman would put an empty one in its place.
+        The caller creates the container inside this context, during which `prune` is blocked. If a
+        volume were pruned first, Podman would silently give the container an empty one.
         """
         if not image_ids:
             yield

@@ -169,7 +169,10 @@ class Replica(Struct, frozen=True, kw_only=True):
 
 
 def backup_helpers(replicas: Iterable[Replica]) -> Iterator[Replica]:
-    """Yield a replica for each backup helper, only so that its image is pulled and kept."""
+    """Yield a placeholder replica with the restic image for each replica that has backups.
+
+    The placeholders never run. They only make the device pull that image and keep it.
+    """
     for replica in replicas:
         if helper := replica.workload.backup_helper:
             yield structs.replace(replica, workload=helper, seeds=())

@@ -11,7 +11,10 @@ LABEL = "tutti.set-aside"
 
 
 class Tail(Struct, frozen=True):
-    """Describes a *tail*: a former primary's data with only the writes that a failover may lose."""
+    """Describes a *tail*: a former primary's volume, set aside after a failover.
+
+    It differs from the new primary's data only by the last writes, which were not yet replicated.
+    """
 
     id: str
     number: int

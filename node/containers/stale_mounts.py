@@ -35,7 +35,7 @@ class StaleMount(Struct, frozen=True, kw_only=True):
     """The folder, socket or device that is now at ``source``; 0 for none, or a regular file."""
 
     def describe(self) -> str:
-        """Return the event text for a stale mount that causes no restart."""
+        """Return the text of the event that asks the operator to restart the container."""
         problem = f"the container still has the old {self.source}, which was deleted on the host"
         restart = f"run `edgectl restart {self.slot}`"
         if self.new_inode:
@@ -55,9 +55,11 @@ class StaleMountWatcher(Struct):
     def check(
         self, replicas: Sequence[Replica], containers: Iterable[Container]
     ) -> list[StaleMount]:
-        """Update `restarts`, and return the newly stale mounts that cause no restart.
+        """Find the bind mounts whose source on the host was deleted or replaced.
 
-        The first check restarts nothing, so an upgrade of the daemon leaves containers running.
+        Containers whose source was replaced are stored in `restarts`. The other stale mounts are
+        returned, once each, for the caller to report. The first check only reports, so that an
+        upgrade of the daemon restarts no container.
         """
         stale = set(_find_stale_mounts(replicas, containers))
         replaced = {e for e in stale - self._tolerated if e.new_inode and self.has_checked}

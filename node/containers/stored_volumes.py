@@ -199,7 +199,7 @@ class VolumeListing:
 
 
 def named_volume(deployment: str, volume: str, labels: Mapping[str, str]) -> StoredVolume:
-    """Describe a volume that belongs to no image's `VOLUME` path."""
+    """Return the `StoredVolume` for a volume that a manifest names, from its Podman labels."""
     origin = set_aside.read_label(labels)
     return StoredVolume(
         deployment,

@@ -30,7 +30,10 @@ def pause_reason(replica: Replica, wall: float | None, containers: Iterable[Cont
 
 
 def has_known_start(replica: Replica, wall: float | None) -> bool:
-    """Return whether a paused replica's next start is known; it needs the clock and time zone."""
+    """Return whether the time is known at which a replica's operating hours next begin.
+
+    It is unknown if the clock is not set (``wall`` is None) or the time zone is missing.
+    """
     return wall is not None and next_start_or_stop_time([replica], wall) is not None
 
 

@@ -140,7 +140,10 @@ class Agent:
             self.intake.refusals["journal: disk full" if is_full else "journal: not-stored"] += 1
 
     def apply_verdict(self) -> None:
-        """Update the problems and facts that report to the hub whether this device is sick."""
+        """Copy the result of the device's self-check into its next status report to the hub.
+
+        The report then shows whether the device is sick (online but unable to work), and why.
+        """
         self.sickness.report(self.device.name)
         self.facts = replace(self.facts, trouble=self.sickness.verdict.trouble)
 
@@ -391,7 +394,11 @@ class Agent:
         return futile | refused_takeovers(others, rules, ungrouped)
 
     def first_revisions(self, announced: Container[str]) -> dict[str, int]:
-        """Return the first revision of each new replica at the site that no owner announces."""
+        """Return the revision at which to take over each new replica that has not started yet.
+
+        This covers the replicas that a rollout adds on neighbours. Those in ``announced`` are left
+        out, because their owners have already gossiped a revision.
+        """
         updated = [
             entry
             for entry in self.ledger.plan_slots
@@ -437,7 +444,10 @@ class Agent:
         return self.image_ids.fill_in_image_ids(replicas)
 
     def site_stops(self) -> tuple[documents.SiteStop, ...]:
-        """Return the operator's stop orders for this site, even those not saved on a full disk."""
+        """Return the operator's orders to stop a deployment at this site.
+
+        Orders that could not be saved, for example on a full disk, are included.
+        """
         stored = self.ledger.newest(documents.SiteStop).values()
         stops = (*stored, *self.receiver.pending_stops.site_stops)
         return tuple(each for each in stops if each.site == self.device_status().site)

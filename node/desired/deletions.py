@@ -49,10 +49,11 @@ class RecoveryPage(Struct):
 def unlisted_documents(
     ledger: Ledger, running: Iterable[str] = (), page: slice = NEWEST
 ) -> frozenset[str]:
-    """Return the names of the documents of deleted deployments to leave out of a report.
+    """Return the names of the stored documents that a status report leaves out.
 
-    These include their rollout commands and stops. ``running`` names the deployments of the
-    replicas in the same report.
+    They belong to deleted deployments, and include those deployments' rollout commands and stop
+    orders. A deleted deployment is still listed if it is in ``page`` (newest deletion first) or in
+    ``running``, or if the device still refers to it.
     """
     listed = {*_newest_first(ledger)[page], *running, *_referenced_deployments(ledger)}
     names = ledger.deleted_at.keys() - listed

@@ -195,10 +195,10 @@ def with_repeated_jobs(
     restored: Collection[str],
     revisions: Mapping[tuple[str, int], Deployment],
 ) -> tuple[Replica, ...]:
-    """Return the replicas, with the run-once jobs marked to run again after a restore.
+    """Return the replicas, with run-once jobs marked to run again if their data was restored.
 
-    This applies to a job whose own data, or a dependency's, was restored. Other devices' runs of it
-    are ignored.
+    A job is marked if it, or a workload that it needs, is in ``restored``. Its earlier runs on
+    other devices then no longer count.
     """
 
     def must_repeat(job: Replica) -> bool:

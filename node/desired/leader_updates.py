@@ -40,7 +40,10 @@ def is_catching_up(slot: str, states: LeaderStates) -> bool:
 
 
 def as_evidence(status: ReplicaStatus, states: LeaderStates) -> ReplicaStatus:
-    """Return a replica's status for its bake time: one that is catching up counts as starting."""
+    """Return a replica's status as it counts for the bake time.
+
+    A healthy ``leader`` replica counts as still starting until it leads or is able to take over.
+    """
     if status.healthy and status.state == "running" and is_catching_up(status.slot, states):
         return replace(status, state="starting", healthy=False)
     return status

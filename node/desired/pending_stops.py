@@ -13,7 +13,10 @@ from edge.trust import Ledger
 
 
 class PendingStops:
-    """Keeps received revisions and stop orders in memory until they and their effect are saved."""
+    """Keeps received revisions, deletions and stop orders in memory until they are saved.
+
+    A device whose disk is full can thus still stop the replicas that they end.
+    """
 
     def __init__(self) -> None:
         self._received: dict[str, Deployment | Tombstone | SiteStop] = {}

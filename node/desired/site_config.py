@@ -104,9 +104,10 @@ def movable_replicas(
     running: Mapping[str, int] | None = None,
     recorded: Mapping[str, int] | None = None,
 ) -> dict[Slot, MovableReplica]:
-    """Return the replicas among ``slots`` that can fail over.
+    """Return the failover settings of those replicas in ``slots`` that can fail over.
 
-    ``running`` has each replica's presumed revision, for those that are not ``recorded``.
+    The settings depend on each replica's revision. ``recorded`` has the revisions that owners have
+    announced. For the other replicas, ``running`` has the presumed revision.
     """
     result = {}
     for slot in (Slot(each) for each in sorted(set(slots)) if SLOT.fullmatch(each)):
@@ -309,7 +310,10 @@ class SiteConfig(Struct, kw_only=True):
         return self._known[slot]
 
     def recorded_revisions(self) -> dict[str, int]:
-        """Return the revision of each replica at the site, or none beside an older release."""
+        """Return the revision of each replica at the site, by replica ID.
+
+        The result is empty if a device of the site runs a release that does not record revisions.
+        """
         if not site_features.has_transitions(self.ledger.plan):
             return {}
         planned = {slot: each for slot, each in self.recorded().items() if slot in self.versions}

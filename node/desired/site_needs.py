@@ -66,7 +66,10 @@ class SiteReadiness(Struct, frozen=True):
         return self._first_unmet(deployment, workload, lambda _, e: e.reached >= deployment.version)
 
     def has_overdue_dependency(self, deployment: Deployment, workload: Workload) -> bool:
-        """Return whether a dependency lacks this revision, although the start-up wait is over."""
+        """Return whether a dependency at the site has not reached this revision in time.
+
+        A dependency is not overdue during the wait that follows a boot or `edgectl start --site`.
+        """
 
         def is_on_time(_needed: Workload, state: NeedState) -> bool:
             return state.reached >= deployment.version or state.is_booting or state.is_resuming

@@ -73,10 +73,11 @@ def dependency_hold(
 
 
 def without_hardware_waits(observed: ObservedState, dependant: ReplicaRevision) -> ObservedState:
-    """Return the observed state, with replicas that wait for hardware shown as healthy.
+    """Return the observed state, with replicas that wait for missing hardware shown as healthy.
 
-    This applies only if ``dependant`` is healthy without them. An update that leaves it running
-    then goes ahead, and so do the updates that wait for that one.
+    The state is changed only if ``dependant``, the replica to update, is healthy in spite of that.
+    It is used for updates that do not restart ``dependant``, so that an unplugged device blocks
+    neither them nor the updates that wait for them.
     """
     if observed.healthy_revision(dependant.place.slot) != dependant.version:
         return observed

@@ -102,7 +102,10 @@ class DocumentVerifier(Struct, kw_only=True):
         )
 
     def _signed_sites(self, verified: list[Document]) -> dict[str, str]:
-        """Return each enrolled device's site, from its join token if it is at another site."""
+        """Return the site of each device whose enrolment record is in ``verified``, by name.
+
+        If the ledger does not know a device's site, the site in its join token is used.
+        """
         tokens = {each.id: each.site for each in verified if isinstance(each, Voucher)}
         members = (each for each in verified if isinstance(each, Member))
         return {e.name: self.ledger.site_of(e.device) or tokens.get(e.voucher, "") for e in members}
@@ -158,10 +161,12 @@ class DocumentVerifier(Struct, kw_only=True):
         return Refused(reason="wrong-kind", problem=problem, kind=kind)
 
     def _check_stop(self, verdict: Verdict, data: bytes) -> Verdict:
-        """Refuse a new deployment if its stop order was signed by a removed or expired key.
+        """Refuse a new deployment if the order that stops it at this site cannot be verified.
 
-        It is refused until the stop is countersigned. Every sender puts a stop before its
-        deployment. Forging one achieves no more than withholding the deployment would.
+        That happens if the order's key was removed or has expired. The deployment would otherwise
+        start although it was stopped, so it is refused until an operator countersigns the order.
+        Senders put the order first, so it is already known here. A forged order can only block the
+        deployment, which its sender could also do by withholding it.
         """
         if isinstance(verdict, Refused):
             if verdict.kind == "stop" and verdict.reason in authority.LAPSED_KEY_REASONS:
@@ -212,7 +217,10 @@ class DocumentVerifier(Struct, kw_only=True):
         return again if is_named else verdict
 
     def _is_old_revision_needed(self, document: Document) -> bool:
-        """Return whether a document is a rollback target, or an old revision in the plan."""
+        """Return whether a document is an older revision that this device must still accept.
+
+        It must if that is the rollback target, or if the failover plan shows a replica at it.
+        """
         if not isinstance(document, Deployment):
             return False
         newest = self.ledger.deployments.get(document.name)

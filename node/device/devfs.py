@@ -107,7 +107,10 @@ def missing_devices(label: str) -> dict[str, str]:
 
 
 def missing_folders(label: str) -> list[str]:
-    """Return the /dev folders that a container's label lists, but that no longer exist."""
+    """Return the passed-through /dev folders that no longer exist on the host.
+
+    ``label`` is the container label that lists those folders, separated by spaces.
+    """
     return [name for name in label.split() if not visible_path(name).exists()]
 
 

@@ -61,19 +61,22 @@ class Verdict(Struct, frozen=True, kw_only=True):
         return self.cause in {"", Cause.TUNNELS}
 
     def gives_up(self, *, is_working: bool, has_only_copy: bool = False) -> bool:
-        """Return whether the device gives up a replica (resigns), so that a neighbour takes it.
+        """Return whether this device, because of its own fault, hands a replica to a neighbour.
 
-        A replica that may still work stays if only Podman is broken. It also stays if the device
-        has the only copy of its data, because it would start empty elsewhere.
+        A replica that does not work is handed over on any fault. One that may still work stays if
+        only Podman is broken. It also stays if this device has the only copy of its data, because
+        it would start empty elsewhere.
         """
         if not is_working:
             return bool(self.trouble)
         return self.cause not in {"", Cause.PODMAN} and not has_only_copy
 
     def yields_to(self, peer: Peer) -> bool:
-        """Return whether a neighbour took a replica over because this device was sick.
+        """Return whether a neighbour's takeover counts as a result of this device's sickness.
 
-        If contact was lost meanwhile, it may have taken over in a split, which ``rejoin`` decides.
+        It does if the two have been in contact ever since the sickness began. Otherwise the
+        takeover may be due to a network split, and the workload's ``rejoin`` setting decides who
+        keeps the replica.
         """
         return peer.lost_at < self.sick_since
 
@@ -150,13 +153,16 @@ class SicknessMonitor(Struct, kw_only=True):
 
     @property
     def can_break_replicas(self) -> bool:
-        """Return whether a local fault could make replicas fail, even before a sick verdict."""
+        """Return whether this device has a fault that could make its replicas fail.
+
+        A disk error counts at once, even before the device is declared sick.
+        """
         has_disk_error = any(each in self._symptoms for each in DISK_ERRORS)
         return has_disk_error or self.verdict.cause not in {"", Cause.TUNNELS}
 
     @property
     def lacks_tunnels(self) -> bool:
-        """Return whether the WireGuard tunnels fail, even if their far ends may be at fault."""
+        """Return whether a WireGuard tunnel problem is reported, whichever end has caused it."""
         return any(each.kind in TUNNEL_PROBLEMS for each in self.problems.current())
 
     def note(self, cause: Cause, since: float, detail: str = "") -> None:
@@ -235,9 +241,9 @@ class SicknessMonitor(Struct, kw_only=True):
         return symptoms
 
     def _recover(self, now: float) -> str:
-        """Return `RECOVERING` for a while after a sickness, and otherwise "".
+        """Return `RECOVERING` for a period after the device was sick, and otherwise "".
 
-        The period doubles with each relapse.
+        The period doubles, up to `RECOVERY_MAX`, each time the device soon becomes sick again.
         """
         if self._state[0] not in {"", RECOVERING}:
             is_relapse = now < self._recovered_at + RECOVERY_MAX

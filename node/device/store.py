@@ -434,7 +434,11 @@ def obsolete_secrets(
 
 
 def _expect_root(ledger: Ledger, root: _Root) -> None:
-    """Make the ledger accept only the pinned root keys, if the key list with them was lost."""
+    """Keep the ledger from trusting former root keys after the newest key list was lost.
+
+    ``root`` is the separately saved fingerprint of the newest root keys. If the loaded key list is
+    older and has other root keys, the ledger accepts only that fingerprint.
+    """
     trust = ledger.trust
     if trust and trust.version < root.version and root_fingerprint(trust.root) != root.fingerprint:
         ledger.lost_root = root.fingerprint

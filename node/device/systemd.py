@@ -57,14 +57,15 @@ async def ping_watchdog() -> None:
 
 
 def can_restart() -> bool:
-    """Return whether the daemon's code can be read. A failed disk prevents that."""
+    """Return whether systemd could restart the daemon, by testing that its code is readable."""
     return bool(files.read_small_file_or_empty(__file__))
 
 
 async def delay_crash(task: Awaitable[None], can_restart: Callable[[], bool] = can_restart) -> None:
-    """Run a task, and raise its exception only once systemd can start the daemon again.
+    """Run a task. If it raises while the disk has failed, delay the exception until it recovers.
 
-    Until then the other tasks go on, so that the device can report its fault and be rebooted.
+    The exception ends the daemon, and systemd could not restart it from an unreadable disk.
+    Meanwhile the other tasks go on, so that the device can report its fault and be rebooted.
     """
     try:
         await task

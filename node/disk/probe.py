@@ -74,10 +74,10 @@ class DiskProber(Struct, kw_only=True):
             self._write_at = now + WRITE_INTERVAL
 
     def _probe(self, folder: Path, is_write_due: bool) -> Cause | None:
-        """Probe a folder's disk; return its fault, or None.
+        """Probe the disk that a folder is on; return its fault, or None.
 
-        The unit's sandbox may make Podman's store read-only. That folder therefore counts only
-        after a probe has passed there.
+        Errors are ignored until a probe has once passed in that folder, because the systemd sandbox
+        may make Podman's store read-only on a healthy disk.
         """
         try:
             _access(folder / reserve.FOLDER / PROBE_FILE, is_write_due=is_write_due)

@@ -48,7 +48,10 @@ class ArpSocket:
         self._send(REQUEST, bytes(4))
 
     def request(self, own_address: str, mac: bytes = BROADCAST) -> None:
-        """Send an ARP request for the address. Unlike a probe, it does not look like a claim."""
+        """Send an ordinary ARP request for the watched address, from ``own_address``.
+
+        Other machines would take an ARP probe as an attempt to claim the address.
+        """
         self._send(REQUEST, socket.inet_aton(own_address), mac)
 
     def announce(self) -> None:

@@ -1,4 +1,7 @@
-"""Detects a daemon that keeps crashing, which would otherwise renew the address at every start."""
+"""Detects a daemon that keeps crashing, so that a neighbour gets the floating address.
+
+Such a daemon would otherwise claim the address again at every start.
+"""
 
 from contextlib import suppress
 

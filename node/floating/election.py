@@ -341,9 +341,10 @@ class Election(Struct, kw_only=True):
 
 
 def _is_on_weaker_side(inputs: ElectionInput) -> bool:
-    """Return whether this device is on the side of a split that will lose its data.
+    """Return whether the network is split, and this device is on the side that must yield.
 
-    The floating address must not draw clients to replicated data that is about to be set aside.
+    That side's replicated data is set aside when the split ends, so the floating address must not
+    draw clients to it.
     """
     partition = network_partition_state(inputs.view)
     lacks_gateway = Side.UNKNOWN < inputs.side < Side.GATEWAY

@@ -1,8 +1,8 @@
-"""Keeps the password that a broker last accepted, until it accepts a newer one.
+"""Stores the password that an MQTT broker last accepted, until it accepts a newer one.
 
-A broker may load a rotated password much later than the device gets it. A standby does not log in,
-so it keeps the last few values. The files are copies of the signed secrets, so they are encrypted
-for this device.
+A broker may load a rotated password much later than the device gets it. A standby device never logs
+in and cannot know which value works, so the last few values are stored too. The files are copies of
+the signed secrets, and are therefore encrypted for this device.
 """
 
 import hashlib
@@ -42,7 +42,10 @@ class AcceptedPassword:
         return [each for each in passwords if each is not None]
 
     def record_login(self, password: bytes) -> None:
-        """Store a password that has worked, delete the older ones, and warn of a newer one."""
+        """Store a password that the broker has accepted, and delete the older ones.
+
+        Set `warning` and emit an event if it is not the secret's newest value.
+        """
         store = self._agent.device.store
         newest = _signed_secret(self._agent, self._secret)
         recent = _recent_files(store, self._path)
@@ -71,7 +74,10 @@ class AcceptedPassword:
 
 
 def find_logins(agent: Agent) -> dict[str, tuple[str, int]]:
-    """Map the password file of each MQTT login that may be needed to its secret and version."""
+    """Return (secret name, version) for each MQTT login that this device may need.
+
+    The key is the path of the file that stores the login's accepted password.
+    """
     versions = agent.device.secret_versions()
     replicas = (*agent.replicas(), *agent.standby_replicas())
     workloads = [(str(each.deployment), each.workload) for each in replicas]
@@ -85,7 +91,10 @@ def find_logins(agent: Agent) -> dict[str, tuple[str, int]]:
 
 
 def keep_recent(agent: Agent, logins: Mapping[str, tuple[str, int]]) -> None:
-    """Delete unused passwords, and copy the newest ones; raise `StoreError` on failure."""
+    """Store the newest password of each MQTT login, and delete outdated and unused ones.
+
+    Raises `StoreError` if a file cannot be written.
+    """
     store = agent.device.store
     needed = {each for path in logins for each in (path, *_recent_files(store, path))}
     for path in store.list_files(FOLDER) - needed:

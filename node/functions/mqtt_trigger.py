@@ -1,7 +1,8 @@
 """The MQTT trigger: passes the messages of a site's broker to a function or to ``collect``.
 
-Retained messages are requested only if the sink asks for them. The broker sends them again for
-each new session, for example after a failover, so a function would repeat an old order.
+Retained messages are requested only if the receiver (`MessageSink`) asks for them. The broker sends
+them again in each new session, as after a failover, so a function would process an old message
+twice.
 """
 
 import asyncio
@@ -77,9 +78,10 @@ class MqttTrigger(Struct, kw_only=True):
     _subscribed: set[BrokerAddress] = set()
 
     async def run(self) -> None:
-        """Receive messages, following the broker and reconnecting as needed, until cancelled.
+        """Receive messages until cancelled, and reconnect whenever the broker moves or fails.
 
-        During an update, clients stay connected to the old container, so that connection is kept.
+        While the broker is being updated, its clients may still publish to the old container. So
+        the connection to that container stays open beside the new one.
         """
         tasks: dict[BrokerAddress, asyncio.Task[None]] = {}
         located: BrokerAddress | str = ""

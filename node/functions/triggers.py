@@ -76,7 +76,8 @@ class FunctionTriggers(Struct, kw_only=True):
     def _update_passwords(self) -> None:
         """Store the recent MQTT passwords of functions and of ``collect``; delete unused ones.
 
-        ``collect`` is handled here because its service is not loaded without a replica.
+        The service for ``collect`` cannot do this itself, because it is loaded only while one of
+        its replicas runs here, and a standby needs the passwords too.
         """
         logins = broker_password.find_logins(self.agent)
         if logins != self._logins:

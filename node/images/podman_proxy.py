@@ -62,9 +62,10 @@ class PodmanProxyService(OptionalService):
             files.write(self._file, text.encode())
 
     def _listen(self, previous: str) -> ProxyForwarder:
-        """Start listening, with the previous daemon's port and token if possible.
+        """Start the local proxy, on the same port and with the same token as before if possible.
 
-        A Podman that is still running uses those.
+        ``previous`` is the text of the old environment file. A Podman that was started before this
+        daemon still uses the port and token from there.
         """
         device = self._agent.device
         if url := URL_PATTERN.search(previous):

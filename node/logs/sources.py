@@ -123,9 +123,10 @@ class LogCatalog(Struct, frozen=True, kw_only=True):
 async def read_tail(
     runtime: Runtime, folders: LogLocations, container: Container, lines: int
 ) -> bytes:
-    """Return the last lines of a container's log.
+    """Return the last lines of a container's log, read directly from its file.
 
-    Podman reverses the fragments of a long line, so it is used only for an earlier release's log.
+    Podman's API is used only if there is no such file, as for a container that an earlier release
+    created. That API returns the fragments of a long line in reverse order.
     """
     if path := log_file.find_path(folders, container.name):
         return await run_in_thread(log_file.read_last_lines, path, lines)

@@ -72,9 +72,10 @@ def gateway_routes(ledger: Ledger, deployments: Mapping[str, Deployment]) -> Gat
 
 
 def tunnel_addresses(ledger: Ledger) -> dict[str, tuple[str, ...]]:
-    """Return the tunnel addresses of a site gateway and its peers, for an upgrade's health gate.
+    """Return the addresses with which an upgrade tests this site gateway's tunnels, if any.
 
-    All other sites share one entry, so that an outage of some of them does not fail the upgrade.
+    The first is this device's, and the others are the remote gateways'. They form one entry, which
+    passes if any of them answers, so an outage of one site does not fail the upgrade.
     """
     number = peers.device_subnet_numbers(ledger.plan).get(ledger.me)
     gateways = ledger.plan.doors if ledger.plan else ()

@@ -20,7 +20,10 @@ STARTUP_PERIOD = 30.0
 
 
 def has_lan_symptom(view: MeshView, uptime: float, *, has_hub: bool) -> bool:
-    """Return whether a fault of this device's link could explain a lost connection."""
+    """Return whether the hub is unreachable, or a neighbour is reachable only indirectly.
+
+    Either may be due to a fault of this device's LAN link. Both are ignored during start-up.
+    """
     is_connected = has_hub and not any(each.is_indirect for each in view.peers.values())
     return uptime >= STARTUP_PERIOD and not is_connected
 

@@ -207,7 +207,10 @@ class NetworkManager:
         self._wake_if_started()
 
     def hold_connections(self, addresses: frozenset[str]) -> None:
-        """Set the containers to which new TCP connections are delayed, except the daemon's."""
+        """Delay new TCP connections to the containers at ``addresses``, and to no others.
+
+        The daemon's own connections are not delayed.
+        """
         if addresses != self._held:
             self._held = addresses
             self._wake_if_started()
@@ -217,7 +220,7 @@ class NetworkManager:
         await self._routes_applied.wait()
 
     def is_draining(self, address: str) -> bool:
-        """Return whether a container still runs, although another gets its replica's traffic."""
+        """Return whether the container at ``address`` has been replaced, but is still running."""
         return address in self._connections.backends.superseded
 
     async def drain(self, container: str) -> None:

@@ -444,7 +444,10 @@ def _published(endpoint: ContainerEndpoint, port: Port) -> Iterator[SetEntry]:
 
 
 def _services(allowed: AllowedServices) -> Iterable[Service]:
-    """Return each service that some local workload may call, once for each set of ports."""
+    """Return the services that local workloads may call, without duplicates.
+
+    A service appears more than once if its callers see it with different ports.
+    """
     services = (each.service for names in allowed.values() for each in names)
     return dict.fromkeys(services)
 

@@ -198,9 +198,9 @@ class OverlayNetwork:
         return source, peers.tunnel_probe_targets(numbers, self._mesh.view)
 
     def tunnel_addresses(self) -> dict[str, tuple[str, ...]]:
-        """Return the addresses for probing each tunnel that is in use.
+        """Return the addresses for testing each WireGuard tunnel in use, by the far end's name.
 
-        The first address is this end's. At least one of the others must answer.
+        In each tuple, the first address is this device's. The test passes if any other one answers.
         """
         source, _ = self.probe_addresses()
         numbers = peers.device_subnet_numbers(self._agent.ledger.plan)

@@ -180,9 +180,10 @@ def tunnel_peers(
 
 
 def tunnel_probe_targets(numbers: Mapping[str, int], view: MeshView) -> tuple[str, ...]:
-    """Return the overlay addresses of a few online peers, or none if no peer has to answer.
+    """Return the overlay addresses of a few online neighbours, to test the tunnels with.
 
-    A peer is certain to have a tunnel only if it announces a replica, or that its tunnels work.
+    The result is empty unless a neighbour is known to have set up its tunnels, because silence
+    would prove nothing. That is known if it gossips a replica, or that its tunnels work.
     """
     direct = (
         e for e in view.peers.values() if e.state == "alive" and e.address and not e.is_indirect
@@ -366,7 +367,11 @@ def lan_dns_records(
 
 
 def _current_address(planned: str, actual: Sequence[str]) -> str:
-    """Return the address in the failover plan, unless the device now has another of that family."""
+    """Return the address at which to reach a neighbour; ``actual`` are its current addresses.
+
+    That is ``planned``, from the failover plan. If the neighbour no longer has it, a current
+    address of the same IP version is preferred.
+    """
     same_family = (each for each in actual if (":" in each) == (":" in planned))
     return planned if planned in actual else next(same_family, planned)
 

@@ -103,10 +103,10 @@ def _superseded_addresses(state: NetworkState) -> Iterator[str]:
 
 
 def _standbys(state: NetworkState) -> Iterator[tuple[str, frozenset[str | int]]]:
-    """Yield each standby's address, with the service address and ports that belong to its leader.
+    """Yield each standby replica's address, with the service address and ports of its leader.
 
-    A replica keeps its connections until another one is known to lead. So a daemon that has just
-    started, and knows no leader, ends none.
+    Connections that were made to the leader but end at a standby are stale. Nothing is yielded for
+    a workload whose leader is unknown, so a daemon that has just started closes no connections.
     """
     for key, route in state.leaders.items():
         if not route.slot:

@@ -29,7 +29,7 @@ class BrokerHolds(Struct):
         self.by_address[address] = _Hold(slot, _process_at(address, observed), now + HOLD_TIMEOUT)
 
     def release(self, observed: ObservedState, connecting: Collection[str], now: float) -> None:
-        """Let clients connect to the brokers that are subscribed to, or whose wait has timed out.
+        """Stop delaying the clients of each broker that has answered ``collect``, or timed out.
 
         ``connecting`` has the broker processes that have not answered yet.
         """

@@ -89,7 +89,7 @@ class ReadingCollector(Struct, OptionalService):
                 await wait_for_event(self._changed, timeout)
 
     def hold_clients(self, endpoint: ContainerEndpoint) -> None:
-        """Make the clients of a starting broker wait until its replica has subscribed."""
+        """Delay connections to a starting MQTT broker until ``collect`` has subscribed to it."""
         agent = self.factory.agent
         own = (each for each in agent.replicas() if each.slot == endpoint.slot)
         is_broker = any(_is_own_broker(e, entry) for e in own for entry in e.workload.collect)
@@ -101,7 +101,8 @@ class ReadingCollector(Struct, OptionalService):
     def skipped_topics(self) -> list[SkippedTopic]:
         """Return the MQTT topics whose messages have produced no reading, with the reason.
 
-        A topic with a recent invalid payload counts too, so that one sensor does not hide another.
+        A topic is also listed if it recently had an invalid payload. Several sensors may share a
+        topic, and a working one must not hide a broken one.
         """
         reasons: dict[tuple[str, str], list[str]] = {}
         faults: dict[tuple[str, str], list[str]] = {}

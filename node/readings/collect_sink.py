@@ -169,9 +169,10 @@ class ReadingSink:
         return await broker.replace_subscription(topic, "", qos=self._qos)
 
     async def wait_for_new_options(self) -> None:
-        """Wait until the subscription's QoS must change: to 0 in a flood, and back to 1 later.
+        """Wait until the subscription's QoS must change, and set the new value.
 
-        With QoS 0, the filter can discard the flood.
+        It drops to 0 when messages arrive too fast, because they can then be discarded without an
+        acknowledgement. It returns to 1 after `FLOOD_PAUSE`.
         """
         if self._qos:
             await self._overloaded.wait()
@@ -252,9 +253,11 @@ class ReadingSink:
             self._note_topic(message.topic, fault.reason)
 
     def _without_repeats(self, values: list[CollectedValue]) -> list[CollectedValue]:
-        """Return the values without each series' last recorded one and those before it.
+        """Return a message's values without those that have already been recorded.
 
-        A bridge repeats retained messages as new ones, and a tag list its unchanged tags.
+        If the message repeats a series' last recorded value, that value and all older ones are
+        dropped. Repeats come from MQTT bridges, which forward retained messages as new ones, and
+        from senders that include their unchanged values in every message.
         """
         known_until = {
             each.series: each.stated_at or 0.0

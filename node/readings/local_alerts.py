@@ -52,9 +52,10 @@ class _WatchedSeries(Struct):
     has_urgent_crossing: bool = False
 
     def find_crossings(self, value: float, at: float, stale_after: float) -> Crossings:
-        """Return the alert limits that a reading has crossed, in either direction.
+        """Apply a reading, and return the alert limits that it has crossed in either direction.
 
-        A first reading counts too, because the hub may know an earlier state.
+        The first reading counts as crossing every limit, because the hub may still have an outdated
+        state for the series.
         """
         if at < self.read_at:
             return {}
@@ -191,10 +192,10 @@ class LocalAlerts:
         return reading
 
     def _report_readings(self, readings: Sequence[Reading]) -> None:
-        """Report the alerts that readings have changed, and save urgent limit crossings at once.
+        """Report the alerts that readings have changed, and save urgent limit crossings to disk.
 
-        A door sensor reports only once that it is open, and the device may fail before ``for``
-        ends.
+        A door sensor, for example, reports only once that it is open. That reading must survive if
+        the device fails before the rule's ``for`` duration has passed.
         """
         for key in sorted({each.key for each in readings} & self._series.keys()):
             series = self._series[key]

@@ -1,7 +1,8 @@
-"""Connects the device's readings and alert rules to its updates.
+"""Lets rollouts use the device's sensor readings and alert rules.
 
-`node.reconcile.alert_gate` gets each reading with its sender, for ``fail_on``. A rule that begins
-to fire in a changed workload becomes a condition, from which `edgectl deploy` prints a warning.
+Each reading is passed to `node.reconcile.alert_gate`, which applies ``fail_on``. If a rule begins
+to fire in a workload that was just updated, that is added to the replica's status, and `edgectl
+deploy` prints a warning.
 """
 
 from collections.abc import Sequence
@@ -57,10 +58,10 @@ class RolloutReadings:
             rollouts.on_reading(reading.key, reading.value, at, container)
 
     def _find_firing_rules(self, source: str, since: float) -> set[str]:
-        """Return a source's firing alert rules with a reading since the wall time ``since``.
+        """Return a source's firing alert rules that had a reading since the wall time ``since``.
 
-        An alert does not end without readings, so one may be left from a revision that was rolled
-        back.
+        An alert keeps firing if its readings stop. Without this filter, the result could include an
+        alert that a rolled-back revision has left behind.
         """
         offset = self._clock.now() - self._clock.sources.wall()
         return self._alerts.find_firing_rules(source, since + offset)

@@ -131,9 +131,9 @@ class SeriesBudget:
         return needed if needed > self._total else 0.0
 
     def _needed_budget(self, headers: float, points: float) -> float:
-        """Return the daily bytes that an upload of this size needs, rounded up to one digit.
+        """Return the ``telemetry_budget``, in bytes per day, for regular uploads of this size.
 
-        The rounding avoids a status report for each small change.
+        It is rounded up to one significant digit, so that small changes cause no status report.
         """
         daily = self._upload_size(headers, points, self.normal) * DAY / self.normal.every
         needed = max(1.0, daily / self._share / SPEED_UP_MARGIN)

@@ -46,8 +46,8 @@ STOP_MARGIN = 30.0
 class Coordinator(Struct, kw_only=True):
     """Coordinates this device's planned downtime with its workloads and its neighbours.
 
-    Its state is in the failover loop and in files. A reboot is the remedy for a sick device, so it
-    waits for nothing that needs the failed disk or Podman.
+    Its state is kept in the failover loop and in files. If the device is sick, a reboot is the
+    repair, so the reboot skips every step that needs the failed disk or Podman.
     """
 
     failover: FailoverService
@@ -122,7 +122,8 @@ class Coordinator(Struct, kw_only=True):
     def is_recovering(self) -> bool:
         """Return whether the device is still starting its replicas after a boot.
 
-        The downtime does not show that if it could not be saved before the reboot.
+        This looks at the replicas themselves, because a device with a failed disk could not save a
+        record of its downtime before the reboot.
         """
         started_at = self.failover.failover_loop.failover.started_at
         if self.sickness or self._now() >= started_at + downtime.RECOVERY_TIMEOUT:
@@ -157,9 +158,9 @@ class Coordinator(Struct, kw_only=True):
 
     @property
     def _current_downtime(self) -> str:
-        """Return the purpose of the device's current downtime, or "".
+        """Return the purpose of the device's current downtime, such as ``upgrade``, or "".
 
-        An upgrade's downtime is ignored on a failed disk, because it could never end.
+        An upgrade can never finish on a failed disk, so it is ignored then and blocks no reboot.
         """
         purpose = self.site.tracker.saved.purpose
         return "" if purpose == "upgrade" and self.has_failed_disk else purpose
@@ -208,7 +209,7 @@ class Coordinator(Struct, kw_only=True):
         return blocker or self._copies_blocker() or self._site_blocker()
 
     def _copies_blocker(self) -> str:
-        """Return why a ``leader`` workload cannot spare this device's replica yet, or ""."""
+        """Return why stopping here would leave a ``leader`` workload too few copies, or ""."""
         agent = self.failover.agent
         leaders = {} if self._cause_to_repair else agent.site_decision.leaders
         blockers = (leader_updates.stop_blocker(slot, leaders) for slot in sorted(agent.assigned))
@@ -341,9 +342,10 @@ class Coordinator(Struct, kw_only=True):
         return rules.busy_blocker(limits, wait.waited)
 
     async def _is_busy(self, container: Container, replica: Replica) -> bool:
-        """Return whether the ``busy`` probe succeeds or times out, as a busy process may be slow.
+        """Run a replica's ``busy`` probe, and return whether the replica is busy.
 
-        Without a working Podman, a timeout says nothing about the process.
+        A timeout counts as busy, because a busy process may be slow. It does not count if Podman is
+        broken, which may itself have caused the timeout.
         """
         policy = partial(permissions.egress_policy, self.failover.agent, replica)
         context = ProbeContext("reboot")

@@ -1,7 +1,8 @@
-"""Applies ``[rollout] fail_on`` to the replicas in their bake time.
+"""Fails a new revision if an alert rule in ``[rollout] fail_on`` fires during its bake time.
 
-It supplies each replica's `RuleWatch` with containers and readings. A daemon restart begins the
-bake time again, so only the rules that were firing before the update are saved.
+Each replica in its bake time has a `RuleWatch`, which this module feeds with containers and sensor
+readings. Rules that were already firing before the update are ignored. Only their names are saved
+to disk, because a restart of the daemon begins the bake time again.
 """
 
 import math
@@ -42,7 +43,10 @@ IGNORED_RULES_FILE = StateFile("ignored-rules.json", dict[str, IgnoredRules], on
 
 
 class AlertGate(Struct, kw_only=True):
-    """Applies the ``fail_on`` alert rules to replicas in their bake time. Uses CLOCK_BOOTTIME."""
+    """Applies the ``fail_on`` alert rules to replicas in their bake time.
+
+    All times are seconds since boot (CLOCK_BOOTTIME).
+    """
 
     agent: Agent
     host: HostSettings
@@ -64,7 +68,11 @@ class AlertGate(Struct, kw_only=True):
         changing: AbstractSet[str],
         now: float,
     ) -> None:
-        """Update which replicas' alert rules are watched; ``changing`` have actions running."""
+        """Start watching the ``fail_on`` rules of replicas in their bake time, and stop for others.
+
+        Each watch is told which containers run the new revision, because only their readings count.
+        ``changing`` has the IDs of the replicas on which the reconciler is running an action.
+        """
         assigned = self.agent.assigned_revision
         self._ignored = {s: e for s, e in self._ignored.items() if assigned(s) == e.version}
         watches = {each.slot: self._find_watch(each, now) for each in replicas}
@@ -82,7 +90,10 @@ class AlertGate(Struct, kw_only=True):
             self.agent.device.store.state.save_if_changed(IGNORED_RULES_FILE, self._ignored)
 
     def add_reading(self, key: SeriesKey, value: float, at: float, container: str) -> None:
-        """Pass a sensor reading to its workload's rule watches; ``container`` sent it, or is ""."""
+        """Check a sensor reading against the ``fail_on`` rules of its workload's replicas.
+
+        ``container`` is the ID of the container that sent the reading, or "" if that is unknown.
+        """
         baking = self.agent.rollouts.bake.state.watched
         for slot, watch in self._watches.items():
             # A container may post before the next pass has seen it.
@@ -105,7 +116,11 @@ class AlertGate(Struct, kw_only=True):
         return replace(sample, rule_failure=failure, awaits_rules=not is_passing)
 
     def annotate(self, status: ReplicaStatus, now: float) -> ReplicaStatus:
-        """Add to a replica's status the alert rules that it awaits, and the ignored ones."""
+        """Return a replica's status with two lists of its ``fail_on`` rules added.
+
+        One has the rules that still need readings. The other has those that are ignored, because
+        they were firing before the update.
+        """
         watch = self._watches.get(status.slot)
         is_baking = status.healthy and self.agent.rollouts.bake.baking_revision(status.slot)
         is_waiting = is_baking and not self._is_promoted(status.slot)
@@ -127,9 +142,10 @@ class AlertGate(Struct, kw_only=True):
         return min((at for at in times if at > now), default=math.inf)
 
     def _find_watch(self, replica: Replica, now: float) -> RuleWatch | None:
-        """Return the watch on a replica's ``fail_on`` rules, or None if no rule applies.
+        """Return the `RuleWatch` for a replica in its bake time, or None if no rule applies.
 
-        A revision is not checked again after a rollback to it, or if it has passed on a neighbour.
+        No rule applies to a revision that the replica was rolled back to, or that has already
+        passed for this replica on a neighbour.
         """
         agent = self.agent
         if agent.site_decision.ownership.passed.get(replica.slot) == replica.version:

@@ -148,10 +148,10 @@ class ReconcilerCore(Struct, kw_only=True):
         self.in_flight.end_container_listing(finished)
 
     def begin_listing(self, now: float) -> AbstractSet[str]:
-        """Start the timeout for Podman's container list; return ``finished`` for `record_listing`.
+        """Note that a request for Podman's container list begins, to detect a Podman that hangs.
 
-        The first list counts towards sickness only once it has failed, because Podman starts slowly
-        after a boot.
+        Until the first list has arrived, only an error counts as a fault, because Podman starts
+        slowly after a boot. Pass the result to `record_listing` as ``finished``.
         """
         self._listing_began = now
         if self._listed.is_complete:
@@ -159,9 +159,10 @@ class ReconcilerCore(Struct, kw_only=True):
         return self.in_flight.begin_container_listing()
 
     def record_listing_error(self, error: str) -> None:
-        """Log why Podman could not list the containers, and count that as a sign of sickness.
+        """Log why Podman could not list the containers, and record it as a fault of Podman.
 
-        A full disk does not count, because `node.disk` repairs that.
+        Such a fault makes the device sick if it lasts. It is not recorded if the disk is full,
+        because `node.disk` repairs that.
         """
         self.agent.emit_event("failed", "podman", error)
         has_full_disk = any(e.kind == DISK_FULL_PROBLEM for e in self.agent.problems.current())
@@ -231,9 +232,10 @@ class ReconcilerCore(Struct, kw_only=True):
         return self.agent.device.decrypt_secrets(replica.deployment, names, versions)
 
     def is_withdrawn(self, action: Action) -> bool:
-        """Return whether an action would start a service that was stopped or removed meanwhile.
+        """Return whether a planned action would start a service that must no longer run.
 
-        A replica's sequence of actions can take as long as its old container needs to stop.
+        An action may wait a long time for the old container to stop. The service may have been
+        removed, or stopped by an operator, in the meantime.
         """
         if not isinstance(action, Start) or action.is_job:
             return False
@@ -247,7 +249,11 @@ class ReconcilerCore(Struct, kw_only=True):
             self.runs.mark_started(start.slot, start.version)
 
     def record_stop(self, container_id: str) -> None:
-        """Save that a container is being stopped, so its exit is no job result after a restart."""
+        """Save to disk that the daemon is stopping a container.
+
+        If it is a job's container, its exit then does not count as a success, even after a restart
+        of the daemon.
+        """
         self.runs.expect_stop(each for each in self.snapshot.containers if each.id == container_id)
 
     def record_success(self, chain: ActionChain, now: float) -> None:
@@ -346,7 +352,11 @@ class ReconcilerCore(Struct, kw_only=True):
         )
 
     def _serving_in_rollback(self, replicas: Iterable[Replica]) -> Iterable[str]:
-        """Yield the working containers of start-first updates that are being rolled back."""
+        """Yield the IDs of the containers that keep serving while their revision is rolled back.
+
+        These are healthy containers of a start-first update. They serve until the older revision's
+        container is healthy again.
+        """
         by_slot = {each.slot: each for each in replicas}
         for container in self.snapshot.containers:
             replica = by_slot.get(container.slot)
@@ -362,9 +372,9 @@ class ReconcilerCore(Struct, kw_only=True):
                 yield container.id
 
     def _mark_unverified(self, replicas: Iterable[Replica], plan: ReconcilePlan) -> ReconcilePlan:
-        """Add the condition ``unverified`` to replicas whose settings have never been healthy.
+        """Return the plan with ``unverified`` on replicas whose settings have never been healthy.
 
-        The records behind it are saved before any reload.
+        This also saves which settings have worked, before the plan's actions reload any files.
         """
         tracked = [each for each in replicas if each.workload.hours or each.workload.reload]
         if not tracked:
@@ -425,8 +435,9 @@ class ReconcilerCore(Struct, kw_only=True):
     def _bake_sample(self, status: ReplicaStatus, plan: ReconcilePlan, now: float) -> HealthSample:
         """Return the health sample that counts towards a replica's bake time.
 
-        The bake time pauses while the device is sick, the site has no leader, or the replica is
-        stopped. A replica outside its operating hours passes if its settings have worked before.
+        The bake time pauses while the device is sick, the replica's ``leader`` workload has no
+        leader, or an operator has stopped the replica. A replica outside its operating hours counts
+        as healthy if it has been healthy with the same settings before.
         """
         leaders = self.agent.site_decision.leaders
         sample = self._health_sample(leader_updates.as_evidence(status, leaders), plan)

@@ -277,10 +277,11 @@ class _Planner:
         return {each: self._pull(each, wanted[each]) for each in sorted(wanted)}
 
     def prefetches(self, needed: Mapping[str, _Entry], *, is_idle: bool) -> Iterable[_Entry]:
-        """Plan pulls of the images needed for a backup, failover or update, one at a time.
+        """Plan the pulls of images that a later backup, failover or update will need.
 
-        Only an idle device prefetches. A failed pull backs off, and the next one runs. A
-        replica that gained `deploy_keys` keeps its container, but its next one may need a pull.
+        A pull starts only if the device is idle, and only one at a time. While a failed pull waits
+        for its retry, the next one may start. Running replicas with ``deploy_keys`` are included,
+        because adding those keys keeps the container, although the next container may need a pull.
         """
         present = self.observed.snapshot.images
         kept = (e for e in self.replicas if e.workload.has_deploy_keys and self.current[e.key])

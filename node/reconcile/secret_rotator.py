@@ -141,9 +141,10 @@ class SecretRotator(Struct, kw_only=True):
         self.agent.rotating_copies = frozenset(asking)
 
     def _restarting_values(self, newest: Replica) -> list[tuple[str, int]]:
-        """Return the new secret versions that would restart a replica.
+        """Return (name, version) of each changed secret for which a replica must restart.
 
-        The result is empty if the current value has failed, because a corrected value never waits.
+        The result is empty if the replica has failed with its current value. The new value is then
+        a correction, which nothing may delay.
         """
         pin = self.rotation.pins.get(newest.slot)
         if pin is None or pin.problem or not rules.recreates_container(newest.workload):

@@ -20,7 +20,7 @@ PidFinder = Callable[[Container], int]
 def correct(
     listed: ObservedState, find_pid: PidFinder, unhealthy: Mapping[str, str]
 ) -> ObservedState:
-    """Return the observed state with the current processes and health checks.
+    """Return the last container list, updated from the kernel's processes and the health checks.
 
     ``unhealthy`` has the reason for each failing health check, by `Container.process_key`.
     """

@@ -1,9 +1,12 @@
-"""Records whether a replica has ever started and become healthy with its present settings.
+"""Tracks whether a replica has ever started and become healthy with its current settings.
 
-A replica can count as healthy without that: outside its operating hours, and after ``reload``,
-because a program may reject its new files and keep the old ones. It then has the condition
-``unverified``, until a process that started with these settings is healthy and has passed any bake
-time. A failure before that stays reported, also while the replica is paused again.
+An update can succeed without such a start in two cases. Outside its operating hours, the replica
+does not run at all. After a ``reload``, the program may have rejected its new files and kept the
+old ones.
+
+The replica's status then has the condition ``unverified``. That ends once a process that started
+with these settings is healthy and has passed any bake time. If the replica fails first, the
+condition reports the failure, even after the operating hours have ended again.
 """
 
 import hashlib
@@ -46,7 +49,11 @@ def settings_digest(replica: Replica, host: HostSettings) -> str:
 def find_reloaded_process(
     before: Verification, replica: Replica, containers: Iterable[Container], host: HostSettings
 ) -> str:
-    """Return the key of the process that reloads changed files instead of restarting, or ""."""
+    """Return the key of the replica's process if it gets changed files by ``reload``, or "".
+
+    Such a process was started with other files, so its health does not prove that the new ones
+    work.
+    """
     if not (replica.workload.reload and replica.workload.files):
         return ""
     files = config_files_digest(replica.workload.files)
@@ -60,7 +67,11 @@ def find_reloaded_process(
 def update_verification(
     before: Verification, settings: str, reloaded: str, sample: HealthSample, *, is_baking: bool
 ) -> Verification:
-    """Return the record of whether a replica's settings have worked, after a reconcile pass."""
+    """Return a replica's `Verification` record, updated with the result of a reconcile pass.
+
+    ``settings`` is the current `settings_digest`, and ``reloaded`` is the result of
+    `find_reloaded_process`.
+    """
     if settings == before.verified or (sample.is_healthy and not (reloaded or is_baking)):
         return Verification(settings=settings, verified=settings)
     code = before.code if settings == before.settings else ""

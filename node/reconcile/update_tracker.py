@@ -24,7 +24,10 @@ class Update(Struct, frozen=True, kw_only=True):
 
 
 class UpdateTracker(Struct):
-    """Remembers each service's last revision. One that changes nothing in it is no update."""
+    """Remembers the revision that each service last ran, to detect its updates.
+
+    A new revision counts as an update only if it replaces the container or reloads its files.
+    """
 
     _last: dict[str, _Running] = field(default_factory=dict)
 

@@ -301,10 +301,10 @@ class BakeTracker(Struct):
     def _previous_revisions(
         self, watched: Mapping[str, BakingRevision], previous: Mapping[str, int]
     ) -> dict[str, int]:
-        """Return the previous revision of each watched replica, which a rollback may need.
+        """Return the revision that each replica in its bake time ran before, for a rollback.
 
-        The stored revision is not replaced by one that failed here, or that never started, as at a
-        stopped site.
+        A revision that failed here, or that never started (as at a stopped site), is no use for
+        that. The revision saved earlier is then kept.
         """
         stored = self.state.before
         unusable = {slot for slot, each in self.state.watched.items() if not each.has_begun}
@@ -346,9 +346,10 @@ class BakeTracker(Struct):
         return timer
 
     def _extend_bake_time(self, slot: str) -> None:
-        """Reset a replica's deadline and restart count while its alert rules wait for readings.
+        """Reset a replica's health deadline and restart count while ``fail_on`` waits for readings.
 
-        An idle production line would otherwise use both up.
+        An idle production line may send no readings for a long time. The revision must not fail
+        merely because the deadline passes or the device restarts meanwhile.
         """
         self._timers[slot] = replace(self._timers[slot], begun_at=None, is_extended=True)
         watched = {**self.state.watched, slot: replace(self.state.watched[slot], starts=0)}

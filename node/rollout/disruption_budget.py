@@ -397,7 +397,9 @@ class DisruptionBudget(Struct, kw_only=True):
 def _unreachable_timeout(other: BudgetPeer, inputs: BudgetInput) -> float:
     """Return the seconds for which an unreachable device's replicas count as down.
 
-    A device that was updating gets the full timeout, because the update may have brought it down.
+    A dead device gets the shorter `DEAD_PEER_TIMEOUT`, with two exceptions. If it was updating, the
+    update may have brought it down. If this device reaches less than half of its site, it may
+    itself be the one that is cut off.
     """
     was_updating = other.intent is not None and (other.intent.down or other.intent.ticket)
     reachable = 1 + sum(each.is_reachable for each in inputs.others.values())

@@ -30,8 +30,8 @@ def startable_revisions(
 ) -> dict[str, int]:
     """Return a revision for each group member, such that none waits for a dependency's update.
 
-    ``update`` is the highest recorded revision. ``oldest`` has the oldest revision that may open
-    each member's data.
+    ``recorded`` has the revision that the last owner announced for each member, and ``update`` is
+    the highest of those. ``oldest`` has the oldest revision that may open each member's data.
     """
     result = dict(recorded)
     ahead = [slot for slot in sorted(recorded) if recorded[slot] == update.version]
@@ -55,7 +55,9 @@ def should_finish_update(
 ) -> bool:
     """Return whether a half-updated group must go forward to the ``update`` revision.
 
-    It must if a run-once job can start in that revision, and no new image or secret is needed.
+    It must if a run-once job and all its dependencies are at that revision, because the job may
+    have migrated the data. It does not in a blue-green rollout, or if that needs a new image or
+    secret.
     """
     workloads = update.workloads_by_name
     if update.rollout and update.rollout.strategy == "blue-green":

@@ -60,8 +60,9 @@ class PeerHealthReports(Struct):
     ) -> bool:
         """Record other devices' verified health reports; return whether they held anything new.
 
-        ``deployments`` are the newest stored revisions, by name. With the signed ``sites``,
-        a canary that has moved reports for its former device.
+        ``deployments`` are the newest stored revisions, by name. ``sites`` has each device's
+        verified site. With it, the report of a canary replica that has moved counts for the device
+        that it came from.
         """
         tracked = [each for each in deployments.values() if each.rollout and each.fallback]
         keys = {(deployment.name, deployment.version) for deployment in tracked}
@@ -90,9 +91,9 @@ class PeerHealthReports(Struct):
     def _record_passes(
         self, report: Report, deployment: Deployment, sites: Mapping[str, str]
     ) -> bool:
-        """Record which devices have passed the alert rules; return whether any is new.
+        """Record the passed ``fail_on`` checks in a device's report; return whether any is new.
 
-        At most `HOSTS_MAX` passes of each kind are kept.
+        For each check, at most `HOSTS_MAX` devices are kept.
         """
         is_new = False
         for new in rule_evidence.find_passes(report, deployment, sites):

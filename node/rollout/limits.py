@@ -133,8 +133,8 @@ def is_taken_over(place: ReplicaPlace, limits: PlacementRules, *, is_updated: bo
     The hub's assignment omits such a replica until the hub learns of the takeover. The site's
     failover plan then has a lower term, or already names this device.
 
-    A workload that fails over only in the replica's own revision counts too. So does a workload
-    that only that revision has, until the device ``is_updated`` to the newest revision.
+    This also holds if the newest revision switches the workload's failover off. If the newest
+    revision removes the workload, it holds only until this device is updated (``is_updated``).
     """
     planned = limits.device.planned.get(place.slot)
     newest = limits.deployments.get(place.deployment)
@@ -148,9 +148,11 @@ def is_taken_over(place: ReplicaPlace, limits: PlacementRules, *, is_updated: bo
 
 
 def is_obsolete_takeover(place: ReplicaPlace, rules: PlacementRules) -> bool:
-    """Return whether an update or a rollback rules out a replica that came here by failover.
+    """Return whether a replica that came here by failover must go after an update or rollback.
 
-    If the hub never learned of the takeover, this device may get no assignment that omits it.
+    It must if the revision now in force no longer has the replica, or does not allow it on this
+    device. The device decides that itself, because a hub that never learned of the takeover may
+    send no new assignment.
     """
     newest = rules.deployments[place.deployment]
     workload = rules.workload(place)
@@ -182,7 +184,10 @@ def is_removed_by_rollback(place: ReplicaPlace, newest: Deployment, rules: Place
 def lacks_value_for_rollback(
     place: ReplicaPlace, newest: Deployment, rules: PlacementRules
 ) -> bool:
-    """Return whether a replica cannot roll back here, as the old revision lacks a site value."""
+    """Return whether a replica must roll back, but its rollback target cannot run on this device.
+
+    That is so if the target uses a per-site value that is not defined for this device.
+    """
     signed = rules.deployment_for_replica(replace(place, version=newest.fallback))
     workload = workload_of_replica(place, signed)
     if not (signed and workload and rules.device.rollout_gates.has_revision_failed(newest)):

@@ -121,10 +121,10 @@ class RolloutManager(Struct, kw_only=True):
     def track_assignment(
         self, current: AssignedReplicas, rules: PlacementRules
     ) -> Assignment | None:
-        """Return the hub's or a bundle's assignment, and update `targets` and `removed` from it.
+        """Return the hub's or a bundle's assignment, and store its replicas in `targets`.
 
-        If the assignment is from an offline bundle, the replicas that this device took over are
-        added to it.
+        An assignment from an offline bundle was signed in advance. So the replicas that this device
+        has taken over are added to it, and those that the update removes are stored in `removed`.
         """
         assignment = self._ledger.assignment
         if assignment is None or not assignment.ahead:

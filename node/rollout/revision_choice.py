@@ -131,7 +131,8 @@ def assigned_candidates(
 ) -> Candidates:
     """Return the revisions that an assigned replica may run, in order of preference.
 
-    Unlike in `assigned_candidate`, a replica that comes from a neighbour keeps its revision.
+    That is normally just the result of `assigned_candidate`. But a replica that arrives from a
+    neighbour may keep the revision that it had there, even if this device's wave is not open.
     """
     candidate = assigned_candidate(place, current, rules)
     newest = rules.deployments.get(place.deployment)
@@ -153,10 +154,11 @@ def assigned_candidates(
 
 
 def _arrival_fallbacks(place: ReplicaPlace, rules: PlacementRules) -> Candidates:
-    """Return the revisions that an arriving replica may run if the assigned one is refused.
+    """Return the revisions that a replica moving here may run if the assigned one is refused.
 
-    A moved replica's record may not have reached this device, or a deploy may have overtaken the
-    assignment. The hub changes neither revision before this device's wave.
+    The only such revision is the rollback target. The assigned one is refused if this device has
+    not yet learned that the neighbour ran it, or if a later deploy has replaced it. The hub assigns
+    no other before this device's wave opens, so the replica would stay down until then.
     """
     newest = rules.deployments[place.deployment]
     fallback = replace(place, version=newest.fallback)
@@ -233,7 +235,11 @@ def takeover_candidates(slot: str, term: int, rules: PlacementRules) -> Candidat
 
 
 def _continuations(place: ReplicaPlace, rules: PlacementRules) -> Candidates:
-    """Return the revisions that a takeover may run, ignoring data; ``place`` has the newest."""
+    """Return the revisions that a replica may run after a takeover, in order of preference.
+
+    ``place`` is the replica at the newest revision. The caller checks whether each revision may
+    open the replica's data.
+    """
     device = rules.device
     newest = rules.deployments.get(place.deployment)
     if newest is None or newest.rollout is None or not newest.fallback:
@@ -255,17 +261,20 @@ def _continuations(place: ReplicaPlace, rules: PlacementRules) -> Candidates:
 
 
 def _admitted_revision(slot: str, rules: PlacementRules) -> int:
-    """Return the first revision recorded for a new replica, or 0 if its data is newer."""
+    """Return the revision that the site has recorded for a new replica's first start, or 0.
+
+    The result is also 0 if the replica's data needs a newer revision.
+    """
     version = rules.device.ownership.admitted.get(slot, 0)
     return version if version >= data_revision(slot, rules) else 0
 
 
 def first_revision(planned: PlanSlot, rules: PlacementRules) -> int:
-    """Return the revision at which a new replica may start after a takeover, or 0.
+    """Return the revision at which a replica that a rollout adds may be taken over, or 0.
 
-    That is the newest one, if the replica has no older revision and its owner's wave is open. After
-    a rename, the replica's predecessor is gone, so waiting for any other wave would cause an
-    outage.
+    That is the newest revision, if the replica cannot run the rollback target and the wave of its
+    planned device is open. The takeover does not wait for this device's own wave. After a rename,
+    the replica with the old name has already stopped, so waiting would cause an outage.
     """
     newest = rules.deployments[deployment_of(planned.slot)]
     fits_data = newest.fallback >= data_revision(planned.slot, rules)
@@ -280,8 +289,9 @@ def first_revision(planned: PlanSlot, rules: PlacementRules) -> int:
 def _may_continue(place: ReplicaPlace, rules: PlacementRules) -> bool:
     """Return whether a replica may keep the revision that it had on a neighbour.
 
-    Unless its data requires that revision, the replica does not keep one whose rollout was halted.
-    Nor does it keep a superseded blue-green revision, which may never have been promoted.
+    It always may if that is the rollback target, or if its data requires that revision. Otherwise
+    it may not keep a revision whose rollout was aborted or halted. Nor may it keep an older
+    blue-green revision, because that one may never have been promoted.
     """
     signed = rules.deployment_for_replica(place)
     newest = rules.deployments[place.deployment]
@@ -298,11 +308,12 @@ def _may_continue(place: ReplicaPlace, rules: PlacementRules) -> bool:
 def refused_takeovers(
     slots: Collection[str], rules: PlacementRules, ungrouped: Container[str] = ()
 ) -> dict[str, str]:
-    """Return the replicas for which this device has no revision to run, with the reason.
+    """Return the replicas that this device cannot take over in any revision, with the reason.
 
-    If the revision would let such a replica run on another device, the rest of its co-location
-    group is refused too, so that the other device takes the whole group. The ``ungrouped``
-    replicas fail over alone, as after the rollback of a revision that added ``together``.
+    The rest of such a replica's ``together`` group is refused too, so that another device takes the
+    whole group. That does not apply if the revision to run lacks the replica. Nor does it apply to
+    the ``ungrouped`` replicas, which fail over alone, as after the rollback of a revision that
+    added ``together``.
     """
     refused = {}
     groups = {}
@@ -326,9 +337,10 @@ def refused_takeovers(
 
 
 def _missing_value(candidate: Candidate, rules: PlacementRules) -> Obstacle | None:
-    """Return an obstacle if a candidate revision needs a value that this site lacks.
+    """Return an obstacle if a candidate revision uses a per-site value that this site lacks.
 
-    The failover rules check only the newest revision, which may have added the value.
+    The failover rules check that only for the newest revision. An older one may still lack the
+    value.
     """
     workload = rules.workload(candidate.place)
     if workload and (key := substitution.missing_value(workload, rules.device)):
@@ -351,11 +363,13 @@ def rollback_target(
 ) -> ReplicaPlace | None:
     """Return the replica at the revision to roll back to, or None if there is none.
 
-    The candidates are the old side of a blue-green rollout, the deployment's signed rollback
-    target, and the replica's previous revision. That one comes before the target if the site has
-    waited, and so has never run the target. A candidate that has failed here is the last
-    resort. It qualifies only if it has no rollback target itself, because the device was then
-    retrying it until the update.
+    The candidates are, in order: the old side of a blue-green rollout, the deployment's signed
+    rollback target, and the replica's previous revision. The previous revision comes before the
+    target if the site never ran the target, because it waited for its update window or a ``busy``
+    probe.
+
+    A candidate that has failed here is the last resort. It qualifies only if it has no rollback
+    target itself, because the device was then retrying it until the update.
 
     Commands such as `scale` sign revisions without a rollback target, because the program stays the
     same. But for a replica that missed the preceding revision, such a revision is still an update,

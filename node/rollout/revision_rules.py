@@ -156,10 +156,10 @@ def is_rollback_past_target(
 
 
 def check_missed_update(newest: Deployment, gates: RolloutGates, node: str) -> Obstacle | None:
-    """Return why a replica must wait for its update window with a revision such as a `scale`.
+    """Return an obstacle if a revision without a rollout must wait for the update window.
 
-    Such a revision normally applies at once, because its program is not new. But at a site that
-    still waited for that program, it is an update.
+    Such a revision, as from `scale`, normally applies at once, because the program stays the same.
+    But a site that has not yet got the previous update would get the new program with it.
     """
     if newest.fallback or not newest.lets_sites_wait or gates.is_emergency(newest):
         return None

@@ -64,7 +64,10 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
         return criteria
 
     def is_unaffected(self, place: ReplicaPlace) -> bool:
-        """Return whether an update leaves a replica unchanged: no window, permit or bake time."""
+        """Return whether a revision leaves a replica unchanged.
+
+        The replica then needs no update window, no permit and no bake time.
+        """
         return (place.slot, place.version) in self.limits.device.rollout_gates.unaffected
 
     def allowed_old_replicas(self, places: AssignedReplicas) -> tuple[ReplicaPlace, ...]:

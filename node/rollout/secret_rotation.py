@@ -96,11 +96,12 @@ class SecretRotation(Struct, kw_only=True):
         *,
         can_wait: bool,
     ) -> None:
-        """Pin the secret versions that a replica must use now.
+        """Choose the secret versions that a replica must use now, and store them in `pins`.
 
         ``newest`` has the newest version of every secret that the replica needs. ``spec_with``
-        returns the hash of its container spec. A container that is replaced anyway gets the newest
-        values, unless they are known to be broken.
+        returns the hash of its container spec for given versions. With ``can_wait``, the replica
+        keeps its old values until its turn. But a container that is replaced anyway gets the newest
+        values, unless they have failed in another replica.
         """
         pin = self.pins.get(slot) or SecretPin(versions=dict(newest))
         old = {name: pin.versions.get(name, version) for name, version in newest.items()}
@@ -141,10 +142,11 @@ class SecretRotation(Struct, kw_only=True):
         return min((each.check_at for each in self._timers.values()), default=math.inf)
 
     def annotate(self, status: ReplicaStatus, newest: SecretVersions) -> ReplicaStatus:
-        """Return a replica's status with its rotation state.
+        """Return a replica's status with the state of its secret rotation added.
 
-        The pinned versions are compared with ``newest``. Otherwise a report could list a new value
-        as stored while the replica appears to have finished its rotation.
+        The replica is shown as waiting whenever it uses a version older than ``newest``, even
+        before its rotation has begun. Otherwise a report that lists a new secret as stored would
+        suggest that the replica already uses it.
         """
         pin = self.pins.get(status.slot)
         if pin is None:

@@ -82,9 +82,10 @@ def find_unchanged(
 
 
 def is_under_test(place: ReplicaPlace, rules: PlacementRules, bake: BakeTracker) -> bool:
-    """Return whether a replica still awaits ``fail_on``, and is unchanged in the newest revision.
+    """Return whether a replica's unfinished ``fail_on`` check carries over to the newest revision.
 
-    The test then continues in that revision, and a failure returns to the last tested one.
+    It does if the replica is still in the bake time of an older revision, and the newest one does
+    not change it. A failure then rolls back to the last revision that passed the check.
     """
     is_update = 0 < bake.state.before.get(place.slot, 0) < place.version
     if not is_update or bake.baking_revision(place.slot) != place.version:
@@ -117,9 +118,11 @@ def _extent(
     local: set[str],
     device: DeviceStatus,
 ) -> str:
-    """Return the scope in which a revision changes nothing: replica, device, wave or wider.
+    """Return how much else a revision leaves unchanged, besides one local replica.
 
-    The result is a code of the condition `edge.conditions.UNCHANGED`.
+    The result is a code of the condition `edge.conditions.UNCHANGED`. It covers only that replica,
+    all replicas on this device, all ``every`` workloads that this device may run, or all workloads
+    of this device's wave.
     """
     if not local.isdisjoint(changed):
         return conditions.UNCHANGED_REPLICA

@@ -266,10 +266,10 @@ class UpdatePermits(Struct, kw_only=True):
     def _is_rollback_of_broken_group(
         self, slot: Slot, own: Mapping[Slot, LocalReplica], down: set[Slot]
     ) -> bool:
-        """Return whether a replica rolls back in a co-located group that is already broken.
+        """Return whether a replica may roll back at once, because its group is down anyway.
 
-        That is so if another workload of the group still fails after its rollback. The replicas of
-        one workload roll back one at a time regardless.
+        That is so if another workload of its ``together`` group has rolled back and still fails. It
+        is not so while another replica of the same workload is down.
         """
         target = self._wants[slot]
         if not own[slot].is_colocated or target > own[slot].version:

@@ -62,7 +62,11 @@ class JobRun(
 
     @property
     def replacement(self) -> Literal["", "stopped", "abandoned"]:
-        """Return how a new revision ended this run: it stopped an attempt, or abandoned a retry."""
+        """Return how a new revision ended this run, or "" if none did.
+
+        ``stopped`` means that it stopped a running attempt, and ``abandoned`` that it cancelled a
+        retry.
+        """
         if self.reason == REPLACED_REASON:
             return "stopped"
         return "abandoned" if self.reason.endswith(REPLACED_SUFFIX) else ""

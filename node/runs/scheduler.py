@@ -214,7 +214,10 @@ class JobScheduler(Struct, kw_only=True):
                     self._save_boot_id(slot, STOPPED_MARK)
 
     def _was_interrupted(self, slot: Slot, job: JobConfig) -> bool:
-        """Return whether a stop or reboot may have ended an endless job, whatever its exit code."""
+        """Return whether a job that could run endlessly was ended by a stop or a reboot.
+
+        Its exit code then means nothing, because a daemon may exit with 0 on its stop signal.
+        """
         run = self.history(slot).unfinished_run
         if run is None or run.state != "running" or not job.may_run_until_stopped:
             return False
@@ -231,7 +234,7 @@ class JobScheduler(Struct, kw_only=True):
         return voter_notes.encode_attempt_started(run.name, run.attempts + 1, counts)
 
     def released_jobs(self, slots: Iterable[str]) -> tuple[ReleasedJob, ...]:
-        """Return the attempt counts of drained jobs, for the devices that run them next."""
+        """Return the attempt counts of jobs that a drain moves away, for their next devices."""
         jobs = (ReleasedJob(slot=each, runs=self._count_attempts(Slot(each))) for each in slots)
         return tuple(each for each in jobs if each.runs)[-REPORTED_HANDOVERS_MAX:]
 
@@ -247,9 +250,9 @@ class JobScheduler(Struct, kw_only=True):
         return self._merge_attempts((*self._inherited_attempts(slot), *own))
 
     def _merge_attempts(self, counts: Iterable[RunAttempts]) -> tuple[RunAttempts, ...]:
-        """Merge attempt counts, without the runs that a wrong clock has dated in the future.
+        """Merge a job's attempt counts, without runs that a wrong clock has dated in the future.
 
-        Those would displace the last scheduled run.
+        Only the latest scheduled run is kept, so such a run would push out the real one.
         """
         latest = max(self.wall(), self.floor()) + state_machine.MAX_CLOCK_BACKWARD_JUMP
         return attempts.merge(each for each in counts if each.run <= latest)

@@ -303,7 +303,7 @@ class _StateMachine(Struct, kw_only=True):
             self._record_end(replace(run, state="failed", reason=FAILED_ELSEWHERE_REASON))
 
     def _forget_other_devices(self) -> None:
-        """Forget another device's run of this revision, because a restore makes the job rerun."""
+        """Forget that the job has finished on another device, so that it reruns after a restore."""
         version = self.job.version
         has_run_here = any(e.version == version and e.began_at for e in self.record.runs)
         if self.record.ended == version and not (has_run_here or self.now.container):

@@ -82,9 +82,10 @@ def enrol(device: Device, join: JoinFile, name: str, hubs: Iterator[str]) -> str
 
 
 def _relevance(error: errors.EdgeError) -> int:
-    """Rank an enrolment error; the one with the highest rank is reported.
+    """Rank an enrolment error; of several attempts, the highest-ranked error is reported.
 
-    A proxy refuses the hub's other ports, and that must not hide another error of the proxy.
+    Errors of the HTTP proxy rank highest. Among them, a refused connection ranks lower, because a
+    proxy normally refuses some of the hub's ports.
     """
     if not isinstance(error, errors.ProxyError):
         return 0
@@ -225,10 +226,11 @@ def fetch_trusted_keys(device: Device, hub: HubApi, floor: int) -> None:
 
 
 def _needs_whole_chain(device: Device, key_lists: Iterable[bytes], floor: int) -> bool:
-    """Return whether the key lists must be verified from the first one onwards.
+    """Return whether the fleet's key lists must be verified from the very first one onwards.
 
-    They must if the join file pins the first root keys, and those changed before version ``floor``.
-    Up to release 0.4.0, edgectl always pins the first ones.
+    They must if the join file identifies the fleet by its first root keys, and those were replaced
+    by key list version ``floor``. Join files from edgectl 0.4.0 and earlier always name the first
+    root keys.
     """
     ledger = Ledger(fleet=device.ledger.fleet, anchor=device.ledger.anchor, me=device.ledger.me)
     for data in key_lists:

@@ -229,7 +229,7 @@ class HubConnection(Struct, kw_only=True):
         await self.reconnect()
 
     def defer_proxy(self, proxy: ProxySetting) -> None:
-        """Like `set_proxy`, but keep the open connection to the broker."""
+        """Use another HTTP proxy for new connections, but keep the open one to the broker."""
         self.agent.device.proxy = proxy
         if self._broker and (settings := self._try_settings()):
             self._broker.defer_reload(settings)
@@ -241,7 +241,10 @@ class HubConnection(Struct, kw_only=True):
         return self._monitor
 
     async def _watch_proxy(self, event: Connected | Disconnected | MqttMessage) -> None:
-        """Report the faults of the HTTP proxy, and shorten the keepalive if it requires that."""
+        """Pass a broker connection event to the `ProxyMonitor`, if the device uses an HTTP proxy.
+
+        Reconnect if the monitor has shortened the MQTT keepalive, so that the new value applies.
+        """
         proxy = self.agent.device.proxy
         if proxy is None or self._proxy or isinstance(event, MqttMessage):
             return

@@ -1,4 +1,8 @@
-"""Reports the faults of the device's HTTP proxy, and finds a keepalive that it tolerates."""
+"""Reports the faults of the device's HTTP proxy, and adapts the MQTT keepalive to it.
+
+If the proxy closes idle connections, the keepalive is shortened so that they are never idle for
+that long.
+"""
 
 from msgspec import Struct
 
@@ -46,10 +50,11 @@ class ProxyMonitor(Struct, kw_only=True):
         self.problems.resolve(IDLE_KIND)
 
     def record_disconnect(self, event: Disconnected, address: str) -> bool:
-        """Record why a connection ended; return whether the keepalive has been shortened.
+        """Record why a connection ended; return whether the MQTT keepalive has been shortened.
 
-        A restart of the proxy or the broker also closes an idle connection. So it takes several
-        connections in a row that end after the same idle time, with no outage between them.
+        The keepalive is shortened if the proxy seems to have an idle timeout. One closed connection
+        does not prove that, because the proxy or the broker may have restarted. Several connections
+        in a row must have been closed after about the same idle time.
         """
         idle = event.idle_for
         previous = self._last_idle

@@ -77,7 +77,10 @@ class VethManager:
         return VethAttachment(endpoint=endpoint, folder=str(folder))
 
     def detach(self, name: str) -> None:
-        """Free the address and files of a helper container, which the reconciler never lists."""
+        """Free the IP address and network files of a helper container, such as restic's.
+
+        This needs its own call, because the reconciler does not see helper containers.
+        """
         self._addresses.taken.pop(name, None)
         _remove(self.folder / name)
 

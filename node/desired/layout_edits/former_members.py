@@ -6,9 +6,10 @@ from node.desired.resolved import ResolvedReplica
 
 
 def is_former_member(replica: ResolvedReplica, inputs: DesiredStateInput) -> bool:
-    """Return whether an update has taken a replica out of its ``together`` group.
+    """Return whether an update has removed a replica from its ``together`` group here.
 
-    Giving it up would release the whole group, and each new takeover would bring it back.
+    Such a replica must not be part of a takeover. The device would give it up again, which releases
+    the whole group, and the next takeover would repeat that.
     """
     rules = inputs.rollback_policy.limits
     place = replica.chosen.place

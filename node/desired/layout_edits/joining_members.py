@@ -21,7 +21,11 @@ FailoverMode = Callable[[Slot, int], str | None]
 def is_withheld(
     slot: Slot, version: int, request: Ask, ledger: Ledger, failover_mode: FailoverMode
 ) -> bool:
-    """Return whether the hub has assigned part of a group, but holds this member back."""
+    """Return whether the hub is delaying this member of a ``together`` group on purpose.
+
+    That is assumed if other members are placed at revision ``version``, this one is not, and it may
+    have been ``strict`` before. Its old container may then still run on another device.
+    """
     if not (request.beside and site_features.has_transitions(ledger.plan)):
         return False
     placed: list[PlanSlot | ReplicaPlace] = [*ledger.plan_slots, *ledger.assigned_replicas]

@@ -51,9 +51,10 @@ def _propose_update(replica: ResolvedReplica, inputs: DesiredStateInput) -> Prop
 def _awaits_failed_dependency(chosen: ReplicaRevision, inputs: DesiredStateInput) -> bool:
     """Return whether a replica cannot start its revision, because a dependency has failed in it.
 
-    A replica that was stopped or has moved gets a revision before its dependencies are ready. A
-    rollout that pauses on a failure would leave it down. Failures on other devices are not known
-    here, so dependencies there get a limited time.
+    A replica that was stopped or has moved gets the new revision without waiting for its
+    dependencies. If one of them fails and the rollout pauses, the replica would stay down. This
+    device does not see failures on other devices, so a dependency there counts as failed once it is
+    overdue.
     """
     place = chosen.place
     signed = chosen.deployment

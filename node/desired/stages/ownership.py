@@ -19,7 +19,7 @@ Owner = Literal["assignment", "takeover", "handover", "none"]
 
 
 class OwnedReplicas(Struct, frozen=True, kw_only=True):
-    """The replicas that run on this device. The last three fields go into `DesiredState`."""
+    """The replicas that run on this device, and the results of failover for `DesiredState`."""
 
     replicas: Mapping[str, ResolvedReplica]
     offered: set[str]

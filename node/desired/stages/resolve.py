@@ -117,11 +117,12 @@ def _resolve(
 
 
 def _has_unknown_writer(rollback: ReplicaRevision, chosen: ReplicaRevision) -> bool:
-    """Return whether a skipped revision may have written to volumes that a rollback would mount.
+    """Return whether a rollback might mount data that a newer revision has written.
 
-    This concerns the replicated volumes that only the older revision mounts, because this device
-    knows the last writer only of mounted ones. It would go back to the older revision, find the
-    data too new, and return, without end.
+    That is possible if the replica skipped a revision, and the rollback mounts a replicated volume
+    that ``chosen`` does not. The device knows which revision last wrote a volume only while it is
+    mounted. Without this check it would roll back, find the data too new, and update again, in an
+    endless loop.
     """
     if chosen.version <= rollback.version + 1:
         return False

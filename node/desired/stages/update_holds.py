@@ -86,7 +86,11 @@ def hold_updates(
 def _find_hold(
     update: ProposedUpdate, places: AssignedReplicas, inputs: DesiredStateInput
 ) -> Hold | None:
-    """Return the first reason why an update must wait, except for its window and the budget."""
+    """Return the first reason why an update must wait, or None.
+
+    This checks dependencies, host ports, secrets and a handover of the replica's data. The update
+    window and the disruption budget are checked separately.
+    """
     before = update.interim
     after = update.replica.chosen
     # Run-once jobs get no other hold, and their dependants would wait for them.
@@ -154,7 +158,7 @@ def _must_ask_if_busy(update: ProposedUpdate, inputs: DesiredStateInput) -> bool
 
 
 def _stops_copy(update: ProposedUpdate, inputs: DesiredStateInput) -> bool:
-    """Return whether an update or a rollback restarts a working replica with ``leader``."""
+    """Return whether a change of revision would restart a running ``leader`` workload's replica."""
     before = update.replica.present
     after = update.replica.chosen
     if before is None or before.version == after.version or update.is_stopped:

@@ -104,7 +104,7 @@ class VolumeWriters(Struct, frozen=True, kw_only=True):
         return standby.next_missing_image(replica, self.snapshot.images, self.host) is None
 
     def _is_due(self, replica: Replica, rival: Replica) -> bool:
-        """Return whether a replica runs, or waits for nothing but its volumes."""
+        """Return whether a replica runs, or would start if ``rival`` released their volume."""
         if replica.workload.run and replica.attempt is None:
             return False
         codes = {each.code for each in replica.holds if each.effect != "blocks update"}
@@ -125,9 +125,11 @@ def track_container_revisions(
     revisions: RevisionsByKey,
     host: HostSettings,
 ) -> dict[str, Deployment]:
-    """Return the last revision whose spec each container has matched, by container ID.
+    """Return the revision that each container runs, by container ID.
 
-    A revision may be pruned before its containers have stopped.
+    That is the latest revision whose spec the container has matched. ``known`` is the previous
+    result. It is needed because the device may delete a revision before its containers have
+    stopped.
     """
     tracked = {}
     for container in containers:

@@ -27,7 +27,10 @@ async def remove_files(call: RemoteCall, stream: CallStream) -> None:
 
 
 def is_idle(context: HandlerContext, volume: VolumeRequest) -> bool:
-    """Return whether a volume is certainly unused, judged from processes without asking Podman."""
+    """Return whether it is certain that no running container uses a volume.
+
+    This looks at the host's processes, because Podman may not start on a full disk.
+    """
     mounting = {each.slot for each in calls.replicas_using_volume(context, volume)}
     assigned = {each.slot for each in calls.assigned_replicas(context)}
     # Any replica may have a volume that no manifest names.

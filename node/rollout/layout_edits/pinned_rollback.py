@@ -1,7 +1,8 @@
-"""Stops the second copy of a replica that failed over, after a rollback switched failover off.
+"""Stops the second copy of a replica, after a rollback to a revision without failover.
 
-The hub sends the rollback only to the copy that it has accepted as the owner. No conflict rule
-applies between a copy without failover (a *pinned* one) and one that fails over.
+If the replica failed over before the rollback, two devices may run it. The hub sends the rollback
+only to the one that it regards as the owner. The usual conflict resolution does not stop the other,
+because it ignores a *pinned* copy: one with ``failover = "none"``.
 """
 
 from msgspec.structs import replace
@@ -12,9 +13,11 @@ from node.rollout.limits import PlacementRules
 
 
 def yields_to(place: ReplicaPlace, rival: tuple[int, int], rules: PlacementRules) -> bool:
-    """Return whether a replica must stop for a neighbour's copy; ``rival`` is (revision, term).
+    """Return whether a local replica must stop, because a neighbour runs it after a rollback.
 
-    A takeover may have started empty, so the earlier owner of an unreplicated volume never yields.
+    ``rival`` is the (revision, term) of the neighbour's copy. A replica with an unreplicated volume
+    does not stop for a copy with a higher term, because that copy may have started with an empty
+    volume.
     """
     version, term = rival
     workload = rules.workload(place)
@@ -27,7 +30,8 @@ def yields_to(place: ReplicaPlace, rival: tuple[int, int], rules: PlacementRules
 def is_duplicate(place: ReplicaPlace, rules: PlacementRules) -> bool:
     """Return whether a taken-over replica must stop, as a rollback left it on another device.
 
-    The hub has never assigned it to this device, so no assignment removes it.
+    This needs its own rule: the hub never assigned the replica to this device, so no change of the
+    assignment would remove it.
     """
     if place.term <= 1 or place.slot not in rules.device.ownership.handed_over:
         return False

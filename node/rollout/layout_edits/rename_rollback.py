@@ -1,9 +1,11 @@
-"""Finds the old name to restore when a ``strict`` service's rename fails without the hub.
+"""Rolls back the failed rename of a ``strict`` service while the hub is unreachable.
 
-The successor keeps its owner and its failover, but is stopped. That owner runs the predecessor as
-if it had taken it over, so the hub adopts it on its return.
-`node.failover.layout_edits.rename_rollback` decides when. Data and groups follow the failover plan,
-so their rollback still needs the hub.
+The replica with the new name is stopped, but keeps its owner and can still fail over. The same
+device runs the replica with the old name (the *predecessor*) as if it had taken it over, so the hub
+accepts that when it is back. `node.failover.layout_edits.rename_rollback` decides when.
+
+This does not apply to a service with volumes or in a ``together`` group. Those depend on the
+failover plan, which only the hub can change.
 """
 
 from collections.abc import Container

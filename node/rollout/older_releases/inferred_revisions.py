@@ -174,9 +174,11 @@ def _switches_failover(previous: Deployment, newest: Deployment) -> bool:
 
 
 def _has_left_group(previous: Deployment, newest: Deployment, scheduled: Iterable[str]) -> bool:
-    """Return whether the members that ``newest`` keeps now run apart from the rest of their group.
+    """Return whether an update has moved a ``together`` group's remaining workloads away.
 
-    They run at another site or without failover, so a takeover of the rest must not start them.
+    That is so if ``newest`` keeps some of the workloads, but none of them is in ``scheduled``. They
+    then run at another site or without failover, so a takeover of the old group must not start
+    them.
     """
     started = {each.name for each in previous.workloads if each.replicas or each.every}
     surviving = _group_members(previous) & started & newest.workloads_by_name.keys()
@@ -186,8 +188,9 @@ def _has_left_group(previous: Deployment, newest: Deployment, scheduled: Iterabl
 def _keeps_failover_mode(ledger: Ledger, slot: str, before: str, after: str | None) -> bool:
     """Return whether a replica keeps failover mode ``before``, although an update sets ``after``.
 
-    Until its update, a ``strict`` replica keeps its lease. A replica that becomes ``strict`` does
-    not wait for a lease while the plan omits it, because the voters would refuse that lease.
+    A ``strict`` replica stays ``strict`` until it is updated. A replica without failover becomes
+    ``strict`` only once the failover plan lists it, because the voters would refuse its lease
+    before that.
     """
     if (before, after) == ("none", "strict"):
         return all(each.slot != slot for each in ledger.plan_slots)
@@ -195,9 +198,10 @@ def _keeps_failover_mode(ledger: Ledger, slot: str, before: str, after: str | No
 
 
 def current_announcements(ledger: Ledger, announced: Mapping[Slot, int]) -> dict[str, int]:
-    """Return the revisions that neighbours announced, unless an update switched failover off.
+    """Return the revisions that neighbours have announced, without the outdated ones.
 
-    Such an update is never announced: the owner still runs the replica, but no longer claims it.
+    An announcement is outdated after an update that switches the replica's failover off. The owner
+    then announces nothing more, although it runs the new revision.
     """
 
     def is_outdated(slot: str, version: int) -> bool:

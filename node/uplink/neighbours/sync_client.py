@@ -86,7 +86,11 @@ class SyncClient(Struct, kw_only=True):
         return (self._peer, self.request) if self.request else None
 
     def handle_timeout(self) -> None:
-        """End the sync after a timeout, unless an older release may have ignored the request."""
+        """Handle a neighbour's failure to answer in time, normally by ending the sync.
+
+        An older release ignores a request with long document names. After such a request, the sync
+        continues without those names.
+        """
         if isinstance(self.request, VersionsRequest) and messages.has_long_names(self.request):
             self._pages.clear()
             self._ask_next()
