@@ -9,19 +9,7 @@ from edge.errors import ManifestError
 from edge.manifest import readers, workloads
 from edge.manifest.workload_fields import WORKLOAD_FIELDS
 from edge.model import Port, Scale, Ulimit, Workload
-
-
-def workload(fields: str) -> Workload:
-    """Return the workload with these lines."""
-    text = f'name = "app"\n[workload.app]\nimage = "h:1/app:1"\n{fields}\n'
-    return manifest.parse(text).workloads[0].template
-
-
-def refusal(fields: str) -> ManifestError:
-    """Return the error of a workload with these lines, the first of them line 4."""
-    with pytest.raises(ManifestError, match="cannot ") as caught:
-        workload(fields)
-    return caught.value
+from tests.edge.manifest_snippets import refusal, workload
 
 
 @pytest.mark.parametrize(

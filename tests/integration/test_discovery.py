@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.lan import ip
+
 TRIES = 5
 """A busy machine may not resolve all names in time."""
 ROOT = Path(__file__).parents[2]
@@ -35,11 +37,6 @@ from netmesh.mdns import discovery
 print(*asyncio.run(discovery.find_hubs("shop", within=float(sys.argv[1]))))
 print("zeroconf" in sys.modules)
 """
-
-
-def ip(*words: str) -> None:
-    """Run one ip command."""
-    subprocess.run(["ip", *words], check=True)
 
 
 @pytest.fixture(scope="module", autouse=True)

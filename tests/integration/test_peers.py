@@ -11,6 +11,8 @@ from threading import Thread
 
 import pytest
 
+from tests.support.lan import ip
+
 ROOT = Path(__file__).parents[2]
 ONE, OTHER = (f"tutti-peers-{side}-{os.getpid()}" for side in ("one", "two"))
 ADDRESSES = {ONE: "10.231.78.1", OTHER: "10.231.78.2"}
@@ -50,11 +52,6 @@ for who in victims:
     tell(who, 2**31 - 1)  # what is believed last is to be believed for 68 years
 print(count)
 """
-
-
-def ip(*words: str) -> None:
-    """Run one ip command."""
-    subprocess.run(["ip", *words], check=True)
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -12,7 +12,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from edge.disk_space import DISK_RESERVE, FreeSpace
+from edge.disk_space import DISK_RESERVE
 from edge.errors import EdgeError, RuntimeFailure
 from edge.model import MIB, Image, PlatformImage
 from edge.placement import platforms
@@ -26,6 +26,7 @@ from node.images.registry_proxy.process import PROXY_COMMAND, RegistryProxyProce
 from node.images.repair import ImageRepairer
 from tests.support import agents, registry_front
 from tests.support.agents import agent
+from tests.support.pack_pulls import free
 from tests.support.podman_box import PodmanBox
 from tests.support.podman_device import SLEEP, Device, replica, words
 from tests.support.scripted_registry import create_private_ca
@@ -120,11 +121,6 @@ async def pull_and_run(device: Device, fetching: ImagePuller, wanted: Pull) -> s
     await device.runtime.remove(container.id)
     device.box.podman("rmi", "--force", wanted.platform.image_id)
     return names
-
-
-def free(disk: int) -> FreeSpace:
-    """Return a device with so many bytes of disk."""
-    return FreeSpace(disk_free=disk, memory_total=1, memory_available=1)
 
 
 def sent(log: Path, kind: str) -> list[int]:

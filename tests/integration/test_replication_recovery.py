@@ -10,6 +10,7 @@ import pytest
 from node.replication.engine.jobs import STORE_FOLDER
 from tests.support.disks_and_cgroups import run
 from tests.support.labs import Lab, wait
+from tests.support.replicated_databases import volumes_folder
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 NODES = ("n1", "n2", "n3")
@@ -42,10 +43,6 @@ def deploy(lab: Lab, name: str, failover_after: str = "1h") -> tuple[str, str, s
     (standby,) = wait(lambda: standbys(lab, name), "a copy", within=120)
     (third,) = set(NODES) - {row["node"], standby}
     return row["node"], standby, third
-
-
-def volumes_folder(lab: Lab, node: str) -> Path:
-    return lab.machine(node) / "containers" / "volumes"
 
 
 def write_until_copied(lab: Lab, name: str, standby: str) -> Path:

@@ -8,6 +8,7 @@ from edge.ctl.output.exits import ExitCode
 from edge.sim import fleet as sim_fleet
 from tests.sim.combined import diagnosis
 from tests.sim.commands import ROLLOUT, SERVICE, deploy, run
+from tests.sim.sites import newest
 from tests.support import deploy_keys
 
 EVERYWHERE = SERVICE | {"every": "*"}
@@ -23,10 +24,6 @@ def replicas():
 
 def alerts() -> set[str]:
     return {each.kind.alert for each in diagnosis.current_problems() if each.kind.alert}
-
-
-def newest(world):
-    return world.hub.state.ledger.deployments["shop"]
 
 
 def canary_of(world):

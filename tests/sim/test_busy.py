@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from edge.ctl.output import toml
 from edge.ctl.output.exits import ExitCode
 from edge.sim import network
 from edge.sim.device.runtime import ContainerRun
@@ -16,7 +15,7 @@ from tests.sim import commands
 from tests.sim.combined import diagnosis
 from tests.sim.combined.manifests import Table
 from tests.sim.commands import deploy, run, run_later, warnings
-from tests.sim.sites import BY_SITE, QUICK, app, builds, output_of, three_sites
+from tests.sim.sites import BY_SITE, QUICK, app, builds, output_of, submit, three_sites
 
 world = commands.world
 __all__ = ["world"]
@@ -31,12 +30,6 @@ PATIENT_HEALTH = {"tcp": ":80", "every": "2s", "start_period": "1h"}
 
 def guard(build: int, at_most: str = "1h", **settings: object) -> Table:
     return app(build) | {"busy": {"tcp": ":81", "at_most": at_most, "updates": True}} | settings
-
-
-def submit(world: Simulation, workloads: Table, **settings: object) -> None:
-    text = toml.format_manifest({"name": "shop", "workload": workloads, **settings})
-    Path("shop.toml").write_text(text)
-    assert run(world, "deploy shop.toml --yes --timeout 1s") == ExitCode.TIMED_OUT
 
 
 def set_token(world: Simulation, value: str, options: str = "") -> int:

@@ -19,15 +19,12 @@ from node.upgrade.exchange import Exchange
 from node.upgrade.messages import Health, Record
 from node.upgrade.slots import SlotInstaller
 from node.upgrade.updater import Updater
+from tests.node.upgrade.memory_card import PowerCut
 from tests.support import builders as a
 
 PARTITION_SIZE = 2048
 FIRMWARE_OPTIONS = "coherent_pool=1M watchdog.open_timeout=180 " + "x=y " * 128
 """The firmware adds its own parameters to those in cmdline.txt."""
-
-
-class PowerCut(BaseException):
-    pass
 
 
 class Board:
