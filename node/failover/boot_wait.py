@@ -1,7 +1,8 @@
-"""Delays failover after a power cut, if it would lose data or run a job again.
+"""Delays failover after a power cut, if the failover would lose data or run a job again.
 
-A device that has just booted cannot distinguish a failed neighbour from one that boots slowly. Its
-record of the boot is on a tmpfs, so that a daemon restart neither begins nor ends the wait.
+A device that has just booted cannot tell a failed neighbour from one that boots slowly. It
+therefore waits up to `BOOT_WAIT` for the neighbour. The start of that wait is stored on a tmpfs, so
+a daemon restart neither begins nor ends the wait.
 """
 
 from collections.abc import Container

@@ -182,9 +182,10 @@ class ConflictResolver(Struct, kw_only=True):
         return [FailoverEvent(kind="moved", subject=slot, text=text)]
 
     def _drop_unleased_term(self, slot: Slot, owner: str, holding: list[OwnershipClaim]) -> None:
-        """Lower a ``strict`` replica's recorded term (takeover count) to the one its owner claims.
+        """Lower a ``strict`` replica's recorded term to the term that its owner claims.
 
-        This drops a higher term that never won a lease.
+        The higher term is from a takeover that never got the lease. The term never falls below the
+        one in the hub's documents.
         """
         claim = next((each for each in holding if each.device == owner), None)
         if claim and self.snapshot.movable[slot].is_strict and self._is_reachable(owner):
@@ -195,8 +196,8 @@ class ConflictResolver(Struct, kw_only=True):
     def _follow_replacement(self, slot: Slot, owner: str, holding: list[OwnershipClaim]) -> None:
         """Record the device in the hub's plan as a replica's owner, if the old owner was revoked.
 
-        That device must already run the replica. The hub counts terms by device name, so a
-        replacement with the same name gets no higher term.
+        The new device must already run the replica. Terms cannot decide this case, because the hub
+        gives no higher term to a replacement device that has the old device's name.
         """
         inputs = self.snapshot
         if not owner or owner in inputs.nodes or owner in inputs.listed:
@@ -208,11 +209,12 @@ class ConflictResolver(Struct, kw_only=True):
     def _follow_lease_holder(
         self, slot: Slot, holding: list[OwnershipClaim]
     ) -> list[FailoverEvent]:
-        """Record the device that runs a ``strict`` replica as owner, if the old one has no lease.
+        """Record the only reachable device that claims a ``strict`` replica as its owner.
 
-        The recorded owner may have lost the race for its term, or this device may have given up a
-        takeover. A claim in a lower term may be outdated, so it also needs this device's current
-        vote. It never overrides the failover plan, because the hub may be moving the replica.
+        Only the lease holder claims to run the replica, so a different recorded owner is outdated.
+        A claim in the recorded term is always accepted. A claim in a lower term may be stale, so it
+        is accepted only if this device has an unexpired vote for the claimant, and the failover
+        plan does not confirm the recorded owner.
         """
         owner = self.ownership.owners.get(slot)
         reachable = [each for each in holding if self._is_reachable(each.device)]
@@ -237,8 +239,9 @@ class ConflictResolver(Struct, kw_only=True):
     ) -> list[FailoverEvent]:
         """Record the only device that runs a replica as its owner, even without a higher term.
 
-        This happens if the recorded owner gave the replica up, or died, before that device saw its
-        claim. Both must have been in their state for a while, so that their gossip is current.
+        This is needed if the recorded owner gave the replica up, or died, before the other device
+        could outbid it. Neither device may have come online or gone offline within
+        `TAKEOVER_RACE_WINDOW`, or their gossip could be outdated.
         """
         owner = self.ownership.owners.get(slot)
         peers = self.snapshot.view.peers
@@ -305,9 +308,8 @@ class ConflictResolver(Struct, kw_only=True):
     def _yield_to_lease_holder(self, slot: Slot, claim: OwnershipClaim) -> list[FailoverEvent]:
         """Give up a ``strict`` replica that has no lease here, because a neighbour runs it.
 
-        The neighbour's term must be newer than the last one for which this device got a lease.
-        While this device claims the replica too, terms without a lease also count, or both devices
-        might yield.
+        The neighbour's term must be higher than this device's. If the replica neither runs here nor
+        waits for a predecessor, terms in which this device never got the lease are ignored.
         """
         is_excluded = not self.excluded.isdisjoint(self.snapshot.lease_group(slot).members)
         is_claimed = is_excluded or self.snapshot.local_state(slot).is_running
@@ -322,9 +324,10 @@ class ConflictResolver(Struct, kw_only=True):
         return [FailoverEvent(kind="yielded", subject=slot, text=text)]
 
     def _awaits_data_claims(self, rivals: list[OwnershipClaim]) -> bool:
-        """Return whether to wait for more claims from a neighbour that has just reconnected.
+        """Return whether to postpone a conflict until a reconnected neighbour's claims are all in.
 
-        They matter while a replica runs here on replicated data, which may have lost the split.
+        The wait lasts `CLAIMS_WAIT`. It applies only while a replica runs here on a replicated
+        volume, because a claim that is still missing may show that this replica must stop first.
         """
         peers = (self.snapshot.view.peers[each.device] for each in rivals)
         return any(self.now - peer.since < CLAIMS_WAIT for peer in peers) and any(
@@ -336,10 +339,10 @@ class ConflictResolver(Struct, kw_only=True):
         )
 
     def _runs_losing_data(self) -> bool:
-        """Return whether a replica still runs here on data that loses to the other side of a split.
+        """Return whether a replica still runs here on data that will be set aside after a split.
 
-        The replica's callers on this device are connected to it. If they got their traffic back
-        now, the replica would acknowledge new writes that end up in a diverged volume.
+        Conflicts about other local replicas wait until it has stopped. They may be its clients, and
+        if they got their traffic back now, their writes would end up in a diverged volume.
         """
         for slot, slot_claims in self.claimed.items():
             movable = self.snapshot.movable[slot]
@@ -506,10 +509,10 @@ def record_claimed_revisions(ownership: OwnershipTable, claimed: ClaimsByReplica
 def without_resigned(
     snapshot: FailoverInput, ownership: OwnershipTable, claimed: ClaimsByReplica
 ) -> ClaimsByReplica:
-    """Return the claims without those of sick devices that have given the replica up.
+    """Return the claims, except those to replicas that a sick claimant has given up.
 
-    A device whose event loop is blocked cannot withdraw its claims. A claim that reveals a higher
-    term is kept.
+    A sick device may be unable to withdraw its claims, because its event loop may be blocked. A
+    claim with a higher term than the recorded one is kept, so that this device learns that term.
     """
     if not snapshot.verdicts:
         return claimed

@@ -1,4 +1,4 @@
-"""Turns the state machine's outcome into the decision from which the agent starts replicas."""
+"""Turns the state machine's outcome into a `FailoverDecision`, from which the agent acts."""
 
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 
 class FailoverDecisionBuilder(Struct, kw_only=True):
-    """Builds the `FailoverDecision` of each iteration."""
+    """Builds the `FailoverDecision` for the agent in each iteration of the failover loop."""
 
     agent: Agent
     mesh: GossipSender

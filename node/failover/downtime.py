@@ -61,7 +61,11 @@ class SavedDowntime(Struct, frozen=True):
 
     @property
     def is_for_call(self) -> bool:
-        """Return whether an operator's remote call began the downtime; a daemon restart ends it."""
+        """Return whether this device's downtime is for a reboot or a network trial.
+
+        An operator requests both with a remote call. A daemon restart loses that call, and so ends
+        the downtime.
+        """
         return self.purpose not in {"", "upgrade"}
 
 
@@ -154,7 +158,12 @@ class DowntimeTracker(Struct, kw_only=True):
         return now < deadline - notice.seconds + notice.grace
 
     def apply(self, inputs: FailoverInput, ownership: OwnershipTable, now: float) -> FailoverInput:
-        """Return the failover input, plus the replicas that a downtime holds back or hands over."""
+        """Return the failover input with the effects of the announced downtimes.
+
+        Replicas with data must not fail over from a device in downtime (``held``). Before its own
+        reboot, this device offers its other replicas to the neighbours (``offered``). After a
+        neighbour's downtime, it offers taken-over replicas to spread them evenly again.
+        """
         volumes = {device: notice.image_volumes for device, notice in self.active.items()}
         held = handover.held_replicas(inputs, ownership, volumes)
         in_grace = {device for device in volumes if self._is_in_grace(device, now)}

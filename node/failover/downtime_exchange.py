@@ -72,10 +72,10 @@ class DowntimeExchange:
         self._gossip.publish({DOWNTIME_GOSSIP_KEY: self.tracker.gossip})
 
     def stopping(self, owned: Collection[Slot]) -> frozenset[str]:
-        """Return the replicas to stop before the reboot.
+        """Return the replicas that this device must stop before it reboots.
 
-        Replicas that could fail over keep running, because a neighbour with an older release takes
-        them over when this device shuts down.
+        Replicas that could fail over are left running. A neighbour with an older release accepts no
+        handover, and takes them over only when this device shuts down.
         """
         if not self.tracker.is_stopping:
             return frozenset()
@@ -84,7 +84,7 @@ class DowntimeExchange:
     def has_handover_ended(self, stuck: frozenset[Slot] = frozenset()) -> bool:
         """Return whether this device is shutting down, and has no more replicas to hand over.
 
-        ``stuck`` are the replicas whose data cannot move.
+        The replicas in ``stuck`` are not waited for, because their data cannot move.
         """
         ownership = self._failover.ownership
         me = self._failover.me

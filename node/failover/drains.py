@@ -1,9 +1,9 @@
-"""Records which replicas a drain has taken from this device, and notifies their earlier owners.
+"""Records which replicas a drain has moved off this device, and gossips that to the site.
 
-Invariant: once a drain has moved a replica out of its site, the stored record of that drain
-authorises the drained device and every earlier owner to stop the replica. Neither a restart nor an
-uncordon ends that. An earlier owner needs the record, because it sees no claim that it could yield
-to, and may not stop a replica on the hub's instruction alone.
+An earlier owner of a replica may not stop it on the hub's instruction alone. It normally yields to
+the new owner's claim, but no claim arrives if a drain has moved the replica to another site. The
+record of the drain therefore permits the drained device, and every earlier owner, to stop the
+replica. That permission outlasts a restart and an uncordon.
 """
 
 from collections.abc import Iterator, Mapping
@@ -33,7 +33,7 @@ class Release(Struct, frozen=True, array_like=True):
 
 
 class DrainRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The stored form of `DrainedReplicas`."""
+    """The content of ``drains.json``: the replicas that drains have moved off this device."""
 
     released: dict[str, Release] = {}
     first_terms: dict[str, tuple[Counter, Counter]] = {}
@@ -79,10 +79,10 @@ class DrainedReplicas:
         self.gossip.publish({_key(slot, e.revision): e.term.to_bytes(8) for slot, e in entries})
 
     def superseded(self, view: MeshView) -> Iterator[str]:
-        """Yield the local replicas that the hub moved away when it drained this or a later owner.
+        """Yield the local replicas that may stop, because a drain has moved them elsewhere.
 
-        A replica that fails over within the site is left out, because ownership claims settle that
-        move.
+        The drained device is this one, or a neighbour that owned the replica later. A replica that
+        fails over within the site is left out, because the new owner's claim stops it.
         """
         agent = self.agent
         places = agent.assigned.values()
@@ -123,6 +123,7 @@ class DrainedReplicas:
 def _key(slot: str, revision: int) -> str:
     """Return the gossip key for a drained replica.
 
-    It includes the revision, because a recreated deployment reuses terms (takeover counts).
+    The key includes the revision, because a deleted and recreated deployment uses the same terms
+    again.
     """
     return f"drained:{replica_hash(slot):x}:{revision}"

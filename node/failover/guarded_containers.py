@@ -32,7 +32,7 @@ class GuardedContainers(Struct):
     """Replica ID → the PID file, container and deadline last given to the guard."""
 
     def restore_leases(self, config: SiteConfig) -> None:
-        """Restore the leases of running containers from the guard's files."""
+        """After a daemon restart, recover this device's leases from the lease guard's files."""
         for slot, guarded in self.guard.read_all().items():
             movable = config.find_movable_replica(slot)
             owner = self.failover.ownership.owners.get(slot)
@@ -74,7 +74,10 @@ class GuardedContainers(Struct):
         return bool(killed)
 
     def update(self, outcome: FailoverOutcome) -> bool:
-        """Write or delete the guard's file for each changed lease; return whether that worked."""
+        """Give the lease guard the deadlines of renewed leases; return whether that worked.
+
+        The deadline of a replica that has stopped and given up its lease is deleted.
+        """
         try:
             self._update_files(outcome)
         except StoreError as error:

@@ -1,7 +1,8 @@
-"""Decides which replicas wait for a device during its downtime, and which are handed over.
+"""Decides which replicas stay on a device during a planned reboot, and which are handed over.
 
-A device offers a replica in its ownership claim. A neighbour then takes the replica over as if the
-device were down, and the old container runs until the new one is healthy.
+Replicas with data stay. To hand a replica over, the device marks its claim as *offered*. A
+neighbour then takes the replica over as if the device were down, and the old container runs until
+the new one is healthy.
 """
 
 from collections import Counter

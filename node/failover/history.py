@@ -1,9 +1,9 @@
-"""Stores what replica owners have announced, so that it survives a site-wide power cut.
+"""Stores facts about the site's replicas that a takeover needs after a site-wide power cut.
 
-The history has a job's finished runs, and whether a service has data in an image's ``VOLUME``.
-Successful runs are gossiped in the owner's claim. Everything else has its own gossip entry, because
-release 0.1 rejects a longer claim. While an owner is missing after a boot, its neighbours gossip
-their stored history of its replicas.
+This *history* says which runs of a job have finished, and whether a service has data in an image's
+``VOLUME``. A replica's owner gossips successful runs in its claim. It gossips the rest in a
+separate entry, because release 0.1 rejects a longer claim. If an owner does not return after a
+boot, its neighbours gossip the history that they have stored.
 """
 
 from collections.abc import Mapping

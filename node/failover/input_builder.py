@@ -1,4 +1,4 @@
-"""Gathers the state machine's input from the documents, the mesh and the local containers."""
+"""Builds the failover input from the hub's documents, the mesh and the local containers."""
 
 from collections.abc import Callable
 
@@ -20,7 +20,7 @@ from node.rollout.revision_rules import missing_rollback_targets
 
 
 class FailoverInputBuilder(Struct, kw_only=True):
-    """Builds the `FailoverInput` of each iteration."""
+    """Collects what the failover state machine must know in each iteration of the loop."""
 
     agent: Agent
     site_config: SiteConfig
@@ -33,7 +33,11 @@ class FailoverInputBuilder(Struct, kw_only=True):
     process_started_at: Callable[[int], float | None]
 
     def build(self, view: MeshView, *, is_leaving: bool) -> FailoverInput:
-        """Return the failover input, with the limits for sick devices and stopped replicas."""
+        """Return the current state of the site and of the local replicas, as failover input.
+
+        The input also marks the replicas that must not move because an operator has stopped them,
+        or because their owner is sick and they would fare worse elsewhere.
+        """
         ownership = self.failover.ownership
         inputs = self._observe(view, is_leaving=is_leaving)
         with_volumes = self.power_cuts.with_image_volumes

@@ -44,7 +44,7 @@ GUARD_POLL_INTERVAL = 0.02  # seconds; the guard answers within milliseconds
 
 
 class LoopParts(Protocol):
-    """The part of `node.failover.loop.FailoverLoop` that the coordinator uses."""
+    """The attributes of `node.failover.loop.FailoverLoop` that `LeaderCoordinator` uses."""
 
     agent: Agent
     leases: LeaseGuard
@@ -167,7 +167,10 @@ class LeaderCoordinator:
         self._save(now)
 
     def update_states(self, now: float) -> None:
-        """Update each workload's leader state and the replicas' conditions; call `on_step`."""
+        """Recompute who leads each workload, and the role that each local replica reports.
+
+        A change triggers a status report to the hub and an update of the routes.
+        """
         for slot, candidate in self._candidates.items():
             claim = candidate.election.claim(now)
             self._claims.setdefault(_workload_key(slot), {})[self._leasing.me] = claim
@@ -191,14 +194,18 @@ class LeaderCoordinator:
         self.on_step()
 
     def announce(self) -> None:
-        """Gossip the local replicas' election claims. Call it after sending any lease release."""
+        """Gossip the local replicas' election claims.
+
+        Call this after the lease messages are sent, so that a lease is released before a neighbour
+        sees that its leader has gone.
+        """
         me = self._leasing.me
         own = {key: each[me] for key, each in self._claims.items() if me in each}
         entries = {LEADER_GOSSIP_PREFIX + key: messages.encode_claim(e) for key, e in own.items()}
         self._gossip.publish(entries)
 
     def maintain(self, now: float) -> bool:
-        """Pass renewed leases to the lease guard; return False if the elections need a step."""
+        """Pass renewed leases to the lease guard; return False if `decide` must run instead."""
         is_settled = all(each.election.is_settled for each in self._candidates.values())
         return is_settled and self.update_guard(now)
 
@@ -207,7 +214,10 @@ class LeaderCoordinator:
         return all([self._guard(slot, each, now) for slot, each in self._candidates.items()])  # noqa: C419 - for every replica
 
     def record_start(self, slot: Slot, container: str, pidfile: Path) -> None:
-        """Record that a container starts, as a standby; raise `StoreError` if that is not saved."""
+        """Record that a replica's container starts, in the role of a standby.
+
+        Raise `StoreError` if the record cannot be saved.
+        """
         now = self._loop.clock()
         candidate = self._candidate(slot)
         candidate.election.end()
@@ -255,7 +265,8 @@ class LeaderCoordinator:
     def answer(self, slot: Slot, *, is_for_report: bool = True) -> RoleAnswer:
         """Return the role that the leader socket reports to a replica's program.
 
-        ``is_for_report`` is False for a request without a report, which may be a health check.
+        Pass ``is_for_report=False`` for a plain ``GET``. That may come from a health check, so the
+        answer does not count as having told the program that it leads.
         """
         candidate = self._candidates.get(slot)
         if candidate is None:
@@ -310,8 +321,9 @@ class LeaderCoordinator:
     def _is_current(self, claim: LeaderClaim, peer: Peer, verdict: Verdict, key: str) -> bool:
         """Return whether a neighbour's claim in a leader election is still valid.
 
-        A device that is shutting down or sick may be unable to withdraw its claim. A voter
-        therefore trusts it only until the lease that the voter granted expires.
+        A claim normally counts while the neighbour is reachable. A neighbour that is shutting down,
+        or a sick leader, may be unable to withdraw its claim. That claim counts only until this
+        device's vote for the neighbour's lease expires.
         """
         voter = self._leasing.voter
         is_sick_leader = bool(verdict.cause) and claim.role != "standby"
@@ -391,7 +403,7 @@ class LeaderCoordinator:
         return len(voters & able) >= quorum_size(len(voters))
 
     def _is_guard_missing(self, slot: Slot, candidate: _Candidate, now: float) -> bool:
-        """Return whether a replica has the lease, but the guard has not confirmed it in time."""
+        """Return whether an elected replica cannot lead, as the lease guard does not respond."""
         since = candidate.unseen_since
         if candidate.election.leadership or since is None or now < since + WAIT_TIMEOUT:
             return False
@@ -442,7 +454,10 @@ class LeaderCoordinator:
                 yield process.started_at + SILENT_PROGRAM_DELAY
 
     def _save(self, now: float) -> None:
-        """Save the election state. If that fails, stop the leaders: a restart would misread it."""
+        """Save the election state, or stop the local leaders if that fails.
+
+        After a restart, the daemon would otherwise resume from an outdated state.
+        """
         try:
             self._write_file()
         except StoreError as error:
@@ -476,10 +491,10 @@ def _lasting_part(report: Report) -> Report:
 def _effective_report(
     process: Process | None, site: Site, now: float, *, is_healthy: bool
 ) -> Report | None:
-    """Return the program's report for the election, or a default one in its place.
+    """Return the report that the election uses for a program, or None if there is none yet.
 
-    Without volumes, only ``ready`` counts, and it defaults to True. A healthy program that has not
-    reported for `SILENT_PROGRAM_DELAY` gets an empty report.
+    For a workload without volumes, only the field ``ready`` is used, and it defaults to True. A
+    healthy program that has never reported gets a default report after `SILENT_PROGRAM_DELAY`.
     """
     if process is None:
         return None

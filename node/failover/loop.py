@@ -106,7 +106,7 @@ class DataRules(Protocol):
     stuck: frozenset[Slot]
 
     def step(self, failover: FailoverInput, now: float) -> FailoverInput:
-        """Return the failover input with the constraints that follow from the replicas' data."""
+        """Return the failover input, limited so that replicas move only to where their data is."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -178,7 +178,7 @@ class FailoverLoop:
     _owners: dict[Slot, ReplicaOwner] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
-        """Restore the saved replica owners, lease votes and leases, and create the parts."""
+        """Restore the saved replica owners, votes and leases, and create the loop's helpers."""
         agent = self.agent
         self.site_config = SiteConfig(
             ledger=agent.ledger,
@@ -387,13 +387,16 @@ class FailoverLoop:
             self.failover.release_replica(Slot(slot))
 
     def _follow_revisions(self, view: MeshView, now: float) -> None:
-        """Update which revision each replica of the site runs."""
+        """Update the records of which revision each replica runs, and handle failed renames."""
         announced_revisions.forget_outdated(self.agent, self.failover.ownership)
         self.revisions.step(view, now)
         self._edits.follow_failed_renames(self.outcome.leases, now)
 
     def _gather_input(self, view: MeshView, now: float) -> FailoverInput:
-        """Return the failover input, with the constraints of reboots, data and power cuts."""
+        """Build the failover input, and mark the replicas that must stay or be handed over.
+
+        Planned reboots, replicated or moving data, and a recent power cut each add such marks.
+        """
         inputs = self._inputs.build(view, is_leaving=self.is_leaving)
         if self.downtime or any(DOWNTIME_GOSSIP_KEY in each for each in view.gossip.values()):
             inputs = self.load_downtime().step(inputs, now)
@@ -429,7 +432,10 @@ class FailoverLoop:
     def _save_outcome(
         self, outcome: FailoverOutcome, replies: list[OutgoingLeaseMessage], before: OwnershipTable
     ) -> None:
-        """Save the state, and set `outcome` to the part of the decision that may be acted on."""
+        """Save the owners and votes, and store the state machine's result in `outcome`.
+
+        If saving fails, `outcome` gets only what is safe without a record on the disk.
+        """
         outcome = replace(outcome, messages=(*replies, *outcome.messages))
         outcome = self._saver.save_decision(outcome, self.outcome, before)
         if outcome.unschedulable.keys() - self.outcome.unschedulable.keys():
@@ -523,9 +529,9 @@ class FailoverLoop:
     ) -> None:
         """Check that a container may start; raise `RuntimeFailure` if it may not.
 
-        An at-most-once (``strict``) replica needs its lease, and a running watchdog to kill it
-        when the lease expires. ``note`` identifies a job's attempt, which a majority of the lease
-        quorum must record first. A replica with ``leader`` starts as a standby.
+        A ``strict`` replica needs its lease, and a running lease guard to kill it when the lease
+        expires. For a ``strict`` job, a majority of the voters must first record the attempt that
+        ``note`` names. A replica with ``leader`` needs no lease, because it starts as a standby.
         """
         if (replica := self.agent.replica(slot)) and replica.workload.leader:
             self.load_leaders().record_start(slot, *await inspect(container))

@@ -131,9 +131,9 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
     def has_resigned(self, slot: Slot) -> bool:
         """Return whether this device gives up a replica because of a local fault.
 
-        Neighbours then treat it as dead for that replica. A ``strict`` replica is given up only by
-        a sick device. Podman's report of a fault is not enough, because that takeover costs a whole
-        lease.
+        Neighbours then take the replica over as if this device were dead. An ``available`` replica
+        that does not work is given up as soon as Podman reports a fault. A ``strict`` replica is
+        given up only once the device is sick, because its takeover must wait for the lease to end.
         """
         verdict = self.own_verdict
         local = self.local_state(slot)
@@ -149,7 +149,8 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
     def has_peer_resigned(self, device: str, slot: Slot) -> bool:
         """Return whether a sick neighbour has given up a replica, so that others may take it over.
 
-        This needs nothing from the neighbour's event loop, which may be blocked.
+        This device works that out from the neighbour's health verdict and its last claim. It does
+        not wait for the claim to be withdrawn, because the neighbour's event loop may be blocked.
         """
         verdict = self.verdict(device)
         return bool(verdict.cause) and verdict.gives_up(

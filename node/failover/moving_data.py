@@ -1,7 +1,8 @@
 """Keeps a replica from starting empty on a third device while its unreplicated data moves.
 
-Only the source and the target of a move load `node.replication`, so both gossip which replicas they
-hold data for. If the owner fails during the move, only the other of the two may take over.
+Only the source and the target of a move know about it, so both gossip that they hold data of the
+replica. If one of them fails during the move while it owns the replica, only the other may take
+over.
 """
 
 from collections.abc import Collection

@@ -152,10 +152,10 @@ class OwnershipTable(Struct):
         self._reset_conflict(slot)
 
     def follow_lease(self, slot: Slot, device: str, term: int) -> None:
-        """Record the holder of a ``strict`` replica's lease and its term, even if that is lower.
+        """Record the holder of a ``strict`` replica's lease as its owner, even in a lower term.
 
-        If a higher term that never won a lease stayed on record, the next takeover would be
-        ignored, because its term would not be higher.
+        The recorded term may be from a takeover that never got the lease. If it stayed on record,
+        this device would ignore the next real takeover, whose term would not be higher.
         """
         self.owners[slot] = ReplicaOwner(device=device, term=term)
         self._reset_conflict(slot)
@@ -180,7 +180,7 @@ class OwnershipTable(Struct):
         return term
 
     def outbid_denial(self, slot: Slot, denied_term: int) -> None:
-        """Raise a local ``strict`` replica's term above the term in a voter's lease denial."""
+        """Raise a local replica's term above the term for which a voter denied it the lease."""
         self.confirmed.setdefault(slot, self.current_term(slot))
         self.raise_term(slot, denied_term + 1)
 
@@ -191,7 +191,8 @@ class OwnershipTable(Struct):
     def release(self, slot: Slot) -> None:
         """Record that a local replica has no owner any more.
 
-        A term that never won a lease is dropped, because it would hide the lease holder's claim.
+        If this device raised the term but never got the lease, the term is lowered again. Otherwise
+        this device would ignore the real lease holder's claim, which has a lower term.
         """
         self.owners[slot] = ReplicaOwner(device="", term=self.confirmed_term(slot))
         self.confirmed.pop(slot, None)

@@ -1,7 +1,8 @@
-"""Gossips and stores which dependencies are ready at the site, for `node.desired.site_needs`.
+"""Gossips and stores which dependencies (``needs``) are ready at the site.
 
-Ownership claims cannot carry this information. A replica without failover has no claim, and a claim
-names the assigned revision even if its health is that of another revision.
+`node.desired.site_needs` uses the result to decide when a dependent replica may start. Ownership
+claims cannot serve for this. A replica without failover has no claim, and during an update a claim
+may combine the new revision with the health of the old container.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -42,7 +43,7 @@ RESUMING_FILE = StateFile("site-resuming.json", tuple[str, ...], on_damage="igno
 
 
 class ReadinessEntry(Struct, frozen=True, array_like=True):
-    """One device's gossip about one dependency, which is an entry of a workload's ``needs``."""
+    """What a device gossips about how ready its replicas of one needed workload are."""
 
     has_replica: bool = False
     oldest: Counter = 0
@@ -159,9 +160,10 @@ class ReadinessExchange:
         )
 
     def _may_delay_rollback(self, key: str, need: _SiteNeed, now: float) -> bool:
-        """Return whether a rollback waits for the services that depend on the workload.
+        """Return whether a needed service may roll back only after its dependants have done so.
 
-        It does so only in a rollout without the hub, and only until the progress deadline.
+        This applies only in a rollout from an offline bundle. The wait ends when the rollout's
+        ``progress_deadline`` has passed since the failure.
         """
         rollouts = self._agent.rollouts
         rollout = need.deployment.rollout
@@ -212,9 +214,10 @@ class ReadinessExchange:
         return is_leading and not leader_updates.is_catching_up(slot, states)
 
     def _is_frozen_in_move(self, version: int, newest: Deployment) -> bool:
-        """Return whether a replica missed a revision that only moves replicas, as Podman failed.
+        """Return whether a replica counts as updated although a broken Podman prevents its update.
 
-        Such a revision changes no program, so a moved dependant need not wait for a restore point.
+        It does if the newest revision only moves replicas, and changes no program. A dependent
+        replica that has moved can then start without waiting for this replica's update.
         """
         running = self._agent.revisions.get((newest.name, version))
         if running is None or self._agent.sickness.verdict.cause != Cause.PODMAN:

@@ -83,9 +83,10 @@ class RevisionExchange(Struct):
                 self._save()
 
     def refused_takeovers(self, movable: Mapping[Slot, MovableReplica]) -> dict[str, str]:
-        """Return the ``strict`` replicas not to take over, as an update ended their failover.
+        """Return the ``strict`` replicas that this device must not take over, with the reasons.
 
-        Their owners run them without a lease. The values are the reasons to report.
+        An update that this device has not yet received has switched their failover off. Their
+        owners run them without a lease, so a takeover would start a second copy.
         """
         return {
             member: f"revision {self.pinned[slot]} has switched its failover off"
@@ -95,15 +96,22 @@ class RevisionExchange(Struct):
         }
 
     def admitted(self) -> dict[str, int]:
-        """Return the revision that each new replica may start until its owner announces one."""
+        """Return the revision at which each new replica may start if it is taken over.
+
+        This covers only the replicas whose owner has not yet announced a revision.
+        """
         return {slot: each.revision for slot, each in self.records.items() if not each.term}
 
     def previous(self) -> dict[str, int]:
-        """Return the revision to roll each replica back to, if the site skipped the usual one."""
+        """Return the revision that a rollback restores, for each replica where it is unusual.
+
+        If this site never ran the deployment's rollback target, a replica returns to the older
+        revision that it did run.
+        """
         return {slot: each.previous for slot, each in self.records.items() if each.previous}
 
     def passed(self) -> dict[str, int]:
-        """Return the revision at which each replica has passed the ``fail_on`` alert rules."""
+        """Return the revision with which each replica has passed the ``fail_on`` alert rules."""
         return {slot: each.passed for slot, each in self.records.items() if each.passed}
 
     def rolled_back(self) -> frozenset[tuple[str, int]]:
@@ -171,9 +179,10 @@ class RevisionExchange(Struct):
         self.gossip.publish(revision_records.encode_gossip(own | relayed))
 
     def _is_kept(self, slot: str, planned: Mapping[str, PlanSlot]) -> bool:
-        """Return whether to keep the record of an updated replica that the plan does not list.
+        """Return whether to keep a replica's revision record although the plan omits the replica.
 
-        The replica may be missing from the plan only because it is moving.
+        The record is kept if it shows an update past the rollback target. The replica may be
+        missing from the failover plan only because it is moving to another device.
         """
         newest = self.agent.ledger.deployments.get(deployment_of(slot))
         is_updated = newest is not None and 0 < newest.fallback < self.records[slot].revision
@@ -227,7 +236,7 @@ class RevisionExchange(Struct):
         return None
 
     def _has_missed(self, place: ReplicaPlace, newest: RevisionRecord) -> bool:
-        """Return whether a stopped local replica was updated while another device owned it."""
+        """Return whether a stopped local replica has since run a newer revision elsewhere."""
         stored = self.records.get(place.slot)
         is_alive = any(e.slot == place.slot and e.is_alive for e in self.agent.observed.containers)
         is_later = stored is not None and newest.term > stored.term

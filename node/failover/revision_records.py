@@ -1,24 +1,27 @@
 """Records which revision each replica of the site runs.
 
-Invariant: only a replica's owner changes its revision. A takeover or a move continues the recorded
-revision, and never starts a revision older than the one that last wrote the replica's data.
-`node.rollout.group_revisions` reconciles the records of a half-updated group.
+Invariant: only a replica's owner changes its revision. After a takeover or a move, the replica
+continues at the recorded revision. It never starts at a revision older than the one that last wrote
+its data. `node.rollout.group_revisions` reconciles the records of a half-updated group.
 
-1. The owner saves its replicas' revisions in one write before it starts them
-   (`node.desired.agent`), and announces them in signed gossip. Every device stores these records.
-   An update counts once the owner has its image.
-2. The signed revision supplies the rest: failover mode, lease, group, replication and secrets.
-3. A record admits its revision in a closed wave (`node.rollout.revision_choice`).
-4. While an owner announces nothing, as after a power cut, its neighbours announce what they have
-   stored. The highest term wins, and within a term the highest revision.
-5. Gossip can be lost, so each sync also names the revision that wrote its data (`Marks.writer`).
-   That limit holds at every site, whatever the hub signs.
-6. A new replica, as after a rename, may lose its owner before the first announcement. So each
-   device that finds the owner's wave open records that revision in term 0. This record only admits
-   the revision, and outlasts later deploys.
+* The owner saves its replicas' revisions in one write before it starts them (`node.desired.agent`).
+  It gossips a *revision record* for each, and every device stores these records. A record names a
+  new revision only once the owner has its image.
+* A record has only the revision's number. The failover mode, lease, group, replication and secrets
+  come from the revision that the operator signed.
+* A recorded revision may start even on a device that the rollout has not reached yet
+  (`node.rollout.revision_choice`).
+* While an owner is silent, as after a power cut, its neighbours gossip the records that they have
+  stored. The highest term wins, and within a term the highest revision.
+* Gossip can be lost, so each sync of a volume also names the revision that wrote the data
+  (`Marks.writer`). No older revision starts on that data at any site, whatever the hub signs.
+* The owner of a new or renamed replica may fail before it has gossiped a record. So each device
+  that sees the rollout reach that owner records the revision in term 0. Such a record only permits
+  the revision to start, and stays valid after later deploys.
 
-The operator's orders do not wait for a failed owner: a rollback lifts that limit, and a revision
-without a rollout replaces all earlier revisions at once.
+There are two exceptions, so that an operator never has to wait for a failed owner. A rollback may
+start an older revision on newer data. A revision without a rollout replaces all earlier ones at
+once.
 
 A device that was off or downgraded may have missed an update. A record therefore becomes invalid if
 the failover plan changes to another revision while the owner is silent.
@@ -47,7 +50,7 @@ REQUIRED_FIELDS = 4
 
 
 class RevisionRecord(Struct, frozen=True, order=True, array_like=True):
-    """Records which revision one replica runs, as announced by its owner in ``term``."""
+    """Which revision a replica runs, and the term in which its owner announced that."""
 
     term: Counter
     revision: Counter
@@ -72,7 +75,10 @@ RecordsByHash = dict[Annotated[int, Meta(ge=0)], RevisionRecord]
 
 
 def newest_record(records: Iterable[RevisionRecord], entry: PlanSlot) -> RevisionRecord | None:
-    """Return the newest plausible record, for use while the replica's owner announces none."""
+    """Return the newest valid record of a replica, for use while its owner announces none.
+
+    A record whose term is far above the term in the failover plan is ignored as false.
+    """
     plausible = (each for each in records if each.term <= entry.term + VERSION_JUMP_MAX)
     return max((each for each in plausible if each.matches(entry)), default=None)
 
@@ -80,9 +86,10 @@ def newest_record(records: Iterable[RevisionRecord], entry: PlanSlot) -> Revisio
 def rolled_back_record(
     records: Iterable[RevisionRecord], entry: PlanSlot, newest: Deployment | None
 ) -> RevisionRecord | None:
-    """Return a record for a replica that a rollback has moved, until its new owner announces one.
+    """Return a revision record for a replica that a rollback has moved to another device.
 
-    The rollback target may require other devices than the revision that has failed.
+    The record names the rollback target, and serves until the new owner announces its own. Return
+    None if the failover plan shows no such move.
     """
     last = max(records, default=None)
     if last is None or newest is None or last.term >= entry.term:
@@ -93,7 +100,10 @@ def rolled_back_record(
 
 
 def confirmed(record: RevisionRecord, entry: PlanSlot) -> RevisionRecord:
-    """Return an owner's record for storing, with the revision that the failover plan has now."""
+    """Return a copy of a record that also notes the replica's revision in the failover plan.
+
+    `RevisionRecord.matches` uses that note to detect an update that this device has missed.
+    """
     return replace(record, planned=0 if entry.version == record.revision else entry.version)
 
 

@@ -209,8 +209,8 @@ class FailoverService:
     def replica_owner_id(self, slot: str) -> str:
         """Return the id of the device that gets a replica's traffic, or "" if none does.
 
-        That is its owner. While a takeover waits here for the lease, the former owner may still
-        hold it, and keeps the traffic if it is alive.
+        That is normally the replica's owner. While this device has taken the replica over but still
+        waits for the lease, the former owner keeps the traffic if it is alive.
         """
         owner = self.failover_loop.failover.ownership.owners.get(Slot(slot))
         is_waiting = slot in self.failover_loop.outcome.waits
@@ -280,7 +280,7 @@ class FailoverService:
             listener()
 
     def _on_owner_change(self) -> None:
-        """Update the status file and the routes; an owner can change without any new gossip."""
+        """Update the status file and the network routes after a replica's owner has changed."""
         self.status_due.set()
         self.wakeups.traffic.set()
 

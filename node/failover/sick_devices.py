@@ -1,4 +1,4 @@
-"""Shares the verdicts on sick devices with the site, and stops what a sick device has given up."""
+"""Tells the site which devices are sick, and stops the replicas that a sick device gives up."""
 
 from collections.abc import Callable, Collection, Container, Iterable, Mapping
 from contextlib import suppress
@@ -26,7 +26,7 @@ KILL_DELAY = 3.0
 
 
 class VerdictExchange(Struct, kw_only=True):
-    """Exchanges the devices' health verdicts. The mesh thread gossips why this device is sick."""
+    """Reads the neighbours' health verdicts, and gossips why this device takes no new replicas."""
 
     agent: Agent
     gossip: GossipPublisher
@@ -50,10 +50,11 @@ class VerdictExchange(Struct, kw_only=True):
     def constrain(
         self, inputs: FailoverInput, owners: Mapping[Slot, str], image_volumes: Container[Slot]
     ) -> FailoverInput:
-        """Return the failover input with the limits on takeovers from a sick device.
+        """Return the failover input, limited so that no replica leaves a sick device in vain.
 
-        A replica that may still work there must not move to a device where it cannot work.
-        ``image_volumes`` are the replicas that keep data at their image's `VOLUME` paths.
+        A replica with unreplicated data is marked, so that it stays there while it works. This
+        device also refuses to take over a working replica that it could not start.
+        ``image_volumes`` are the replicas that keep data at their image's ``VOLUME`` paths.
         """
         if not (self.verdicts or inputs.own_verdict.cause):
             return inputs
@@ -107,9 +108,10 @@ class ContainerFence(Struct, kw_only=True):
     """The names of the fenced containers, by ID."""
 
     def update(self, verdict: Verdict, given_up: Collection[str], now: float) -> None:
-        """Set a kill deadline (a fence) for the containers of the ``given_up`` replicas only.
+        """Have the lease guard kill the ``given_up`` replicas' containers if Podman cannot.
 
-        The fence stays after the kill, because Podman's restart policy may revive the container.
+        Each container gets a kill deadline. The deadline stays after the kill, because Podman's
+        restart policy may start the container again.
         """
         is_needed = given_up and not verdict.can_stop_containers
         if not (is_needed or self._names) and self._deadlines == {}:

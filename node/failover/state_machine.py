@@ -189,7 +189,7 @@ class FailoverStateMachine:
                 self.ownership.since.setdefault(slot, NEVER_TIMESTAMP)
 
     def _prune_timers(self, inputs: FailoverInput) -> None:
-        """Drop the timers of removed replicas, or they would be overdue at once if re-added."""
+        """Drop the timers of removed replicas, so that a re-added replica gets fresh ones."""
         for timers in (self._unclaimed_since, self._reclaimed_since):
             for slot in timers.keys() - inputs.movable.keys():
                 del timers[slot]
@@ -197,8 +197,8 @@ class FailoverStateMachine:
     def _accept_arrivals(self, inputs: FailoverInput, claimed: ClaimsByReplica, now: float) -> None:
         """Take over each replica that the hub moved here, once its owner stops claiming it.
 
-        The hub's term may be too low to make this device the owner. A takeover that got no lease,
-        or that an update removed at once, leaves a term here that the hub never learns of.
+        The assignment alone makes this device the owner only if its term is above the recorded one.
+        The recorded term can be higher after a brief or failed takeover that the hub never saw.
         """
         before = inputs.assigned if self._assigned is None else self._assigned
         self._assigned = inputs.assigned
@@ -218,9 +218,10 @@ class FailoverStateMachine:
                 self.ownership.take_over(slot, self.me, now)
 
     def _outbid_dead_owners(self, inputs: FailoverInput) -> None:
-        """Raise a taken-over replica's term if the hub has given the same term to a dead device.
+        """Raise a local replica's term if the failover plan gives the same term to a dead device.
 
-        The hub adopts only a higher term, and that device makes no claim that would raise it.
+        The hub accepts a takeover only in a higher term. A conflict of claims would normally raise
+        the term, but a dead device makes no claim.
         """
         for slot in self._owned_slots(inputs):
             device, term = inputs.planned.get(slot, ("", 0))
@@ -296,11 +297,12 @@ class FailoverStateMachine:
     def _runs_rest_of_group(
         self, inputs: FailoverInput, slot: Slot, missing: list[Slot], device: str
     ) -> bool:
-        """Return whether ``device`` is a new group's planned owner, and runs part of the group.
+        """Return whether to give a ``together`` group to ``device``, which runs part of it.
 
-        That part must be one of the ``missing`` members, whose leases this device lacks. Each
-        device would otherwise keep its own lease, and wait for the other one for ever. The plan
-        does not count if this device has since taken over from that owner, which then yields.
+        After an update has formed the group, two devices can each hold some of its leases, and
+        would wait for each other for ever. The owner in the failover plan wins, if it runs one of
+        the ``missing`` members, whose leases this device lacks. It does not win if this device has
+        since taken the group over from it.
         """
         peer_claims = (self._claim_of(inputs, each, device) for each in missing)
         planned, term = inputs.planned.get(slot, ("", 0))
@@ -309,10 +311,10 @@ class FailoverStateMachine:
         return is_planned and any(each and each.state == "running" for each in peer_claims)
 
     def _is_reclaimed(self, inputs: FailoverInput, slot: Slot, device: str, now: float) -> bool:
-        """Return whether a peer has claimed a local at-most-once replica long enough to get it.
+        """Return whether a neighbour has claimed a local ``strict`` replica long enough to get it.
 
-        The claim does not count if the peer is drained or has resigned, or if the hub assigned the
-        replica here.
+        The claim must last `REPLICA_RECLAIM_DELAY`. It does not count if the neighbour is drained
+        or has given the replica up, or if the hub has assigned the replica to this device.
         """
         if not self._claims_ownership(inputs, slot, device):
             self._reclaimed_since.pop(slot, None)
@@ -523,9 +525,10 @@ class FailoverStateMachine:
         return is_gone or is_drained_owner or is_given_up
 
     def _can_relieve(self, inputs: FailoverInput, slot: Slot, owner: str) -> bool:
-        """Return whether a sick owner has given up a replica, and a successor could get the lease.
+        """Return whether a sick owner has given up a replica, and another device could start it.
 
-        Otherwise the owner of a ``strict`` replica would stop it for nothing.
+        A ``strict`` replica can start elsewhere only if a majority of the voters can save a vote.
+        Without that majority, a takeover would stop the replica and start nothing.
         """
         if not inputs.has_peer_resigned(owner, slot):
             return False

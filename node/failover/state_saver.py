@@ -26,7 +26,11 @@ class FailoverStateSaver:
         clock: Callable[[], float],
         drop_unsent_messages: Callable[[], None],
     ) -> None:
-        """Load the saved state. ``drop_unsent_messages`` is called if votes must be undone."""
+        """Load the saved replica owners and lease votes.
+
+        ``drop_unsent_messages`` must discard the queued lease messages. It is called if they grant
+        a longer lease than this device was able to record on its disk.
+        """
         self.agent = agent
         self.store = store
         self.clock = clock
@@ -46,7 +50,12 @@ class FailoverStateSaver:
         return self._unsaved is None
 
     def prune_votes(self, inputs: FailoverInput, site_config: SiteConfig, now: float) -> None:
-        """Drop the votes for deleted replicas, and the copy notes that no lease holder updates."""
+        """Forget the lease votes of deleted replicas, and the copy notes that are outdated.
+
+        A copy note is outdated once its replica is no longer ``strict``, because no lease holder
+        updates it. The in-sync list of a deleted workload with ``leader`` is only marked as
+        deleted.
+        """
         voter = self.failover.voter
         voter.prune_deleted_replicas(self.agent.ledger.deleted_at, now)
         for slot in [*map(Slot, voter.copy_notes)]:
@@ -71,9 +80,10 @@ class FailoverStateSaver:
     def save_decision(
         self, outcome: FailoverOutcome, previous: FailoverOutcome, before: OwnershipTable
     ) -> FailoverOutcome:
-        """Save the failover state; return the part of the outcome that is safe to act on.
+        """Save the failover state, and return the outcome that the device may act on.
 
-        ``previous`` and ``before`` are the outcome and the owners from before this iteration.
+        If saving fails, this device's new takeovers and votes are left out. The owners then revert
+        to ``before`` and the leases to ``previous``, which are both from the last iteration.
         """
         self.reverted = set()
         if self.save():
@@ -87,7 +97,8 @@ class FailoverStateSaver:
     def save(self) -> bool:
         """Save the replica owners and this device's lease votes; return whether that worked.
 
-        If it failed, nothing that depends on them may be done or sent (`node.failover.unsaved`).
+        After a failure, the caller must not start a takeover or send a vote that is not on the disk
+        (`node.failover.unsaved`).
         """
         voter = self.failover.voter
         state = self.failover.persistent_state

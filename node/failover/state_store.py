@@ -83,7 +83,10 @@ class FailoverStore:
             self.survey_ends_at = voter.survey.ends_at
 
     def write_copy_notes(self, notes: Mapping[str, CopyNote]) -> None:
-        """Save the voter's notes on which copies are current; on failure, delete the old file."""
+        """Save this voter's notes on which copies of replicated volumes are current.
+
+        If that fails, delete the old file, so that outdated notes are not used after a restart.
+        """
         notes = {slot: each for slot, each in notes.items() if not each.in_sync}
         if notes == self.copy_notes:
             return
@@ -96,7 +99,10 @@ class FailoverStore:
                 self.copy_notes = {}
 
     def write_leader_notes(self, notes: Mapping[str, CopyNote], now: float) -> None:
-        """Save the voter's lists of in-sync copies; raise `StoreError` if a new list is unsaved."""
+        """Save this voter's in-sync lists; raise `StoreError` if a changed list cannot be saved.
+
+        A list in which only the log position has changed is saved less often, and raises no error.
+        """
         lists = {slot: each for slot, each in notes.items() if each.in_sync}
         if lists == self.leader_notes:
             return
@@ -113,7 +119,7 @@ class FailoverStore:
             self.leader_notes = lists
 
     def unsaved_lists(self, notes: Mapping[str, CopyNote]) -> list[str]:
-        """Return the leases whose list of in-sync copies is unsaved, apart from its position."""
+        """Return the leases whose in-sync list is not saved. A new log position does not count."""
         return [
             slot
             for slot, each in notes.items()

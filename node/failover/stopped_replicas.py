@@ -1,7 +1,8 @@
 """Keeps a stopped replica with unreplicated data from failing over, even if its device fails.
 
-A takeover would restore no service, and the replica would later start empty. Once the operator
-starts the site, the replica fails over as usual if its device is still down.
+A takeover would not help, because the replica is meant to be stopped. It would also make the
+replica start later without its data. Once the operator starts the site again, the replica fails
+over as usual if its device is still down.
 """
 
 from collections.abc import Collection, Container

@@ -1,9 +1,8 @@
-"""Limits a failover decision that could not be saved to the part that is still safe.
+"""Limits what a device does after it has failed to save its failover state to the disk.
 
-A device that cannot write still follows other devices' takeovers, so that it routes to them, and
-still renews the leases that it has voted for. It gains no replica and no term, and casts no new
-vote. By the time it can write again another device will have acted, and after a power cut it would
-not remember.
+The device still follows other devices' takeovers, so that it routes traffic to the new owners. It
+still renews the lease votes that are already saved. But it takes over no replica, raises no term
+and casts no new vote, because it would not remember these after a power cut.
 """
 
 from collections.abc import Container, Iterable
@@ -18,7 +17,7 @@ from node.lease.protocol import LeaseQuery, LeaseReport
 
 
 def revert_gains(ownership: OwnershipTable, before: OwnershipTable, me: str) -> set[Slot]:
-    """Undo the ownership that this device has gained since ``before``; return those replicas."""
+    """Undo this device's takeovers and term increases since ``before``; return their replicas."""
     gained = {
         slot
         for slot, owner in ownership.owners.items()
@@ -42,7 +41,7 @@ def unsaved_votes(saved: SavedFailoverState, current: SavedFailoverState) -> set
 def limit_messages(
     messages: Iterable[OutgoingLeaseMessage], unsaved: Container[str]
 ) -> list[OutgoingLeaseMessage]:
-    """Drop the lease messages about the ``unsaved`` replicas."""
+    """Return the lease messages, except those about replicas whose state is not on the disk."""
     return [
         (device, message)
         for device, message in messages
@@ -57,9 +56,10 @@ def limit_outcome(
     unsaved: Container[str],
     me: str,
 ) -> FailoverOutcome:
-    """Return the part of a new outcome that is safe although it could not be saved.
+    """Return the part of the ``new`` failover outcome that is safe when saving has failed.
 
-    It omits the takeovers that were undone, and the leases that depend on unsaved votes.
+    Takeovers that `revert_gains` has undone are left out. The replicas in ``unsaved``, whose state
+    is not on the disk, keep their leases from the ``old`` outcome and send no messages.
     """
     kept = (slot for slot in new.owned if ownership.owner_device_id(slot) == me)
     owned = {slot: ownership.current_term(slot) for slot in kept}

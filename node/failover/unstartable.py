@@ -1,7 +1,7 @@
 """Decides whether a replica that this device has taken over can never start here.
 
-Such a takeover is given back when the former owner returns. The hub does not adopt a takeover that
-is waiting, so it would never move the replica back.
+This device gives such a replica back when the former owner returns. The hub would not move it back,
+because the hub does not record a takeover until the replica has stopped waiting to start.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -37,11 +37,13 @@ def is_unstartable(
     decision: FailoverDecision,
     observed: ObservedState,
 ) -> bool:
-    """Return whether a replica lacks a usable revision, a secret, a label or its port here.
+    """Return whether a replica that this device has taken over can never start here.
 
-    ``replicas`` are all that this device should run. Without a secret or a label, a standby never
-    gets the original data. Another replica may have taken the port while this one waited for its
-    lease.
+    That is so in three cases:
+
+    * No revision that may run here fits the data, which a neighbour has created.
+    * The replica waits for a secret or a device label, and this device has only a copy of its data.
+    * Another of this device's ``replicas`` has taken its host port.
     """
     has_copy = slot in decision.data.standby
     if replica is None:
@@ -53,8 +55,8 @@ def is_unstartable(
 def _has_lost_port(replica: Replica, replicas: Sequence[Replica], observed: ObservedState) -> bool:
     """Return whether a replica waits for a host port that another local replica will keep.
 
-    A replica at an older revision of the same deployment gives its port up in the update.
-    A replica whose update adds the port waits with its old container still running.
+    A replica at an older revision of the same deployment does not count, because its update may
+    free the port. A replica whose old container still runs is waiting only if its status says so.
     """
     running = {each.slot for each in observed.containers if each.is_running}
     statuses = (each for each in observed.statuses if each.slot == replica.slot)

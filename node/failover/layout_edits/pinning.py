@@ -1,22 +1,22 @@
 """Keeps a replica from running twice while an update ends its ``strict`` mode.
 
-A voter that takes over during an update to ``available`` first waits for the lease that it granted
-to the former owner. An owner waits for a neighbour that is taking the ``strict`` revision over. The
-rest concerns an update to ``none``.
+In an update to ``failover = "available"``, a voter that takes the replica over first waits until
+the lease that it granted to the former owner has ended. An owner does not start the replica while a
+neighbour is taking it over at the old, ``strict`` revision.
 
-Invariant: the ``none`` container runs beside a ``strict`` one only if the other device has
-taken over without hearing of the update, and is out of reach when the ``none`` container starts.
+An update to ``failover = "none"`` *pins* the replica to its owner. These rules then apply:
 
-1. The owner's revision record names the revision that has pinned the replica to it. A device with
-   that record takes nothing over until it has the revision (`node.failover.revision_exchange`).
-2. The ``none`` container does not start while a reachable neighbour claims to run a ``strict`` one.
-   It waits a few seconds for silent neighbours, and never for a quorum.
-3. That neighbour stops its container when it gets the revision (`node.desired.assigned`), and keeps
-   its claim until the container has stopped or the lease has ended.
+* The owner gossips which revision has pinned the replica. A neighbour that has seen this does not
+  take the replica over until it has that revision (`node.failover.revision_exchange`).
+* The new container does not start while a reachable neighbour claims to run the ``strict``
+  revision. It waits a few seconds for silent neighbours, and never for a quorum.
+* That neighbour stops its container when it gets the new revision (`node.desired.assigned`). It
+  keeps its claim until the container has stopped or the lease has ended.
 
-No rule can cover the rest. To the owner and the hub, a majority that is cut off from both looks
-like one that has failed, and an update to ``none`` is the way to run without a quorum. To that
-majority, the owner looks dead, so it must take over.
+Two copies can therefore run only if a neighbour has taken over without hearing of the update, and
+is unreachable when the new container starts. No rule can prevent that. The owner cannot tell a
+majority that is cut off from one that has failed, and ``none`` must be able to start without a
+quorum. To that majority, the owner looks dead, so it must take over.
 """
 
 from collections.abc import Callable, Container, Iterable, Iterator
@@ -55,11 +55,17 @@ class PinnedReplicas(Struct):
     _pinned_at: dict[Slot, float] = {}
 
     def keep_terms(self, movable: Container[Slot]) -> None:
-        """Remember the terms of replicas that no longer fail over. Call it before failover runs."""
+        """Remember the terms of the replicas for which an update has switched failover off.
+
+        Call this before the state machine runs, because the state machine forgets such replicas.
+        """
         self.failover.ownership.keep_dormant_terms(movable, self._is_term_needed)
 
     def step(self, inputs: FailoverInput, now: float) -> None:
-        """Find the replicas that must wait for a ``strict`` container elsewhere to stop."""
+        """Set `waits` to the local replicas that must not start yet after leaving ``strict`` mode.
+
+        A replica waits while a neighbour may still run it, or start it, at the ``strict`` revision.
+        """
         ledger = self.agent.ledger
         dormant = self.failover.ownership.dormant
         leased = self.failover.leasing.held_leases(now)  # so no neighbour has taken over
@@ -100,9 +106,10 @@ class PinnedReplicas(Struct):
         self.wake_at = min((vote.until + margin for vote in promised.values()), default=None)
 
     def _strict_takeovers(self, inputs: FailoverInput) -> Iterator[tuple[Slot, str]]:
-        """Yield the local replicas that a neighbour is taking over at a ``strict`` revision.
+        """Yield the local replicas that a neighbour is taking over at an old ``strict`` revision.
 
-        That neighbour starts as soon as it has the lease, which needs no vote from this device.
+        Each comes with the text of its wait reason. It must not start here, because the neighbour
+        can get the lease, and start, without this device's vote.
         """
         running = {each.slot for each in self.agent.observed.containers if each.is_alive}
         for slot in map(Slot, self.agent.assigned.keys() - running):
@@ -118,7 +125,10 @@ class PinnedReplicas(Struct):
                     yield slot, f"waiting for {peer.name}, which is taking it over"
 
     def stopping_claims(self, leased: Container[Slot]) -> dict[Slot, OwnershipClaim]:
-        """Return claims for the local ``strict`` containers that stop because failover is off."""
+        """Return claims for the local ``strict`` containers that an update to ``none`` is stopping.
+
+        The claims keep the replica from starting on another device until these containers are gone.
+        """
         if not site_features.has_transitions(self.agent.ledger.plan):
             return {}
         me = self.failover.me
@@ -155,8 +165,8 @@ class PinnedReplicas(Struct):
     def dormant_claims(self) -> dict[Slot, OwnershipClaim]:
         """Return claims to the local replicas for which an update has switched failover off.
 
-        A standby that missed the update would take over an unclaimed replica. The state
-        ``prepared`` prevents that without contesting the ownership.
+        Without a claim, a standby that missed the update would take the replica over. The claims
+        have the state ``prepared``, so they do not compete with a device that runs the replica.
         """
         return {
             slot: OwnershipClaim(
@@ -167,9 +177,10 @@ class PinnedReplicas(Struct):
         }
 
     def duplicates(self, view: MeshView, leased: Iterable[Slot]) -> Iterator[Slot]:
-        """Yield the local replicas that belong to a neighbour now that failover is off.
+        """Yield the local replicas that a neighbour owns since an update switched failover off.
 
-        No conflict rule applies to them any more, so the hub may remove them.
+        The hub may remove them from this device. Nothing else would stop them, because conflicts
+        between owners are resolved only for replicas with failover.
         """
         for slot, own in self.dormant_claims().items():
             claims = (read_claim(view, device, slot) for device in view.alive_devices)
@@ -183,7 +194,7 @@ class PinnedReplicas(Struct):
         yield from self._pinned_by_rollback(view)
 
     def _pinned_by_rollback(self, view: MeshView) -> Iterator[Slot]:
-        """Yield the local replicas that belong to a neighbour after a rollback to ``none``."""
+        """Yield the local replicas that a neighbour owns since a rollback switched failover off."""
         unassigned = self.agent.assigned.keys() - self.agent.hub_assigned_replica_ids().keys()
         for slot in map(Slot, sorted(unassigned)):
             claims = (read_claim(view, device, slot) for device in view.alive_devices)

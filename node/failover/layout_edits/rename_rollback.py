@@ -1,8 +1,9 @@
-"""Decides when a device without an uplink rolls a failed rename back by itself.
+"""Decides when a device that cannot reach the hub rolls back a failed rename by itself.
 
-`node.rollout.layout_edits.rename_rollback` finds the old name. The failover plan omits it, so
-voters grant its lease only after the successor's owner has announced the failure in its revision
-record. They still order the two leases (`node.lease.layout_edits.succession`).
+The device then runs the ``strict`` replica under its old name again, which
+`node.rollout.layout_edits.rename_rollback` finds. The failover plan no longer lists that name.
+Voters therefore grant it a lease only after the owner has gossiped that the renamed replica failed.
+The two names still never have leases at once (`node.lease.layout_edits.succession`).
 """
 
 from collections.abc import Container, Mapping
@@ -22,7 +23,7 @@ HUB_WAIT = 60.0
 
 
 class RenameRollback(Struct):
-    """Tracks the renamed local replicas that have failed, and were replaced by their old names."""
+    """Tracks the local replicas that failed after a rename, and run under their old names again."""
 
     agent: Agent
     reverted: frozenset[Slot] | None = None
@@ -36,7 +37,11 @@ class RenameRollback(Struct):
         return min(self._switch_at.values(), default=None)
 
     def step(self, leased: Container[str], now: float) -> None:
-        """Decide which failed renames are rolled back here, and update `reverted` and `terms`."""
+        """Decide for each failed rename whether the old or the new name runs on this device.
+
+        The old name returns after `UPLINK_WAIT` without a connection to the hub. The new name is
+        tried again once the hub has been reachable for `HUB_WAIT`.
+        """
         agent = self.agent
         restorable = {}
         if agent.rollouts.bake.state.bad:
@@ -65,7 +70,10 @@ class RenameRollback(Struct):
         self._switch_at = switch_at
 
     def admitted_predecessors(self, records: Mapping[str, RevisionRecord]) -> frozenset[str]:
-        """Return the old names of failed renames, which may get leases though not in the plan."""
+        """Return the old names of the replicas that failed after a rename.
+
+        Voters grant leases to these names, although the failover plan no longer lists them.
+        """
         failed = [slot for slot, each in records.items() if each.failed == each.revision]
         if not failed:
             return frozenset()

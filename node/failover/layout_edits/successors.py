@@ -1,10 +1,11 @@
-"""Decides when a ``strict`` replica stops for its successor, which waits for the lease meanwhile.
+"""Decides when a ``strict`` replica stops, so that its renamed successor can get a lease.
 
-As in an ordinary update, the old container serves until the new replica has its image. The old
-container then stops, even if the hub is unreachable or has missed a takeover. The successor must
-belong to a newer revision, so an operator has signed the reason for the stop. Safety does not
-depend on this module, except that it supplies the revision outlines
-(`node.lease.layout_edits.succession`).
+As in an ordinary update, the old container serves until the successor has its image. It then stops,
+even if the hub is unreachable or has missed a takeover. The successor must belong to a newer
+revision, so the stop always follows from something that an operator has signed.
+
+The voters keep the two from running at once (`node.lease.layout_edits.succession`). For that, they
+need only the revision outlines from this module.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -42,9 +43,9 @@ class SuccessorTracker(Struct):
     _serving: frozenset[str] = frozenset()
 
     def step(self, movable: Mapping[Slot, MovableReplica], on_change: Callable[[], None]) -> None:
-        """Give the lease manager the current state of renamed replicas and their predecessors.
+        """Work out which renamed replicas must stop, and tell the lease manager.
 
-        Call ``on_change`` if `serving_predecessors` has changed.
+        Call ``on_change`` if the set of old replicas that must keep running has changed.
         """
         agent = self.agent
         self._record_revisions(movable)
@@ -90,9 +91,10 @@ class SuccessorTracker(Struct):
         return frozenset(serving)
 
     def kept_offline(self) -> dict[Slot, int]:
-        """Return the terms of old ``strict`` replicas that a rollout without the hub still runs.
+        """Return the term of each ``strict`` replica that runs here under its pre-rename name.
 
-        Neither the assignment nor the plan lists them, but they need an owner to get a lease.
+        This happens in a rollout or a rollback without the hub. Neither the assignment nor the
+        failover plan lists such a replica, but it needs an owner and a term to get a lease.
         """
         rollouts = self.agent.rollouts
         if not rollouts.is_ahead:
@@ -133,7 +135,7 @@ class SuccessorTracker(Struct):
                 yield Slot(other.slot)
 
     def _is_skipped(self, planned: PlanSlot) -> bool:
-        """Return whether a planned local replica will never start: its revision is superseded."""
+        """Return whether the plan places a replica here at an old revision that never starts."""
         ledger = self.agent.ledger
         if planned.device != ledger.me or planned.slot in self.agent.assigned:
             return False
@@ -153,10 +155,10 @@ class SuccessorTracker(Struct):
         return is_deleted or self.agent.receiver.pending_stops.is_stopped(place)
 
     def _is_any_ready(self, slot: Slot, successors: list[Slot]) -> bool:
-        """Return whether a replica may stop, because one of the replicas that replace it is ready.
+        """Return whether a replica may stop, because one of its successors is ready to start.
 
-        The claim ``starting`` is ambiguous: a successor makes it while it pulls its image, and
-        again once it has the lease.
+        A neighbour's claim in the state ``starting`` counts only if the stop was decided earlier. A
+        successor has that state while it still pulls its image, and again once it has the lease.
         """
         if not successors:
             return False
@@ -168,7 +170,8 @@ class SuccessorTracker(Struct):
     def _is_prepared(self, slot: Slot) -> bool:
         """Return whether a successor is ready to start: it has its image, or waits for its data.
 
-        In the second case, it pulls nothing until its predecessor is gone.
+        A successor that waits for its data pulls no image until its predecessor has stopped, so the
+        predecessor must not wait for that image.
         """
         agent = self.agent
         is_paused = slot in agent.assigned and slot in agent.site_decision.data.stops
@@ -177,15 +180,17 @@ class SuccessorTracker(Struct):
     def _is_unused(self, slot: Slot) -> bool:
         """Return whether a replica is neither assigned nor planned, and so needs no lease.
 
-        This must not depend on holding one, or the lease would be requested and released in turn.
+        The result must not depend on whether the replica has a lease now. Otherwise this device
+        would request and release that lease in an endless loop.
         """
         return slot not in self.agent.assigned and slot not in self.agent.device_status().planned
 
     def _withheld_successors(self) -> Iterator[Slot]:
-        """Yield the renamed replicas from an offline bundle that must not start yet.
+        """Yield the renamed replicas that must not start during a rollout from an offline bundle.
 
-        `node.rollout.offline` keeps a predecessor until its wave and its update window are open,
-        and restores it in a rollback. There is no hub that would remove the successor meanwhile.
+        The bundle lists the new names at once, and no hub is there to hold them back. But the old
+        replica must run until its wave and its update window open, and again after a rollback
+        (`node.rollout.offline`).
         """
         agent = self.agent
         if not agent.rollouts.is_ahead:

@@ -53,33 +53,38 @@ class LayoutEditTracker:
         return self._pinned.obsolete_takeovers(view, outcome, local_state)
 
     def follow_failed_renames(self, leased: Container[str], now: float) -> None:
-        """Roll a failed rename back to the old name, and allow that name to get a lease."""
+        """Roll back failed renames if the hub is unreachable, and let the old names get leases."""
         self._renames.step(leased, now)
         self._voter.restored = self._renames.admitted_predecessors(self._revisions.records)
 
     def unlisted_replicas(self) -> dict[Slot, int]:
-        """Return the terms of the replicas that run here under an old name that no plan lists."""
+        """Return the term of each ``strict`` replica that runs here under its pre-rename name."""
         return self._successors.kept_offline()
 
     def prepare_decision(
         self, movable: Mapping[Slot, MovableReplica], on_desired_change: Callable[[], None]
     ) -> None:
-        """Prepare a failover step for updates that switch failover off or rename a replica.
+        """Update the state about layout edits; call this before the state machine runs.
 
-        This keeps the terms of replicas without failover, and makes each renamed replica wait for
-        the one that it replaces.
+        It saves the terms of the replicas whose failover was switched off, and tells the lease
+        manager which replicas were renamed.
         """
         self._pinned.keep_terms(movable)
         self._successors.step(movable, on_desired_change)
 
     def update_waits(self, inputs: FailoverInput, now: float) -> None:
-        """Find the replicas that must wait for a former ``strict`` container to stop."""
+        """Find the local replicas that must wait until their ``strict`` copy elsewhere stops."""
         self._pinned.step(inputs, now)
 
     def amend_decision(
         self, decision: FailoverDecision, outcome: FailoverOutcome
     ) -> FailoverDecision:
-        """Return the decision, plus the replicas that a layout edit delays, stops or hands over."""
+        """Return the failover decision with the waits and stops that layout edits require.
+
+        A replica that has left ``strict`` mode waits until its old container elsewhere has stopped.
+        A renamed replica stops under one name so that it can run under the other. A replica whose
+        failover was switched off may be removed here if a neighbour owns it.
+        """
         replaced = self._successors.replaced
         duplicates = self._pinned.duplicates(self._view(), outcome.leases)
         ownership = replace(
@@ -95,5 +100,5 @@ class LayoutEditTracker:
         )
 
     def extra_claims(self, leased: Container[Slot]) -> dict[Slot, OwnershipClaim]:
-        """Return the claims to local replicas that no longer fail over."""
+        """Return the claims to gossip for local replicas whose failover was switched off."""
         return self._pinned.stopping_claims(leased) | self._pinned.dormant_claims()

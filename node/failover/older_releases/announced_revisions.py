@@ -1,6 +1,7 @@
-"""Keeps the revisions named in ownership claims, for use where a revision record is missing.
+"""Handles revisions that are known only from a neighbour's claim to run a replica.
 
-`node.rollout.older_releases.inferred_revisions` says when a record is missing, and reads these.
+Older releases gossip no revision records, so `node.rollout.older_releases.inferred_revisions` uses
+the revision in the claim instead.
 """
 
 from edge.names import Slot
@@ -10,9 +11,9 @@ from node.rollout.older_releases.inferred_revisions import superseded_announceme
 
 
 def forget_outdated(agent: Agent, ownership: OwnershipTable) -> None:
-    """Forget a claim's superseded revision once this device runs the replica at another one.
+    """Forget the old revision that a former owner claimed, once this device runs another one.
 
-    Otherwise a takeover could restore the old revision.
+    Otherwise a later takeover could start the replica at the old revision again.
     """
     for slot, version in superseded_announcements(agent.ledger, ownership.versions).items():
         if agent.assigned_revision(slot) not in {0, version}:

@@ -1,7 +1,7 @@
-"""Reports that this device's link stalls.
+"""Reports a problem if this device's network link keeps stalling.
 
-Both ends of a link see a stall. A device reports itself only if it lost contact with most of its
-neighbours.
+Both ends of a link see a stall, so one stalled link does not show which device is at fault. A
+device therefore reports the problem only if it lost contact with most of its neighbours.
 """
 
 from netmesh.view import MeshView, SiteMemberList
