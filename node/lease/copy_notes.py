@@ -1,15 +1,15 @@
-"""The note in which a lease holder records which copies of its data are current.
+"""The *copy note*, in which a lease holder tells the voters which copies of its data are current.
 
-Every renewal carries the note to the voters, so the holder cannot keep running unless a majority
-has the newest note. The next holder reads the note from the votes that grant its own lease, and so
-needs no clock to know whether its copy is current.
+Every lease renewal carries the note, so the holder cannot keep running unless a majority of the
+voters has the newest one. The next holder gets the note with the votes for its own lease. It
+therefore needs no clock to know whether its copy is current.
 
-A voter without a note proves nothing: it may be new, of an older release, or short of disk space.
-A voter also drops its note when it grants a lease to an older release, which would not update it.
-Unlike the record of a job's run, a note that cannot be saved therefore delays no vote.
+If a voter has no note, nothing is concluded from that: the voter may be new, of an older release,
+or short of disk space. So a voter may vote even if it cannot save the note. It drops its note when
+it grants the lease to a device with an older release, which would not keep the note up to date.
 
-The note of a workload with ``leader`` has an `InSyncList` instead, which a voter must save before
-it grants. Its rules are in `node.leader.in_sync`.
+For a workload with ``leader``, the note has an `InSyncList` instead. A voter must save that list
+before it votes. Its rules are in `node.leader.in_sync`.
 """
 
 from collections.abc import Collection
@@ -87,9 +87,10 @@ NO_COPY_NOTE = CopyNote()
 
 
 def note_to_keep(stored: CopyNote | None, received: CopyNote | None) -> CopyNote | None:
-    """Return the newer of a voter's stored note and that of a lease request that it granted.
+    """Return the copy note that a voter keeps after granting a lease: the newer of the two.
 
-    If the request has no note, return None, so that the voter drops its own.
+    Return None if the request had no note. The holder then has an older release, and would not keep
+    the stored note up to date.
     """
     if received is None:
         return None
@@ -99,11 +100,11 @@ def note_to_keep(stored: CopyNote | None, received: CopyNote | None) -> CopyNote
 
 
 def next_note(own: CopyNote, wanted: CopyNote, returned: Collection[CopyNote]) -> CopyNote:
-    """Return the list of current copies to send to the voters with the next lease request.
+    """Return the copy note to send to the voters with the next lease request.
 
-    That is ``own``, its present note, unless the content has changed or a voter has another note
-    whose serial number is at least as high. ``wanted`` is the current content, without a serial
-    number. ``returned`` has the notes that came with the last grants.
+    The holder's present note, ``own``, is reused if possible. A new note with a higher serial
+    number is needed if the content differs from ``wanted``. It is also needed if the voters have
+    ``returned`` a different note of this term whose serial number is at least as high.
     """
     others = [each.serial for each in returned if each.term == wanted.term and each != own]
     is_current = (own.voters, own.copies) == (wanted.voters, wanted.copies)
@@ -113,10 +114,10 @@ def next_note(own: CopyNote, wanted: CopyNote, returned: Collection[CopyNote]) -
 
 
 def recorded_copies(returned: Collection[CopyNote], quorum: int, voters: int) -> CopyList | None:
-    """Return the last lease holder's list of current copies, or None if it is uncertain.
+    """Return the list of current copies from the newest note that the voters ``returned``.
 
-    ``returned`` has the notes from one round of requests, and ``voters`` is the version of the list
-    of voters.
+    Return None if the list cannot be trusted: fewer than ``quorum`` voters had a note, the newest
+    notes disagree, or the note was written to another version of the voter list than ``voters``.
     """
     if len(returned) < quorum:
         return None

@@ -1,10 +1,9 @@
-"""Extends leases for an announced daemon restart, either on the holder or on a voter.
+"""Extends a lease so that it outlasts an announced daemon restart of its holder or of a voter.
 
 An extension is an ordinary request for a longer lease, so voters of every release grant it. Unlike
-a renewal, it counts only if *all* voters grant it. Any single one of those voters therefore
-prevents a second copy of the replica, unless it has booted since (see `Voter.is_uninformed` and
-`node.lease.survey`). A majority would not be enough: a voter that has forgotten the extension could
-form another majority with a voter that missed it.
+a renewal, it counts only if *all* voters grant it. A majority would not be enough: a voter that has
+forgotten the extension could join one that missed it, and grant the lease to another device.
+`node.lease.survey` covers voters that forget it by rebooting.
 """
 
 from msgspec import Struct, field
@@ -41,9 +40,10 @@ class ExtensionRound(Struct, kw_only=True):
     granted: set[str] = field(default_factory=set)
 
     def is_current(self, holder: LeaseHolder | None, voter: Voter, now: float) -> bool:
-        """Return whether the grants collected for this lease extension are still valid.
+        """Return whether this attempt to extend a lease is unfinished, and can still succeed.
 
-        They are not once the lease has expired, because they may have been released.
+        It cannot succeed once the lease has expired, because the holder may then have released the
+        votes that it has collected. It also ends if it takes too long or the voters change.
         """
         return (
             holder is self.holder

@@ -81,7 +81,10 @@ class LeaseGuard:
         files.remove(self._path(slot))
 
     def set_fences(self, deadlines: Mapping[str, float]) -> None:
-        """Replace the set of containers to kill: container ID → deadline. Raise `StoreError`."""
+        """Have the guard kill each of these containers at its deadline; the keys are their IDs.
+
+        This replaces the deadlines of the previous call. Raise `StoreError` if a write fails.
+        """
         names = {Slot(FENCE_PREFIX + container): container for container in deadlines}
         for path in self.folder.glob(f"{FENCE_PREFIX}*{LEASE_SUFFIX}"):
             if _slot(path) not in names:

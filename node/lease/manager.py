@@ -117,7 +117,7 @@ class LeaseManager(Struct, kw_only=True):
         return [*messages, *self.renew(now)]
 
     def excluded_replicas(self) -> set[Slot]:
-        """Return the replicas that were denied a lease because their old or new name has one."""
+        """Return the renamed replicas that were denied a lease because their other name has one."""
         return {slot for slot, holder in self.holders.items() if holder.excluded_by}
 
     def _wake_successors(self, released: str, now: float) -> None:
@@ -242,8 +242,8 @@ class LeaseManager(Struct, kw_only=True):
     def _last_lease_end(self, now: float) -> float:
         """Return when the last lease of this device ends, or ``now`` if it has none.
 
-        An unfinished extension counts too, because the voter that asks may have granted it before
-        it rebooted.
+        A requested extension counts even if not all voters have granted it yet. A rebooted voter
+        that asks for this time may have granted the extension before its reboot.
         """
         held = [each.until for each in self.holders.values()]
         requested = [each.sent_at + each.request.lease for each in self._extensions.values()]

@@ -1,29 +1,32 @@
 """The quorum lease protocol that prevents split brain for at-most-once (``strict``) replicas.
 
 A `Voter` (a quorum member) promises a replica's lease to one device at a time. A `LeaseHolder`
-collects promises and may run the replica while a majority of the site's voters backs it. Neither
-does I/O.
+collects these promises, or votes, and may run the replica while it has those of a majority of the
+site's voters. Neither does I/O.
 
-- A lease counts from when its requests were *sent*, a promise from when the request *arrived*. So
+* A lease counts from when its requests were *sent*, a promise from when the request *arrived*. So
   the holder's time always ends first, whatever the network delay. Only durations are compared,
   never clocks.
-- A voter promises nothing to another device while a promise stands, nothing at all for one lease
-  after losing its memory (a reboot), and never a lower term (takeover counter) than before. The
-  exception is its vote for itself in a term that it gave up without ever having the lease.
-- It begins no promise for a replica that the latest site failover plan does not list, since
-  another site or a successor may have it by now. It renews one, so the hub takes nothing away.
-- Nor does it begin one during its promise to a predecessor or successor
+* While a promise is valid, the voter promises that lease to no other device. After a reboot it has
+  forgotten its promises, so it makes none for the length of one lease.
+* A voter never promises a lower term than before. It may only take back a vote for itself, in a
+  term that it gave up without ever having the lease.
+* A voter makes no new promise for a replica that the latest failover plan omits, because the
+  replica may have moved to another site or been renamed. It still renews an existing promise, so
+  the hub cannot take a lease away.
+* A voter makes no new promise for a renamed replica while it has one for the replica's other name
   (`node.lease.layout_edits.succession`).
-- A request based on an older voter list is refused. A voter that adopts a newer list abstains for
-  one lease, except towards current holders. A device without a lease waits as long before asking,
-  because a holder may still not know the first of two consecutive changes. With one change at a
-  time, any two simultaneous majorities overlap.
-- A new voter, or one with damaged state, may have missed a lease that was extended for a restart.
-  It is *uninformed* for the longest extension. Such voters alone renew a lease, but begin none.
-  The same holds after a boot, until every device has reported its leases (`node.lease.survey`).
-- A request may carry a note about what the holder is about to start. Voters keep the newest note
-  and return it with each promise. Any two majorities share a voter, so the next holder learns what
-  was started before it.
+* A request based on an older voter list is refused. A voter that adopts a newer list makes no new
+  promise for the length of one lease, but renews existing ones. A device without a lease waits as
+  long before asking, because a holder may still not know the first of two consecutive changes. With
+  one change at a time, any two simultaneous majorities overlap.
+* A new voter, or one with damaged state, may not know of a lease that was extended for a restart.
+  It is *uninformed* until the longest possible extension has ended. Votes from uninformed voters
+  can renew a lease, but a new lease needs at least one informed vote. A rebooted voter is
+  uninformed too, until it knows that no such lease is left (`node.lease.survey`).
+* A request may name the job run that the holder is about to start. Voters keep the newest such note
+  and return it with each promise. Any two majorities share a voter, so the next holder learns which
+  run was started last.
 
 Messages are MessagePack arrays, which the mesh encrypts per pair of devices.
 """
@@ -125,11 +128,11 @@ class LeaseGranted(msgspec.Struct, frozen=True, array_like=True, tag="g"):
 
 
 class LeaseDenied(msgspec.Struct, frozen=True, array_like=True, tag="d"):
-    """A quorum member's refusal of a lease request.
+    """A voter's refusal of a lease request.
 
-    ``device`` and ``term`` (takeover counter) identify the conflicting holder. ``left`` is the
-    seconds until the lease could be granted, or 0.0 if that is unknown. For the reason
-    ``excluded``, ``device`` is the ID of the replica that has the promise.
+    ``device`` and ``term`` identify the conflicting holder. ``left`` is the seconds until the lease
+    could be granted, or 0.0 if that is unknown. If ``why`` is ``excluded``, the replica was renamed
+    and its other name has the lease; ``device`` then holds that other replica ID.
     """
 
     slot: WireReplicaId
@@ -168,7 +171,10 @@ LeaseMessage = LeaseRequest | LeaseGranted | LeaseDenied | LeaseReleased | Lease
 
 
 def encode(message: LeaseMessage) -> bytes:
-    """Encode a lease message. Omit ``in_sync``, which 0.5.0 lacks, unless a leader set it."""
+    """Encode a lease message for the mesh.
+
+    An empty ``in_sync`` field is left out of the copy note, because release 0.5.0 does not have it.
+    """
     if isinstance(message, LeaseRequest | LeaseGranted):
         note = message.copy_note
         if note and not note.in_sync:
@@ -245,9 +251,10 @@ class Voter(Struct, kw_only=True):
     def restore_votes(
         self, promises: Mapping[str, LeaseVote] | None, survey_ends_at: float | None, now: float
     ) -> None:
-        """Restore the saved votes after a daemon restart. After a boot, there are none.
+        """Restore the votes that were saved before a daemon restart.
 
-        The voter then pauses its voting, and asks all devices how long their leases last.
+        After a reboot the votes are lost, and ``promises`` is None. The voter then stops voting for
+        the length of one lease, and asks all devices how long their leases last.
         """
         if promises is None:
             self.suspend_voting(now)
@@ -271,7 +278,11 @@ class Voter(Struct, kw_only=True):
         self.abstains_since = max(self.abstains_since, now)
 
     def set_manifest_lease(self, length: float, now: float) -> None:
-        """Record the longest lease length in any revision; forget longer leases that have ended."""
+        """Record the longest lease length that the site's workloads are configured with.
+
+        `longest_lease` falls back to that length once all longer leases, such as those extended for
+        a restart, have ended.
+        """
         self.manifest_lease = max(self.manifest_lease, length)
         self.longest_lease = max(self.longest_lease, length)
         abstains_until = self.abstains_since + self.longest_lease
@@ -279,7 +290,10 @@ class Voter(Struct, kw_only=True):
             self.longest_lease = self.manifest_lease
 
     def record_lease_length(self, length: float, now: float) -> None:
-        """Record the length of a lease that begins now, so that any pause in voting outlasts it."""
+        """Record the length of a lease that begins now.
+
+        After a reboot or a change of voters, this voter abstains for the longest recorded length.
+        """
         self.peak_lease = max(self.peak_lease, length)
         if length > self.manifest_lease:
             self.longer_leases_until = max(self.longer_leases_until, now + length)
@@ -287,10 +301,10 @@ class Voter(Struct, kw_only=True):
             self.longest_lease = max(self.longest_lease, length)
 
     def revert_lease_length(self, saved: float, now: float) -> bool:
-        """Undo a change of `longest_lease` that cannot be saved; return whether there was one.
+        """Reset `longest_lease` to its ``saved`` value after a failed write; return if it changed.
 
-        If there was, the caller must drop its unsent grants. Renewals then need no write, so they
-        continue on a full disk.
+        If it changed, the caller must drop its unsent votes, because they may be for a longer lease
+        than the disk records. Ordinary renewals then need no write, and continue on a full disk.
         """
         length = max(saved, self.manifest_lease)
         if length == self.longest_lease:
@@ -316,10 +330,10 @@ class Voter(Struct, kw_only=True):
         self.voters = members
 
     def _survey_after_joining(self, now: float) -> None:
-        """Start a lease survey if the previous list of voters was the first to include this device.
+        """Start a lease survey at the first change of voters after this device became a voter.
 
-        Until that newer list was signed, voters that received the previous list late could extend a
-        lease without this device's vote.
+        Until that change, a device that still used the list without this voter could extend a lease
+        without asking it. The survey finds such leases.
         """
         if self._has_just_joined:
             self._has_just_joined = False
@@ -379,10 +393,10 @@ class Voter(Struct, kw_only=True):
         return min(max(0.0, self._abstains_until(message) - now), LEASE_MAX)
 
     def _abstains_until(self, message: LeaseRequest) -> float:
-        """Return the time until which this voter refuses to vote on a lease request.
+        """Return until when this voter grants no new lease, after a reboot or a change of voters.
 
-        The requested length counts too, because a damaged or restored disk may have lost the length
-        of the leases in force.
+        It abstains for the longest lease length that it knows, or for the requested length if that
+        is longer. A damaged or restored disk may have lost the length of the leases in force.
         """
         return self.abstains_since + max(self.longest_lease, message.lease)
 
@@ -605,10 +619,11 @@ class LeaseHolder(Struct, kw_only=True):
         )
 
     def voters_to_ask(self, voters: frozenset[str]) -> list[str]:
-        """Return the quorum members to send the lease request to, excluding this device.
+        """Return the other voters to which the lease request must be sent now.
 
-        Members that already granted it in the current round are skipped, unless all of them were
-        uninformed, which may have changed.
+        A routine renewal first asks only as many voters as a majority needs. A repeated request
+        skips the voters that have already granted it. But if all of those were uninformed, they are
+        asked again, because a new lease needs an informed vote and they may be informed by now.
         """
         current = self.open_round
         if current is None:
@@ -718,7 +733,7 @@ class LeaseHolder(Struct, kw_only=True):
     def _collect_notes(self, current: _Round, voters: frozenset[str]) -> None:
         """Keep the newest record of a job's run that the voters returned with their grants.
 
-        This device's own record counts only once a majority has it.
+        If the newest record is this device's own, it is kept only once a majority has returned it.
         """
         notes = [note for voter, note in current.notes.items() if voter in voters]
         newest = max(notes, default=NO_JOB_RUN_RECORD)

@@ -1,9 +1,9 @@
-"""Finds out whether a lease that a voter does not know of can still be in force.
+"""The *lease survey*: a rebooted voter asks the site's devices how long their leases last.
 
-A voter that has booted cannot know whether its disk was restored from a backup. It may therefore
-have forgotten that it granted a lease extension for a restart. It could wait until the longest
-possible extension has ended. To save that minute, it asks every device of the site how long its
-leases last. After a device has answered, it cannot extend a lease without this voter's grant.
+The voter cannot know whether its disk was restored from a backup, so it may have forgotten that it
+granted a lease extension. Without the survey, it would have to wait about a minute, until the
+longest possible extension has ended. An answer stays true, because a device cannot extend a lease
+afterwards without this voter's vote.
 """
 
 import math

@@ -1,19 +1,22 @@
-"""Keeps a ``strict`` replica and its predecessor, as before a rename, from running at once.
+"""Keeps a renamed ``strict`` replica from running under its old and its new name at once.
 
-Invariant: two replicas that exclude each other (`edge.placement.layout_edits.renames`) never have
-leases at the same time at one site.
+Invariant: two replicas that may be one program under two names never have leases at the same time
+at one site. `edge.placement.layout_edits.renames` recognises such a pair from the *outlines* of
+their revisions, which list the workloads' names.
 
-- A request carries the outline of the revision that its replica runs, and the voter keeps that
-  with its promise. So a voter needs neither revision, and no document of the hub has any influence.
-- A voter begins no promise while it has one for an excluded replica, even to the same device. Any
-  two majorities share a voter. One that has lost its promises abstains, as for a single replica.
-- The rule is symmetric, and compares any two revisions. It therefore also covers a rollback, a
-  chain of renames, and a deployment that was deleted in between.
-- A promise that stands is always renewed, so a successor never makes the guard kill a container.
-  The predecessor's device stops it, and then releases the lease
+* Each lease request carries the outline of its replica's revision, and the voter keeps the outline
+  with its vote. So the voter needs neither the revisions nor any document from the hub.
+* While a voter's vote for one name is valid, it casts no new vote for the other, even to the same
+  device. That is enough, because any two majorities share a voter. A voter that has lost its votes
+  abstains until they have expired.
+* The rule compares any two revisions, in either order. It therefore also covers a rollback, a chain
+  of renames, and a deployment that was deleted in between.
+* A valid vote is always renewed, so the new name never makes the lease guard kill the old
+  container. The old container's device stops it, and then releases the lease
   (`node.failover.layout_edits.successors`).
 
-Releases up to 0.4.0 neither send nor compare outlines. The invariant needs all of a site's devices.
+Releases up to 0.4.0 neither send nor compare outlines, so the invariant holds only once all of a
+site's devices have a later release.
 """
 
 from collections.abc import Mapping
@@ -42,6 +45,10 @@ class Succession(Struct, frozen=True, kw_only=True):
 def find_excluding_replica(
     slot: str, outline: RevisionOutline, promised: Mapping[str, RevisionOutline | None]
 ) -> str:
-    """Return the predecessor or successor of ``slot`` that was promised a lease, or ""."""
+    """Return the replica that blocks a lease for ``slot``, or "" if none does.
+
+    That is the same replica under its name before or after a rename. ``promised`` has the replicas
+    for which this voter has an unexpired vote.
+    """
     others = ((other, each) for other, each in promised.items() if each)
     return min((e[0] for e in others if exclude_each_other((slot, outline), e)), default="")
