@@ -1,9 +1,10 @@
 """One replica's part in the election of its workload's leader at a site.
 
 The replicas gossip claims, and only the best candidate asks for the lease. That merely avoids
-collisions: safety comes from the lease and from `node.leader.in_sync`. With the lease, a candidate
-reads the list from the grants. It leads once it has written the list again, or else releases the
-lease. A leader never becomes a standby: its process ends first.
+collisions: safety comes from the lease and from the in-sync list (`node.leader.in_sync`). The
+voters return that list with their votes. A candidate that is on it writes the list again in its own
+term, and then leads. Any other candidate releases the lease. A leader never becomes a standby: its
+process ends first.
 """
 
 from collections.abc import Iterable, Mapping
@@ -35,7 +36,7 @@ READ_REQUEST = CopyNote(in_sync=NO_LIST)
 
 
 class Local(Struct, frozen=True, kw_only=True):
-    """The state of this device's replica."""
+    """The input of an election from this device: the state of its replica and its program."""
 
     process: str | None = ""
     """Identifies the container's process; "" if there is none, and None while that is unknown."""
@@ -77,7 +78,7 @@ class Site(Struct, frozen=True, kw_only=True):
 
 
 class Leadership(Struct, frozen=True, kw_only=True):
-    """One process's time as leader. It survives a restart of the daemon."""
+    """The state of a process while it is the leader. It survives a restart of the daemon."""
 
     process: str
     fence: int
@@ -89,7 +90,7 @@ class Leadership(Struct, frozen=True, kw_only=True):
 
 
 class ElectionWait(Struct, frozen=True):
-    """Why a standby does not lead. The code is that of the condition ``no-leader``."""
+    """Why a standby cannot become leader yet, as reported in the status condition ``no-leader``."""
 
     code: str = "electing"
     devices: tuple[int, ...] = ()
@@ -97,7 +98,10 @@ class ElectionWait(Struct, frozen=True):
 
 
 class LeaderElection(Struct, kw_only=True):
-    """One replica's leader election. Save the voter's state before sending its lease messages."""
+    """Decides whether one local replica leads its workload.
+
+    The caller must save the voter's state before it sends the resulting lease messages.
+    """
 
     name: Slot
     """The name of the lease."""
@@ -140,7 +144,7 @@ class LeaderElection(Struct, kw_only=True):
 
     @property
     def wait_for(self) -> tuple[str, ...]:
-        """Return the other copies for which a leader's commits must wait."""
+        """Return the IDs of the other copies that must have a write before the leader commits."""
         if self.leadership is None:
             return ()
         awaited = in_sync.awaited_copies(self.leadership.recorded, in_sync.list_of(self.note))
@@ -194,7 +198,11 @@ class LeaderElection(Struct, kw_only=True):
         self._request_lease()
 
     def has_other_copy(self, copy: str | None) -> bool:
-        """Return whether the leader reports a different copy ID than at its election."""
+        """Return whether this replica leads, but now reports other data than it was elected with.
+
+        ``copy`` is the ID that the program reports for its data. A leader that was elected without
+        data may report its first ID.
+        """
         if self.leadership is None or copy == self.leadership.copy:
             return False
         return self.leadership.copy != "" or copy is None
@@ -209,7 +217,7 @@ class LeaderElection(Struct, kw_only=True):
         return lease.container_kill_time if lease and (self.leadership or is_next) else None
 
     def record_position(self, committed: int) -> None:
-        """Make the next lease renewal record a log position that all in-sync copies have."""
+        """Have the next lease renewal record a log position that all in-sync copies have."""
         current = in_sync.list_of(self.note)
         if self.role == "leader" and self.note and current.copies and committed > current.position:
             self.note = replace(self.note, in_sync=replace(current, position=committed))
@@ -291,7 +299,11 @@ class LeaderElection(Struct, kw_only=True):
         return report.position if report and report.copy and report.position is not None else -1
 
     def _former_list(self, *copies: ListedCopy) -> tuple[int, int]:
-        """Return (term, serial) of a deleted workload's newest list with any of these copies."""
+        """Return the version of a deleted workload's newest in-sync list with any of these copies.
+
+        The version is (term, serial), or (0, 0) if there is no such list. After a rename, it shows
+        which copies were in sync under the workload's old name.
+        """
         orders = (
             note.order
             for name, note in self.leasing.voter.copy_notes.items()
@@ -302,18 +314,19 @@ class LeaderElection(Struct, kw_only=True):
 
     @property
     def _own_former_list(self) -> tuple[int, int]:
-        """Return (term, serial) of this copy's last in-sync list under a former workload name.
+        """Return the version of the last in-sync list with this copy, from before a rename.
 
-        Return (0, 0) once this workload has a newer list.
+        The version is (term, serial). It is (0, 0) once the workload has a newer list of its own.
         """
         former = self._former_list(self._own_copy)
         known = in_sync.newest_note((self.leasing.voter.copy_notes.get(self.name), self._read))
         return (0, 0) if in_sync.list_of(known).copies and known.order >= former else former
 
     def _is_obsolete(self, note: CopyNote) -> bool:
-        """Return whether an in-sync list is from before a deletion, so that a new one must begin.
+        """Return whether to discard an in-sync list from before the workload was deleted.
 
-        The volumes may be gone on purpose, or may since have been used under another name.
+        The list is discarded if this replica has no data, because the volumes may have been removed
+        on purpose. It is also discarded if the copies have since been used under another name.
         """
         current = in_sync.list_of(note)
         heard = (each.former_list for each in self.site.claims.values() if each.former_list)
@@ -321,7 +334,10 @@ class LeaderElection(Struct, kw_only=True):
         return current.is_deleted and (self.local.copy == "" or newest > note.order)
 
     def _is_chosen(self, current: InSyncList) -> bool:
-        """Return whether an operator has chosen this copy, and that overrides the in-sync list."""
+        """Return whether an operator has promoted or restored this copy, so that it may lead.
+
+        Such a copy need not be on the in-sync list, unless the list has moved on since that choice.
+        """
         history = self.local.history
         is_begun = history == current.history and set(current.copies) <= {self._own_copy}
         return self.local.is_chosen and (is_begun or in_sync.supersedes(history, current.history))
@@ -380,10 +396,11 @@ class LeaderElection(Struct, kw_only=True):
         return any(e != self._lapsed and e[0] not in self.site.resigned for e in leaders.items())
 
     def _needs_starting_rival(self, now: float) -> bool:
-        """Return whether writes cannot resume until a rival's program has started.
+        """Return whether to delay the election until another replica's program has started.
 
-        Waiting for its position then costs no time. If that rival is ahead of the elected leader,
-        it must rewind, and writes wait for the rewind too.
+        The election waits if fewer than ``min_copies`` replicas are up, because no write could be
+        committed yet anyway. The starting replica may have the newest data. If another one were
+        elected, it would have to rewind its data, which would delay the writes further.
         """
         if not self.local.copy or self._priority(now) != Priority.LISTED:
             return False
@@ -408,7 +425,7 @@ class LeaderElection(Struct, kw_only=True):
         return True
 
     def _begin_bid(self) -> None:
-        """Start to request the lease, in a new term in which this device has written no list."""
+        """Start to request the leader's lease, in a term higher than any that this device knows."""
         voter = self.leasing.voter
         known = in_sync.newest_note((voter.copy_notes.get(self.name), self._read))
         fences = (each.fence for each in self.site.claims.values())
@@ -435,7 +452,10 @@ class LeaderElection(Struct, kw_only=True):
         self.note = None
 
     def _voter_notes(self) -> VoterNotes:
-        """Return the in-sync lists that the voters have saved. This device's must be on disk."""
+        """Return the in-sync list that each voter has returned with its vote.
+
+        For this device, use the list that is on its disk, because only a saved list counts.
+        """
         holder = self.leasing.holders.get(self.name)
         returned = holder.voter_notes if holder else {}
         notes = {e: note for e, note in returned.items() if e in self.leasing.voter.voters}
@@ -445,7 +465,11 @@ class LeaderElection(Struct, kw_only=True):
         return notes
 
     def _use_lease(self, now: float) -> None:
-        """With the lease, read and rewrite the in-sync list; lead once a majority has saved it."""
+        """Take the next step from holding the lease to leading.
+
+        The candidate reads the voters' in-sync list, writes it again in its own term, and leads
+        once a majority has saved it. A workload without volumes needs no list.
+        """
         if not self.site.has_volumes:
             self._appoint()
         elif self.note is None:
@@ -489,7 +513,7 @@ class LeaderElection(Struct, kw_only=True):
             self._begin_list(replace(current, is_deleted=False))
 
     def _begin_list(self, empty: InSyncList) -> None:
-        """Start an empty in-sync list, unless another replica may have more data to start from."""
+        """Write the workload's first in-sync list, unless another replica may have better data."""
         if awaited := self._replicas_with_more_data():
             self.obstacle = ElectionWait("replicas", (*map(in_sync.short_hash, awaited),))
         else:
@@ -498,8 +522,8 @@ class LeaderElection(Struct, kw_only=True):
     def _replicas_with_more_data(self) -> list[str]:
         """Return the devices that may have a better copy from which to start a new in-sync list.
 
-        Being on a deleted workload's list counts before the log position, because a deposed leader
-        can have the highest position.
+        A copy that was in sync under the workload's former name is better than one that was not.
+        The log position only breaks ties, because a deposed leader can have the highest position.
         """
         if self.local.copy is None:
             return []
@@ -517,7 +541,8 @@ class LeaderElection(Struct, kw_only=True):
     def _write(self, wanted: InSyncList) -> None:
         """Send a new list of in-sync copies to the voters, with the lease requests.
 
-        This device stores it first, even if it is no voter, so that it never reuses the term.
+        This device also stores the list itself, even if it is not a voter. The stored list keeps it
+        from using the same term again for a different list.
         """
         voter = self.leasing.voter
         voters = tuple(sorted(map(in_sync.short_hash, voter.voters)))
@@ -536,7 +561,7 @@ class LeaderElection(Struct, kw_only=True):
         return in_sync.is_recorded(note, self._voter_notes(), voter.voters)
 
     def _list_first_copy(self) -> bool:
-        """Add this replica's copy to the in-sync list if that is empty; return whether it was."""
+        """Put this replica's copy on the in-sync list if the list is empty; return if it did."""
         current = in_sync.list_of(self.note)
         if current.copies or not self.local.copy:
             return False

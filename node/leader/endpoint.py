@@ -1,7 +1,8 @@
 """The Unix sockets on which programs learn their role, one for each workload with ``leader``.
 
-The mount controls access, as for `node.telemetry.endpoint`. The folder outlives the daemon, so a
-running container finds the next daemon's socket at the same path.
+A socket needs no authentication, because its folder is mounted only into that workload's
+containers. The folder outlives the daemon, so a running container finds the next daemon's socket at
+the same path.
 """
 
 import asyncio

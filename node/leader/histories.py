@@ -1,7 +1,8 @@
-"""Creates and compares the values of `InSyncList.history`, which identify a site's data.
+"""Creates and compares *history IDs* (`InSyncList.history`), which identify a leader's data.
 
-A history is a counter, followed by random bits. A failover keeps it, and an operator's promotion
-or a restore raises the counter. 0 stands for a copy that has never been on the list.
+Copies with the same ID descend from the same data. An ID is a counter, followed by random bits. A
+failover keeps the ID, and an operator's promotion or restore raises the counter. The ID 0 stands
+for a copy that has never been on the in-sync list.
 """
 
 from node.leader.in_sync import HISTORY_COUNTER_SHIFT, supersedes
@@ -11,7 +12,10 @@ LOSS_BIT = 1
 
 
 def successor(history: int, random: int, *, is_loss: bool) -> int:
-    """Return a new history ID that supersedes ``history``; ``is_loss`` marks lost writes."""
+    """Return a new history ID that supersedes ``history``.
+
+    With ``is_loss``, the ID also records that the new data may lack acknowledged writes.
+    """
     counter = (history >> HISTORY_COUNTER_SHIFT) + 1
     identity = random % (1 << HISTORY_COUNTER_SHIFT) & ~LOSS_BIT
     return counter << HISTORY_COUNTER_SHIFT | identity | (LOSS_BIT if is_loss else 0)
@@ -22,8 +26,9 @@ def began_with_loss(history: int) -> bool:
 
 
 def is_replaced(own: int, led: int) -> bool:
-    """Return whether a leader's history ID ``led`` has replaced a copy's history ID ``own``.
+    """Return whether a copy's data (history ID ``own``) is superseded by the leader's (``led``).
 
-    A later history is never replaced, because the claim of a hung leader may outlast its lease.
+    It is if the IDs differ, unless the copy's ID is the later one. The leader's ID may then come
+    from the stale claim of a hung leader that has lost its lease.
     """
     return bool(own and led) and own != led and not supersedes(own, led)

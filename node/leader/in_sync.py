@@ -42,7 +42,7 @@ def listed_copy(device: str, copy: str) -> ListedCopy:
 
 
 def newest_note(notes: Iterable[CopyNote | None]) -> CopyNote:
-    """Return the voters' note with the newest in-sync list, or an empty one that sorts first."""
+    """Return the copy note with the newest in-sync list, or an empty note if none has a list."""
     with_list = (each for each in notes if each and each.in_sync)
     first = CopyNote(in_sync=NO_LIST)
     return max(with_list, key=lambda each: (each.order, list_of(each).position), default=first)
@@ -53,9 +53,11 @@ def list_of(note: CopyNote | None) -> InSyncList:
 
 
 def is_proven(notes: VoterNotes, voters: AbstractSet[str], version: int) -> bool:
-    """Return whether enough voters have answered to be sure of the newest in-sync list.
+    """Return whether the voters' answers are certain to include the newest in-sync list.
 
-    ``version`` is the version of the list of ``voters``.
+    They are if the voters that returned no list are too few to form a majority. If the voters have
+    changed more than once since the list was written, a majority of its original voters must have
+    answered too. ``version`` is the current version of the list of voters.
     """
     informed = {voter for voter, note in notes.items() if note and note.in_sync}
     if notes.keys() >= voters and not any(list_of(each).copies for each in notes.values()):
@@ -77,7 +79,11 @@ def is_recorded(note: CopyNote, notes: VoterNotes, voters: AbstractSet[str]) -> 
 
 
 def may_lead(current: InSyncList, copy: ListedCopy, position: int) -> bool:
-    """Return whether a copy may lead: the in-sync list shows it has every acknowledged write."""
+    """Return whether a copy may lead, because it has every acknowledged write.
+
+    It must be on the in-sync list, and have reached the list's log position. If the list is still
+    empty, any copy may lead.
+    """
     return not current.copies or (copy in current.copies and position >= current.position)
 
 

@@ -31,7 +31,7 @@ class Report(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
 
 class ReplicaInfo(Struct, frozen=True, kw_only=True):
-    """A replica, as a program sees it."""
+    """One replica, as the leader socket describes it to a program."""
 
     node: str
     host: str
@@ -40,7 +40,7 @@ class ReplicaInfo(Struct, frozen=True, kw_only=True):
 
 
 class RoleAnswer(Struct, frozen=True, kw_only=True):
-    """The body of the socket's responses."""
+    """The leader socket's response to a program: its role, the leader and the other replicas."""
 
     version: int = 0
     role: Role = "standby"
@@ -55,7 +55,7 @@ class RoleAnswer(Struct, frozen=True, kw_only=True):
 
 
 class Priority(IntEnum):
-    """How early a replica asks for the lease when there is no leader."""
+    """A replica's rank as a candidate for leader. The highest rank asks for the lease."""
 
     NONE = 0
     UNLISTED = 1
@@ -101,7 +101,7 @@ class LeaderClaim(Struct, frozen=True, kw_only=True, array_like=True):
 
     @property
     def is_starting(self) -> bool:
-        """Return whether the replica may have data whose position is not known yet."""
+        """Return whether the replica's program has yet to report its data or its log position."""
         return not self.has_reported or (bool(self.copy) and self.position is None)
 
     @property

@@ -1,4 +1,4 @@
-"""Describes a site's election to the program, to the rest of the daemon, and to the hub."""
+"""Reports who leads a workload: to its program, to the rest of the daemon, and to the hub."""
 
 from collections.abc import Iterable, Mapping
 from zlib import crc32
@@ -33,9 +33,10 @@ class SiteClaims(Struct, frozen=True):
 
     @property
     def leader(self) -> tuple[str, LeaderClaim]:
-        """Return the leader's device and claim, or "" and an empty claim.
+        """Return the leader's device and claim, or "" and an empty claim if no replica leads.
 
-        A former leader that comes back may show its outdated claim for a moment.
+        The claim with the highest fencing token counts, because a former leader that comes back may
+        still show its outdated claim for a moment.
         """
         led = [(each.fence, device) for device, each in self.claims.items() if each.fence]
         device = max(led, default=(0, ""))[1]
