@@ -153,7 +153,10 @@ class CopyStore:
             self.set_snapshot(None)
 
     def seal(self) -> None:
-        """Check a copy that a restore has written and flush it to disk; raise if it is invalid."""
+        """Check that a backup was restored completely into this folder, and flush it to disk.
+
+        Raise `StoreError` if the folder is not a complete, undamaged copy of volumes.
+        """
         entries = [*self.folder.iterdir(), *self.data.glob("*")]
         if any(each.is_symlink() for each in entries) or self.is_interrupted():
             raise StoreError("cannot use the backup: it is not a copy of volumes")

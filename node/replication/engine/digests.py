@@ -47,7 +47,10 @@ def read_file_times(folders: Iterable[str]) -> int:
 
 
 def read_last_write_time(folders: Iterable[str]) -> float:
-    """Return the wall time of the last write to these folders, ignoring times set ahead."""
+    """Return the wall time of the last write to any file in these folders.
+
+    A modification time that a program has set in the future is replaced by the file's ``ctime``.
+    """
     return max((min(each.st_mtime, each.st_ctime) for each in _files(folders)), default=0.0)
 
 

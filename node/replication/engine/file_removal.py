@@ -1,6 +1,7 @@
-"""Deletes the files of a volume that match a pattern. It needs no free space.
+"""Deletes the files of a volume that match a pattern. This works even on a full disk.
 
-A container may change the volume meanwhile, so every step uses a descriptor and follows no link.
+A container may change the volume meanwhile. Folders are therefore opened by file descriptor and
+symbolic links are never followed, so nothing outside the volume can be deleted.
 """
 
 import os

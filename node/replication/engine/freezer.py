@@ -27,7 +27,10 @@ POLL_INTERVAL = 0.001
 
 
 def find_controls(writers: Iterable[Writer]) -> list[Path]:
-    """Return the cgroup freezer files of the running containers; they outlast a restart."""
+    """Return the cgroup files through which these running containers can be paused.
+
+    The paths stay valid if a container restarts.
+    """
     controls = []
     for writer in writers:
         with suppress(FileNotFoundError, ProcessLookupError):

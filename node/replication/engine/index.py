@@ -84,13 +84,13 @@ class CopyIndex:
         return int(self._db.execute(query).fetchone()[0])
 
     def sorted_entries(self) -> Iterator[tuple[bytes, bytes, bytes]]:
-        """Yield each entry's path, shape and attributes."""
+        """Yield the path, encoded `Shape` and encoded `Attributes` of each file and folder."""
         query = "SELECT folder, name, shape, attributes FROM entries ORDER BY folder, name"
         for folder, name, shape, attributes in self._db.execute(query):
             yield folder + b"/" + name, shape, attributes
 
     def sorted_chunks(self) -> Iterator[tuple[bytes, int, bytes]]:
-        """Return each chunk's path, number and block digests."""
+        """Return the file path, number and block digests of each 1 MiB chunk, in sorted order."""
         return self._db.execute("SELECT path, chunk, digests FROM chunks ORDER BY path, chunk")
 
     def set_entry(self, path: bytes, entry: IndexEntry) -> None:

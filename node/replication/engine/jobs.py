@@ -51,7 +51,7 @@ class SendJob(Struct, frozen=True, kw_only=True, tag=True):
 
 
 class ReceiveJob(Struct, frozen=True, kw_only=True, tag=True):
-    """Receive a sync into this device's copy, which then has ``snapshot`` if it commits."""
+    """Receive a sync into this device's copy. ``snapshot`` describes the data being sent."""
 
     key: bytes
     snapshot: Snapshot
@@ -103,14 +103,16 @@ class PointsJob(Struct, frozen=True, tag=True):
 
 
 class PrepareJob(Struct, frozen=True, tag=True):
-    """Prepare base files for a copy's restore points, so that a takeover need not clone the copy.
+    """Duplicate a standby's copy in the background, as a spare base for its restore points.
 
-    It runs beside the copy's other jobs, and does nothing if an earlier one is still running.
+    Restore points are stored as differences from the copy, which a takeover turns into live
+    volumes. Without the spare base, the takeover would first have to duplicate the copy. This job
+    runs beside the copy's other jobs, and does nothing if an earlier `PrepareJob` still runs.
     """
 
 
 class DropSparesJob(Struct, frozen=True, tag=True):
-    """Delete the spare files that `PrepareJob` has made. No restore point is lost."""
+    """Free disk space by deleting the spare bases from `PrepareJob`. No restore point is lost."""
 
 
 class CloneSizeJob(Struct, frozen=True, tag=True):

@@ -61,9 +61,11 @@ def record_sync(store: Path, job: SendJob, index: CopyIndex) -> None:
 
 
 def record_idle(store: Path, job: SendJob, index: CopyIndex, committed: Position | None) -> None:
-    """Update a volume's sync marker after a sync that found no changes.
+    """Update the volumes' sync marker file after a sync that found no changes.
 
-    Refresh its time. Add a digest if ``index`` still describes the ``committed`` position.
+    The marker's time is refreshed every `IDLE_REFRESH_INTERVAL`. If the marker has no digest of the
+    volumes yet, one is computed from ``index``, provided that the marker is for the ``committed``
+    sync, which the index describes.
     """
     if (marker := _read_marker(store, job.marker)) is None:
         return
@@ -84,7 +86,11 @@ def unsynced_seconds(store: Path, job: CompareJob) -> float:
 
 
 def is_unchanged(store: Path, job: CompareJob, scan: SnapshotTaker) -> bool:
-    """Return whether stopped volumes are unchanged since a sync. ``scan`` has an empty index."""
+    """Return whether stopped volumes still have the contents of the sync at ``job.position``.
+
+    They are compared with the digest in the sync marker file. ``scan`` reads all their files, and
+    must start with an empty index.
+    """
     marker = _read_marker(store, job.marker)
     if marker is None or marker.digest is None or marker.position != job.position:
         return False

@@ -88,7 +88,10 @@ class Digests(_Operation, frozen=True, tag=4):
 
 
 class Cut(_Operation, frozen=True, tag=5):
-    """In a restore point's delta: keep at most ``size`` bytes of the base's entry."""
+    """A record in a restore point's delta: use only the first ``size`` bytes of the base's file.
+
+    With a size of 0, the file or folder in the base is not used at all.
+    """
 
     size: Offset
 

@@ -36,10 +36,11 @@ SETTLE_POLL_NS = 20_000_000
 
 
 class Settler:
-    """Waits until files have stopped changing, so that they need not be read again in the pause.
+    """Makes a scan wait until a recently changed file has been unchanged for a second.
 
-    Each pass reads up to ``allowed_bytes`` of files without waiting, because a database's log never
-    settles.
+    A sync ends by pausing the containers and reading every recently changed file again, so waiting
+    first shortens that pause. Some files, such as a database's log, never stop changing. Each pass
+    therefore reads up to ``allowed_bytes`` of such files without waiting.
     """
 
     def __init__(self, allowed_bytes: int, wait_ns: int) -> None:
@@ -232,7 +233,10 @@ class ScanPass:
 
 
 def _wait_for_next_tick() -> int:
-    """Wait for the kernel's next clock tick; return a time between past and future file changes."""
+    """Wait until the clock that sets file timestamps has advanced; return the time of the call.
+
+    Every later change to a file then has a timestamp after the returned time, in nanoseconds.
+    """
     now = time.time_ns()
     while 0 <= now - time.clock_gettime_ns(CLOCK_REALTIME_COARSE) < SETTLE_NS:
         time.sleep(0.0005)
@@ -254,8 +258,9 @@ def _stamp(status: os.stat_result) -> str:
 
 
 def _is_old(status: os.stat_result) -> bool:
-    """Return whether a file is old enough for its next change to alter its timestamp.
+    """Return whether a file's last change is more than `SETTLE_NS` away from the present.
 
-    This also holds after a clock jump.
+    Its next change is then sure to get a different timestamp. A timestamp in the future, as after a
+    clock jump, counts too.
     """
     return abs(time.time_ns() - status.st_ctime_ns) > SETTLE_NS

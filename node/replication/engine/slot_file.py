@@ -22,7 +22,10 @@ SPARE_BYTES = 16 * 1024
 
 
 class SlotFile(Struct, frozen=True):
-    """A file with two slots for one value, of ``slot_bytes`` each. Methods raise `OSError`."""
+    """A file that stores one value alternately in two areas, so a torn write loses nothing.
+
+    Each area has ``slot_bytes``. Methods raise `OSError`.
+    """
 
     path: Path
     slot_bytes: int

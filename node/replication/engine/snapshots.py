@@ -131,7 +131,11 @@ class SnapshotTaker(Struct, kw_only=True):
         self._emit_all(changes)
 
     def confirm(self) -> None:
-        """Check the digests of the chunks that quick hashes skipped, while the containers run."""
+        """Check that the quick hashes have not hidden a change; raise `TemporaryError` if so.
+
+        A sync skips the chunks whose 64-bit hash is unchanged. This reads them again and compares
+        their full digests, while the containers run.
+        """
         if self._quick_hashes:
             self._quick_hashes.confirm(self.volumes, self.check)
 

@@ -86,7 +86,11 @@ class SenderState(Struct):
 
 
 class ReceiverState(Struct):
-    """The receiver's state between syncs: its copy, and the token of the sender's index of it."""
+    """What a standby remembers about its copy between syncs.
+
+    If the sender opens the next sync with the same ``token``, its index of the copy is still valid,
+    and the standby need not list its files again.
+    """
 
     store: CopyStore
     token: bytes = b""

@@ -283,7 +283,7 @@ class UnitInput(Struct, frozen=True, kw_only=True):
 
     @property
     def has_link(self) -> bool:
-        """Return whether clients may be able to reach this device."""
+        """Return whether this device may be on the LAN: it is not known to be unplugged."""
         return self.side is not Side.UNPLUGGED
 
     @property

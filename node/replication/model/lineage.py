@@ -68,9 +68,10 @@ class Lineage(Struct, frozen=True, kw_only=True):
     def resume(self, sent: Position | None, random: int, in_use: Container[int]) -> "Lineage":
         """Return the lineage with a new epoch, for a primary that restarts on the same data.
 
-        ``sent`` is the last sync that its disk contains, or None if this epoch has had no sync. The
-        epoch's ID grows by a random step, because copies of one generation are ranked by their
-        epochs.
+        The new epoch descends from ``sent``, the last sync that the disk contains. ``sent`` is None
+        if the old epoch had no sync. The new ID is higher than the old one, because among copies of
+        one generation the higher epoch counts as newer. The step is random, so that two starts from
+        one disk image get different IDs.
         """
         epoch = (self.epoch + 1 + random % EPOCH_STEP_LIMIT) % EPOCH_LIMIT
         if sent is None:
@@ -85,7 +86,10 @@ class Lineage(Struct, frozen=True, kw_only=True):
         return replace(self, epoch=epoch, ancestors=self.ancestors[: epochs.index(epoch)])
 
     def join(self, other: "Lineage", sync: int, in_use: Container[int]) -> "Lineage":
-        """Return this data history, merged with that of ``other`` up to its sync ``sync``."""
+        """Return this lineage with the ancestors of ``other`` added, for two units that merge.
+
+        The result also descends from the current epoch of ``other``, up to sync number ``sync``.
+        """
         past = (*other.ancestors, Position(other.epoch, sync), *self.ancestors)
         return replace(self, ancestors=_trim(past, in_use))
 

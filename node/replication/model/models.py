@@ -52,7 +52,7 @@ class Unit(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def is_per_device(self) -> bool:
-        """Return whether other devices have data of their own under the same volume names."""
+        """Return whether this unit's replicas run on every device, each with its own data."""
         return all("@" in each for each in self.slots)
 
     @property
@@ -74,9 +74,11 @@ class VolumeSpec(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Marks(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The last boot and update that replicated data has gone through; zeros from release 0.3.0.
+    """Records the last reboot and the last update that a unit's data has gone through.
 
-    Consecutive boots, or updates, form a *series*, which lasts until one of them ends well.
+    Each sync carries the marks, and a standby takes a restore point when they change. Consecutive
+    reboots, or updates, form a *series* until the replicas are healthy after one of them. Release
+    0.3.0 sends no marks, so all fields are then zero.
     """
 
     boot: EpochId = 0

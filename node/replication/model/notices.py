@@ -141,7 +141,11 @@ def volume_hashes(unit: Unit) -> tuple[int, ...]:
 
 
 def lease_unit(unit: Unit, lease: str) -> Unit:
-    """Return the shared unit under which all devices gossip a ``leader`` workload's updates."""
+    """Return a unit named after a ``leader`` workload's lease, for use as a gossip key.
+
+    Each of the workload's replicas is a unit of its own. They need this common key to agree on when
+    an update may start.
+    """
     return Unit(id=lease, slots=unit.slots)
 
 

@@ -86,7 +86,10 @@ class DiskCheck(Struct, frozen=True, kw_only=True):
 
 
 class CompareOrder(Struct, frozen=True):
-    """Compare a stopped primary's volumes with a sync. The result has a snapshot if equal."""
+    """Check whether a former primary's stopped volumes are unchanged since the sync ``snapshot``.
+
+    The `OrderResult` has a snapshot only if they are.
+    """
 
     snapshot: Snapshot
     marker: str
@@ -100,7 +103,10 @@ class InspectOrder(Struct, frozen=True):
 
 
 class GatherOrder(Struct, frozen=True):
-    """Remove the copy or keep it as diverged, then stage the volumes that an operator chose."""
+    """Move the volumes that an operator chose with ``promote --from`` to the staging folder.
+
+    The device's own copy is first deleted, or kept as diverged volumes.
+    """
 
     replacement: Replacement
     cause: Cause

@@ -21,7 +21,7 @@ _SYSTEM_DISK_FULL = ("no space left on device", "disk is full")
 
 
 class CodedError(EdgeError):
-    """An error with a problem code. Subclasses also derive from the matching general error."""
+    """An error that carries a `ProblemCode`, so that callers need not parse its text."""
 
     def __init__(self, problem: str, code: ProblemCode) -> None:
         super().__init__(problem)

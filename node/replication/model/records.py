@@ -42,7 +42,10 @@ class Cause(Struct, frozen=True, omit_defaults=True):
 
 
 class Divergence(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What a unit's record stores to classify its data after a takeover; unknown to 0.4.0."""
+    """The facts from which a replaced primary decides whether its data is a tail or a fork.
+
+    They are part of the unit's record, but release 0.4.0 does not know them.
+    """
 
     is_fork: bool = True
     """False while an original is known to have no more writes than a takeover may lose."""

@@ -1,7 +1,8 @@
 """Decides when a standby takes a restore point, and which points it keeps.
 
-A restore point is the copy as it was before the first sync with different `Marks`. So a standby
-that was off during an update takes its point too, from the last sync that it received.
+Each sync carries `Marks`, which change when the primary reboots or starts an update. Before a
+standby applies a sync with new marks, it keeps its copy as a restore point. So even a standby that
+was off during an update gets a point, from the last sync that it received.
 """
 
 import hashlib
@@ -72,7 +73,8 @@ def by_priority(points: Sequence[RestorePoint]) -> list[RestorePoint]:
 def guarding_point(points: Sequence[RestorePoint], new: Snapshot) -> RestorePoint | None:
     """Return the restore point with the last good state before the primary's boot, or None.
 
-    A sync of data that has not been healthy since that boot must keep this point.
+    While the replicas have not been healthy since that boot, the ``new`` data may be damaged. A
+    standby must then not drop this point to make room for a sync.
     """
     series = (e for e in points if e.reason == "boot" and e.series == new.marks.boot_series)
     return next(series, None)

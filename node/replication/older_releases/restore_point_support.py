@@ -10,5 +10,9 @@ def is_old_release(inputs: UnitInput, device: str) -> bool:
 
 
 def lacks_points(inputs: UnitInput, record: UnitRecord, device: str) -> bool:
-    """Return whether a sync after a boot must skip a standby, as it keeps no restore points."""
+    """Return whether a standby must get no sync, because its release keeps no restore points.
+
+    This applies from a reboot until the replicas are healthy. The sync could otherwise overwrite
+    the last good copy with data that the reboot has damaged.
+    """
     return record.history.marks.is_unverified and is_old_release(inputs, device)

@@ -1,4 +1,4 @@
-"""Detects volumes that have two data histories, because release 0.3.0 saw a rename."""
+"""Detects that a device with release 0.3.0 treats a renamed unit's volumes as new data."""
 
 from collections.abc import Iterable
 

@@ -75,8 +75,8 @@ def limit_replicas(
 def _handed_over(decided: DecidedUnit) -> tuple[str, ...]:
     """Return the replicas that this device gives up, because it has sent their data to a neighbour.
 
-    If that neighbour is lost and the replicas fail over from it, they stay. Otherwise they would be
-    given up and taken over again at each step.
+    Return none if that neighbour is lost and this device may take the replicas back with the data
+    that it still has. Otherwise it would give them up and take them over again at each step.
     """
     inputs = decided.inputs
     target = decided.machine.decision.hand_to
@@ -97,7 +97,7 @@ def _restored_replicas(inputs: UnitInput) -> tuple[str, ...]:
 def _finished_jobs(
     inputs: UnitInput, assigned: Mapping[str, ReplicaPlace]
 ) -> Iterator[tuple[str, int]]:
-    """Yield each replica with the revision whose run-once job has already finished on this data."""
+    """Yield (replica, revision) if that revision's run-once job already ran on this data."""
     record = inputs.record
     if record and record.history.finished:
         yield from ((slot, record.history.finished) for slot in inputs.unit.slots)
@@ -142,7 +142,8 @@ def limit_failover(
 ) -> tuple[FailoverInput, frozenset[Slot]]:
     """Return the failover input, limited so that replicas move only to devices with their data.
 
-    Also return the local replicas whose data is not moving.
+    The second result is this device's replicas that no neighbour can take over, because no move of
+    their data is in progress.
     """
     held: set[Slot] = set()
     stuck: set[Slot] = set()
@@ -195,7 +196,8 @@ def _without_futile(
 ) -> tuple[str, ...]:
     """Return the takeover candidates, without this device if its copy is too old or damaged.
 
-    This applies only while the owner is sick, but may still be serving.
+    This applies only while the owner is sick but its replicas may still work. A takeover would then
+    stop working replicas in favour of a copy that must not be started.
     """
     inputs = decided.inputs
     state = decided.machine.state
@@ -210,9 +212,11 @@ def _without_futile(
 
 
 def _lease_wait(inputs: UnitInput, failover: FailoverInput) -> float:
-    """Return the seconds for which a sick owner's lease lasts after a neighbour claims it.
+    """Return by how many seconds to bring forward the takeover from a sick ``strict`` owner.
 
-    The lease of a dead owner expires during ``failover_after``, and a sick owner's should too.
+    That is the length of its lease, or 0 for any other owner. A dead owner's lease expires during
+    the ``failover_after`` wait, but a sick owner renews its lease until a neighbour claims the
+    replica. Claiming early lets the two waits overlap in this case too.
     """
     replicas = (failover.movable.get(Slot(each)) for each in inputs.unit.slots)
     strict = [each for each in replicas if each and each.is_strict]

@@ -1,6 +1,7 @@
 """Writes and reads the list of current copies that the voters of ``strict`` replicas keep.
 
-Without that list, the duration of a site-wide power cut would count as replication lag.
+After a site-wide power cut, every copy looks old by the clock, although nothing was written
+meanwhile. The list shows which copies were current when the replicas last ran.
 """
 
 from math import inf
@@ -56,10 +57,12 @@ class CopyListWriter(Struct):
 def corrected_lag(
     inputs: UnitInput, copy: Snapshot | None, lag: float, *, is_measured: bool
 ) -> float:
-    """Return an upper bound on a copy's lag in seconds, using the voters' list of current copies.
+    """Return the most seconds of writes that a copy may lack, given the voters' list of copies.
 
-    ``lag`` is the estimate by the clock. Unless it ``is_measured`` since the daemon started, it may
-    come from a wrong wall clock.
+    ``lag`` is the estimate from the copy's age. A copy that the voters list as current lacks at
+    most ``max_lag``, however old it is. If the voters know that all copies were behind, a small
+    ``lag`` must come from a wrong wall clock, and the result is infinite. That check is skipped
+    with ``is_measured``, which means that this daemon has timed the last sync itself.
     """
     recorded = inputs.recorded_copies
     if recorded is None or copy is None or copy.is_damaged:

@@ -1,13 +1,14 @@
-"""Classifies the data of a primary that another primary has replaced.
+"""Classifies the data of a former primary after another device has become the primary.
 
-- *Unchanged* since the sync from which its successor started: it becomes a copy.
-- A *tail*: it has only the writes that an automatic takeover may lose.
-- *Replaced*: the same, but an operator promoted the copy. It is never removed automatically.
-- A *fork*: anything else, including data of which too little is known.
+* *Unchanged*: nothing was written since the sync from which the new primary started. The data
+  becomes a standby's copy.
+* A *tail*: the data has only the extra writes that an automatic takeover is allowed to lose.
+* *Replaced*: like a tail, but an operator made the promotion. It is never removed automatically.
+* A *fork*: anything else, including data of which too little is known.
 
-Data counts as a tail only with two proofs. The successor announces the `Takeover` by which it got
-the data, and the former primary has stored ``is_fork = False``. That flag is written only when it
-changes.
+Data counts as a tail only if two conditions hold. The new primary must gossip the `Takeover` by
+which it got the data. The former primary must have stored ``is_fork = False``, which it keeps up to
+date while it runs.
 """
 
 from math import ceil
@@ -48,7 +49,11 @@ class ForkDetector(Struct):
     def observe(
         self, inputs: UnitInput, record: UnitRecord, schedule: StandbySchedule
     ) -> UnitRecord:
-        """Return the unit's record with ``is_fork`` updated. A later sync clears that flag."""
+        """Return the unit's record with ``is_fork`` set if a takeover now would leave a fork here.
+
+        The flag is set if the replicas have run too long without a sync, or may also be running on
+        another device. The next successful sync clears it.
+        """
         if (settings := inputs.settings) is None:
             self.wake_at = None
             return record.with_divergence(is_fork=True) if inputs.local.is_running else record
@@ -104,10 +109,11 @@ class ForkDetector(Struct):
 
 
 def note_current_copies(record: UnitRecord, copies: CopyList) -> UnitRecord:
-    """Return the record with the rank of the oldest copy that is still current.
+    """Return the record with ``min_rank`` set to the oldest copy that is still current.
 
-    A takeover from an older copy leaves a fork here, not a tail. A primary may continue to sync
-    without having learned of a takeover.
+    If another device takes over from an even older copy, the data here counts as a fork. The time
+    since the last sync cannot show that, because this primary may have gone on syncing to other
+    standbys without learning of the takeover.
     """
     if not copies.current:
         return record
@@ -115,9 +121,10 @@ def note_current_copies(record: UnitRecord, copies: CopyList) -> UnitRecord:
 
 
 def note_standby_change(inputs: UnitInput, old: UnitRecord, change: RecordChange) -> RecordChange:
-    """Add divergence details to a change of a standby's record.
+    """Return a change of a standby's record, completed with the facts for tails and forks.
 
-    A copy that becomes diverged is classified. A copy that is promoted records the takeover.
+    If the copy is set aside, it is classified as a fork or as replaced by an operator. If the copy
+    is promoted, the takeover is recorded, so that the former primary can classify its own data.
     """
     new = change.record
     if new is None or new.role != "promoting" or new.snapshot is None:
@@ -138,7 +145,10 @@ def describe_takeover(copy: Snapshot, lag: int | None = None) -> Takeover:
 
 
 def note_offer(change: RecordChange, offer: SyncOffer) -> RecordChange:
-    """Add the takeovers listed in a sync offer to the standby's resulting record change."""
+    """Return a standby's record change, with the past takeovers that the primary's offer lists.
+
+    If the offer makes the standby set its copy aside, the takeovers classify that copy instead.
+    """
     record = change.record
     if record and record.role == "copy":
         return replace(change, record=record.with_divergence(takeovers=offer.takeovers))
@@ -146,7 +156,11 @@ def note_offer(change: RecordChange, offer: SyncOffer) -> RecordChange:
 
 
 def note_diverging_copy(change: RecordChange, takeovers: tuple[Takeover, ...]) -> RecordChange:
-    """Classify a copy that becomes diverged: *replaced* if an operator did that, else a *fork*."""
+    """Return the record change with its copy classified, if the change sets the copy aside.
+
+    The copy is *replaced* if ``takeovers`` show that an operator chose other data, or else a
+    *fork*.
+    """
     record = change.record
     if record is None or record.role != "diverging" or record.snapshot is None:
         return change
@@ -161,7 +175,8 @@ def find_takeover(
 ) -> tuple[Takeover, Position] | None:
     """Return the takeover by which ``winner`` got this primary's data, and their last common sync.
 
-    Return None if there is no such takeover, or if a restored disk lacks that sync.
+    ``lineage`` and ``sync`` describe the data on this device. Return None if there is no such
+    takeover, or if this device's disk was restored from a backup that lacks the common sync.
     """
     epochs = (*(each.epoch for each in lineage.ancestors), lineage.epoch)
     by_hash = {epoch_hash(lineage.generation, each): each for each in epochs}
@@ -179,7 +194,10 @@ def demote_replaced(inputs: UnitInput, record: UnitRecord) -> RecordChange:
 
 
 def demote_copy(inputs: UnitInput, record: UnitRecord, reason: str) -> RecordChange:
-    """Set volumes aside that are no fork, and that only an operator may remove."""
+    """Return the change that sets this device's volumes aside until an operator removes them.
+
+    They are marked as *replaced*, so they are not reported as a fork.
+    """
     new = _new_demoting_record(inputs, record, reason)
     return _set_aside(new.with_divergence(is_replaced=True))
 

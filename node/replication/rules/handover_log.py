@@ -1,8 +1,8 @@
 """Logs the last outgoing and incoming move of each unit's data (`edge.model.handovers`).
 
-Every entry follows from a role that is already on disk. If a crash or a full disk prevents an entry
-from being saved, it is derived again. At worst it is missing, and a missing entry never counts as a
-success.
+Each entry is derived from the unit's record, which is already on the disk. So if a crash or a full
+disk prevents an entry from being saved, it is derived again. An entry may still get lost, but a
+move without an entry is never reported as successful.
 """
 
 from msgspec import Struct

@@ -3,10 +3,10 @@
 Each replica's volumes are a unit of their own. Only the leader updates its local copy, and so only
 the leader takes restore points and makes backups.
 
-All current copies of a site have the same *history* (`node.leader.histories`). A device stores it
-in `Marks.history` once its copy is on the voters' list. A promotion or a restore begins a new
-history. The copies of earlier ones are set aside, because they may have writes that the new one
-lacks, and their replicas start again with empty volumes.
+All in-sync replicas of a site have the same *history ID* (`node.leader.histories`). A device stores
+it in `Marks.history` once its data is on the in-sync list. An operator's promotion or a restore
+creates a new ID. Data with an earlier ID is then set aside, because it may have writes that the new
+data lacks, and its replica starts again with empty volumes.
 """
 
 from msgspec.structs import replace
@@ -25,10 +25,11 @@ WAITING = "waiting for a leader whose data it can copy"
 def follow_history(
     inputs: UnitInput, leader: LeaderInput, record: UnitRecord
 ) -> RecordChange | None:
-    """Update the record of a ``leader`` workload's copy from the voters' list of current copies.
+    """Return the record change that the election requires for a ``leader`` replica, or None.
 
-    A listed copy stores the list's history ID. A copy that is incomplete, or from a replaced
-    history, is kept as diverged and must be copied again.
+    Once the replica's data is on the in-sync list, the record stores the list's history ID. The
+    data is set aside if it has lost files in a reboot, or if an operator has replaced it. The
+    program must then copy the leader's data again.
     """
     history = record.history
     own = history.marks.history
@@ -43,7 +44,11 @@ def follow_history(
 
 
 def choose(inputs: UnitInput, record: UnitRecord, *, is_loss: bool) -> UnitRecord:
-    """Return the record with which this device's data starts a new history, so it can lead."""
+    """Return the record with a new history ID, which lets this device's data become the leader's.
+
+    ``is_loss`` marks that the data may lack acknowledged writes. The record of a workload without
+    ``leader`` is returned unchanged.
+    """
     if inputs.leader is None:
         return record
     own = inputs.record.history.marks.history if inputs.record else 0
@@ -56,10 +61,11 @@ def choose(inputs: UnitInput, record: UnitRecord, *, is_loss: bool) -> UnitRecor
 def promote(
     inputs: UnitInput, leader: LeaderInput, request: PromoteVolumeRequest, empty: UnitRecord
 ) -> RecordChange:
-    """Apply an operator's ``promote``: let a copy lead although it is not listed as current.
+    """Apply an operator's ``promote``: let a replica lead although it is not on the in-sync list.
 
-    ``empty`` is the record of a start without data. Raise `ConfigError` if the promotion would
-    discard writes that still exist.
+    Raise `ConfigError` if a replica leads or may still be elected without losing writes. Also raise
+    it if this device has never had complete data, unless the request allows an empty start.
+    ``empty`` is the record to use for that start.
     """
     problem = f"cannot promote {inputs.volume_name}"
     record = inputs.record
@@ -96,9 +102,9 @@ def step_without_data(
 ) -> RecordChange | UnitDecision:
     """Decide whether a ``leader`` replica without a record starts, waits or restores a backup.
 
-    ``new`` is the record of an empty start. A blank replica could become the leader of a new, empty
-    history. With ``backup``, it therefore waits until the one device that the hub has chosen has
-    restored the backup and leads, or has found none.
+    Without ``backup``, it starts at once, with the record ``new``. With ``backup``, an empty
+    replica could be elected although a backup has the data. It therefore waits until the device
+    that the hub has chosen has restored the backup and leads, or has found no backup.
     """
     if inputs.local.has_volumes is None:
         return UnitDecision(wait="checking its volumes")
@@ -115,10 +121,12 @@ def step_without_data(
 
 
 def build_notice(inputs: UnitInput, leader: LeaderInput, decision: UnitDecision) -> Notice | None:
-    """Return the gossip that makes updates on all devices wait for the leader's restore point.
+    """Return the gossip with which a ``leader`` workload's devices coordinate an update, or None.
 
-    The role is ``primary`` on the leader, and ``copy`` on a standby with data. Before the first
-    list, a blank replica that has started announces a ``copy`` that is waiting.
+    The leader announces the role ``primary``, and the newest revision that may start because its
+    restore point is taken. Other devices announce the revision that they wait to start, with the
+    role ``copy`` if they have data. Before the first in-sync list exists, a replica that has
+    started without data announces a waiting ``copy``.
     """
     record = inputs.record
     if record and inputs.is_leading:

@@ -34,9 +34,9 @@ def folder_name(unit: Unit, existing: Container[str]) -> str:
 
 
 def replaces_standbys(inputs: UnitInput, record: UnitRecord) -> bool:
-    """Return whether the local copy takes the place of standbys, as the unit's only copy.
+    """Return whether the copy on the primary's own disk is the only one that the unit needs.
 
-    False at a site that has lost its standby, because it still needs one.
+    Return False if the unit should have standbys and once had one, because it then lacks a copy.
     """
     if inputs.settings is None or not inputs.keeps_points:
         return False
@@ -50,7 +50,7 @@ def describe_problem(problem: str) -> str:
 
 
 class LocalCopyPlan(Struct, frozen=True, kw_only=True):
-    """The next sync or backup upload of the local copy. See `UnitDecision` for the last three."""
+    """When the local copy is synced next, or which state of it to upload as a backup."""
 
     sync_at: float = float("inf")
     is_for_backup: bool = False
@@ -97,7 +97,7 @@ class LocalCopyRules(Struct):
         return LocalCopyPlan(sync_at=sync_at, is_for_backup=backup_at <= inputs.now)
 
     def record(self, sync: LocalSync, result: OrderResult, now: float) -> None:
-        """Record the end of a sync for a backup."""
+        """Record the result of the sync that updates the local copy for a backup."""
         self._retry_at = now + BACKUP_SYNC_RETRY_DELAY
         if not result.problem:
             self._copy = result.snapshot

@@ -1,15 +1,17 @@
-"""Lets replicated data fail over if the target of its move is lost before its first sync.
+"""Lets replicated data fail over if a device dies just after the data was moved to it.
 
-That *target* is chosen by a move or a drain, or is the device on which the parts of a group join.
+That device is the move's *target*. An operator's move or a drain chooses it, or it is the device on
+which an update brings a ``together`` group's volumes together. Until the target's first sync, no
+standby has its data, so the usual rules would treat every copy as outdated.
 
-Invariant: a device disregards the target's claim to newer data only if the possible loss is no
-more than in an ordinary failover. Claims of all other devices still count (`outdated`).
+Invariant: a device ignores the lost target's newer data only if that loses no more writes than an
+ordinary failover. Newer data on any other device still counts (`outdated`). There are two cases:
 
-- A part that was never released is current if its device saw the owner without the data until
-  contact was lost, and has been neither isolated nor stopped since.
-- A copy lacks only the writes since its last sync with that device, although a move or a join has
-  raised the generation there. ``max_lag`` limits that time. A released original becomes such a
-  copy. After a move, only the source's copy qualifies, because the others lack the last sync.
+* Volumes that were never sent to the target are still current. Their device must have seen the
+  target without them until contact was lost, and must not have been isolated or stopped since.
+* A copy lacks only the writes since its last sync with the target, and may be used if that time is
+  within ``max_lag``. After a move, only the data on the move's source qualifies, because the other
+  copies lack the move's last sync.
 
 These observations are not stored, so after a restart the source waits for an operator.
 """
@@ -26,7 +28,10 @@ from node.replication.rules.sides import MAX_STEP_INTERVAL
 
 
 class OwnerWatch(Struct):
-    """Tracks which neighbours this primary last saw without primary data of their own."""
+    """Tracks the neighbours that were not primaries of the unit when this primary last saw them.
+
+    If such a neighbour fails, it cannot have newer data than this device.
+    """
 
     _without_original: frozenset[str] = frozenset()
     _observed_at: float = inf
@@ -45,7 +50,7 @@ class OwnerWatch(Struct):
         self._without_original = (self._without_original | inputs.in_contact) - holders
 
     def is_lost_without_data(self, inputs: UnitInput, record: UnitRecord) -> bool:
-        """Return whether the group's owner was lost before it received this part of the data."""
+        """Return whether a ``together`` group's device died before these volumes moved to it."""
         if not inputs.is_part or inputs.failover == "none" or inputs.local.is_running:
             return False
         absent = {*record.history.later_owners} - inputs.reachable
@@ -56,7 +61,7 @@ class OwnerWatch(Struct):
 
 
 def has_lost_peer(inputs: UnitInput, record: UnitRecord) -> bool:
-    """Return whether the other device of the last sync is unreachable, and failover applies."""
+    """Return whether the unit may fail over, and the partner in its last sync is unreachable."""
     can_fail_over = inputs.is_part or (inputs.settings is not None and inputs.failover != "none")
     return can_fail_over and bool(record.peer) and record.peer not in inputs.reachable
 
@@ -68,7 +73,7 @@ def is_released_to_lost_owner(inputs: UnitInput, source: Notice) -> bool:
 
 
 def without_peer(inputs: UnitInput, record: UnitRecord) -> tuple[UnitInput, UnitRecord]:
-    """Return a copy's input and record, without the lost neighbour's claims to newer data."""
+    """Return the unit's input and record as if the lost sync partner had no newer data."""
     later = tuple(each for each in record.history.later_owners if each != record.peer)
     history = replace(record.history, later_owners=later)
     if history.newer_on == record.peer:

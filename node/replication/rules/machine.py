@@ -197,9 +197,11 @@ class UnitMachine(Struct, kw_only=True):
         return True
 
     def _senders(self, inputs: UnitInput) -> frozenset[str]:
-        """Return the reachable neighbours from which this device still accepts a running sync.
+        """Return the neighbours whose sync to this device may continue; any other is cancelled.
 
-        A sick primary may still serve, so its syncs continue until they delay the takeover.
+        A neighbour must be reachable, and must not hang. A sick primary that has given up its
+        replicas may still be serving, so its sync continues. That ends when a takeover is due,
+        because the sync would delay it.
         """
         is_awaited = inputs.local.is_assigned or inputs.waiting_device
         is_due = is_awaited and self.original.is_takeover_due(inputs)

@@ -100,10 +100,10 @@ class Move(Struct, kw_only=True):
             self._deadline = min(self._deadline, now + PREPARATION_TIMEOUT)
 
     def _may_start_again(self, now: float) -> bool:
-        """Return whether the replicas may restart here after the move's final sync has failed.
+        """Return whether to restart the replicas here and retry the move, as its last sync failed.
 
-        This is allowed once, for a drain or an operator's move. The target may have restarted, or
-        been drained too.
+        One retry is allowed, for a drain or an operator's move. The failure may be temporary: the
+        target may have restarted, or may have been drained too.
         """
         is_requested = self.goal.cause == "request"
         return is_requested and not (self._has_started_again or self.is_overdue(now))
@@ -132,7 +132,7 @@ class Move(Struct, kw_only=True):
         self._deadline = float("inf")
 
     def _awaits_update(self, inputs: UnitInput) -> bool:
-        """Return whether the move waits for an update, whose migration a stop could interrupt."""
+        """Return whether the move must wait for an update, which may be migrating the data."""
         local = inputs.local
         if not local.is_updating or local.problem or self.goal.cause != "request":
             return False
@@ -171,9 +171,10 @@ class Move(Struct, kw_only=True):
 
 
 def _is_restart(inputs: UnitInput) -> bool:
-    """Return whether the replicas are only restarting: their revision was healthy on this data.
+    """Return whether the replicas are merely restarting, not updating to a new revision.
 
-    Only a unit with `replicate` or `backup` records that.
+    That is so if their revision has already been healthy on this data. Only a unit with `replicate`
+    or `backup` records this, so the result is False for any other.
     """
     if inputs.settings is None or inputs.record is None:
         return False

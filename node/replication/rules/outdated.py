@@ -1,8 +1,9 @@
 """Tracks whether another device has newer data, in which case replicas must not start here.
 
-A neighbour's notice can prove that newer data exists. A later owner of the replicas is only a
-suspicion: it may or may not have written, and its own notice settles that once it is reachable.
-Both proof and suspicion are stored, because all neighbours may be off after the next boot.
+A neighbour's gossip can prove that newer data exists. If a device has merely owned the replicas
+after this one, newer data is only suspected, because that device may not have written anything. Its
+own gossip settles this once it is reachable. Both proof and suspicion are stored, because all
+neighbours may be off after the next boot.
 """
 
 from msgspec.structs import replace
@@ -69,19 +70,26 @@ def newer_device(inputs: UnitInput, history: History) -> str:
 
 
 def awaits_owner(inputs: UnitInput, history: History) -> bool:
-    """Return whether a device that owned the replicas later has yet to announce its data."""
+    """Return whether a later owner of the replicas has yet to gossip which data it has."""
     return not all(_has_answered(inputs, each) for each in history.later_owners)
 
 
 def next_generation(inputs: UnitInput, own: int) -> int:
-    """Return a generation number above any that another device, even an offline one, may have."""
+    """Return a generation above any that another device, even an offline one, may have used.
+
+    Of two versions of a unit's data, the one with the higher generation wins.
+    """
     history = inputs.record.history if inputs.record else History()
     unknown = sum(each not in inputs.reachable for each in history.later_owners)
     return max(inputs.highest_generation, history.newer_generation, own) + unknown + 1
 
 
 def _unheard(inputs: UnitInput, history: History, newer: set[str]) -> tuple[str, ...]:
-    """Return the devices that were silent when the replicas ran after a boot, plus ``newer``."""
+    """Return the devices whose copies must not stop this primary, which is already running.
+
+    These are the devices that were away when its replicas started after a boot, and have not
+    answered since. The devices in ``newer``, which have announced newer data since, are added.
+    """
     devices = set(history.unheard)
     if history.marks.is_unverified:
         devices |= inputs.names.keys() - inputs.reachable - {inputs.me}

@@ -1,13 +1,16 @@
-"""The rules for the device that has a unit's original.
+"""The rules for a unit's primary, the device that has the original of its data.
 
-- Of two originals, the one that is not running and has the lower generation is kept as diverged.
-  The failover rules decide which one keeps running, and that one raises its generation.
-- An original that is outdated, restored or emptied neither starts nor syncs (`startup`).
-- A device that is or was sick stops for a successor, and sends nothing from a disk with errors.
-- After a boot, a sync may replace a copy only if the standby keeps a restore point.
-- The original follows its replicas: it moves to a neighbour that they are assigned to.
-- A device without tunnels hands its data to the standby that takes over, as in a shutdown.
-- The target of a move sends the data back if replicas that were healthy do not become so there.
+* If two devices are primaries, the failover rules decide whose replicas keep running. That device
+  raises its data's generation. The other one, once stopped, keeps its data as diverged.
+* Data that is outdated, is from a restored disk or has lost its files is neither started nor synced
+  (`startup`).
+* A device that is or was sick stops its replicas if a neighbour has taken over. It sends nothing
+  from a disk with errors.
+* After a boot, a sync may overwrite a standby's copy only if the standby keeps a restore point.
+* The data follows its replicas: it moves to the neighbour that they are assigned to.
+* A device that is sick because its tunnels have failed can still sync. It sends its last writes to
+  the standby that takes over, as in a shutdown.
+* If replicas that were healthy do not become healthy after a move, the data is sent back.
 """
 
 from msgspec import Struct, field
@@ -154,9 +157,10 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     def _keep_unreleased(
         self, inputs: UnitInput, record: UnitRecord
     ) -> RecordChange | UnitDecision:
-        """Keep this part of a group's data as current, as the target of its move was lost.
+        """Declare the volumes here current, because the device they were to move to has died.
 
-        This waits until the group has failed over (`lost_target`).
+        That device ran the rest of their ``together`` group. Until the group has failed over,
+        return a decision to wait instead (`lost_target`).
         """
         self.move = None
         if inputs.lacks_lease or not (inputs.local.is_assigned or inputs.waiting_device):
@@ -261,7 +265,11 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     def _update_marks(
         self, inputs: UnitInput, record: UnitRecord, updates: UpdateGate
     ) -> RecordChange | None:
-        """Update the record's `Marks`, such as the allowed revision and the health after a boot."""
+        """Return a change of the record if its `Marks` are out of date, or else None.
+
+        The marks say which revision may start, which run-once jobs have finished, and whether the
+        replicas have been healthy since the last boot. A change makes a sync due at once.
+        """
         marks = record.history.marks
         if inputs.settings:
             can_sync = not (self.move or record.peer)
@@ -321,7 +329,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         return None
 
     def _is_updating_after_win(self, inputs: UnitInput, rival: PeerData) -> bool:
-        """Return whether the replicas beat another primary's, and are down only for an update."""
+        """Return whether this primary won against ``rival``, and is stopped only for an update."""
         has_won = self._rival_since is not None and not rival.notice.is_running
         is_restarting = inputs.local.is_updating and not inputs.local.is_running
         return has_won and is_restarting and inputs.owner == inputs.me
@@ -349,8 +357,8 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     def _has_arrived(self, inputs: UnitInput, record: UnitRecord) -> bool:
         """Return whether a move to this device is final: it has succeeded, or cannot be undone.
 
-        It cannot be undone to a source that is now drained with ``--leave-data``, which would keep
-        the data without the replicas.
+        A move is undone by sending the data back. That is not allowed if the source has since been
+        drained with ``--leave-data``, because the data would stay there without its replicas.
         """
         may_return = record.may_return and record.peer not in inputs.leaving_data
         return bool(record.peer) and not self.move and (inputs.local.is_healthy or not may_return)
@@ -461,7 +469,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     def _next_sync(
         self, inputs: UnitInput, record: UnitRecord, settings: Replicate, plan: LocalCopyPlan
     ) -> tuple[SendOrder | None, float | None]:
-        """Return the sync that is due, or else the time of the next one."""
+        """Return a sync to start now, or else None and the time when the next one is due."""
         if inputs.is_store_failing:
             return None, None
         can_sync = not (inputs.is_busy or record.peer)
@@ -530,8 +538,8 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     def _awaits_absent_holder(self, inputs: UnitInput) -> bool:
         """Return whether an offline neighbour must still learn that its older data is obsolete.
 
-        That neighbour gives its data up only when a primary announces itself. Until then, it would
-        wait for the primary in a failover.
+        This device must keep its record and gossip its role until then. Otherwise the neighbour
+        would keep that data, and in a later failover would wait for a primary that it cannot find.
         """
         absent = (e.device for e in inputs.peers if e.notice.has_data and not e.is_present)
         members = self._absent_holders.union(absent).intersection(inputs.names)
@@ -611,7 +619,8 @@ def _is_outranked(inputs: UnitInput, record: UnitRecord) -> bool:
 def _successor_after_sickness(inputs: UnitInput, record: UnitRecord) -> str:
     """Return the neighbour that has taken over while this device was sick, or "".
 
-    A device that has recovered keeps its data if nothing has run on the successor's yet.
+    Also return "" if this device has recovered and the neighbour's replicas do not run yet. This
+    device's replicas then need not stop.
     """
     rival = inputs.primary
     if rival is None or not (rival.is_successor and _is_outranked(inputs, record)):
@@ -620,9 +629,10 @@ def _successor_after_sickness(inputs: UnitInput, record: UnitRecord) -> str:
 
 
 def _replaced_part(inputs: UnitInput, unit: Unit) -> Unit:
-    """Return the part of a unit whose volumes the new primary replaces.
+    """Return the unit, limited to the volumes that this device gives up to the new primary.
 
-    Without replication, that excludes the volumes that no replica mounts.
+    That is normally all of them. For an unreplicated unit whose replicas have left this device, the
+    volumes that no replica mounts any more are left out, and so stay as they are.
     """
     if inputs.settings or inputs.local.is_assigned or inputs.mounted.isdisjoint(unit.volumes):
         return unit
@@ -639,10 +649,10 @@ def _describe_new_hold(old: UnitRecord, new: UnitRecord, condition: UnitDecision
 
 
 def _answering(inputs: UnitInput, record: UnitRecord) -> tuple[str, ...]:
-    """Return the standbys to sync to now.
+    """Return the standbys that may get a sync now.
 
-    Some syncs depend on the standby's release, so they wait until its notice has had time to
-    arrive.
+    After a reboot, or with volumes that no replica mounts, what may be sent depends on the
+    standby's release. A standby is then left out until its gossip has had time to arrive.
     """
     if not (record.history.marks.is_unverified or record.unit.unmounted):
         return record.standbys
@@ -667,8 +677,8 @@ def record_failure(
 def _is_needed_by_neighbour(inputs: UnitInput, record: UnitRecord) -> bool:
     """Return whether the other device of a move still needs this device's gossip about the data.
 
-    That device is either a target whose assignment may arrive late, or a source that was lost after
-    it released the data.
+    The target of a failed move needs it while it has a copy, because the hub may still assign it
+    the replicas. The source of a move needs it until it has seen that this device took the data.
     """
     target = inputs.notice_of(record.failure.target) if record.failure else None
     has_source = any(each.notice.role == "released" for each in inputs.peers)

@@ -106,7 +106,10 @@ def choose_version(
 
 
 def _as_replacement(inputs: UnitInput, new: UnitRecord) -> UnitRecord:
-    """Record which primary's data an operator replaces, so its copies do not count as forks."""
+    """Return the record with a note of which primary's data the operator is replacing.
+
+    Standbys with copies of that data then set them aside as *replaced*, and report no fork.
+    """
     takeovers = new.history.divergence.takeovers
     if rival := inputs.primary:
         takeovers += (Takeover(epoch_hash(*rival.notice.rank[:2])),)

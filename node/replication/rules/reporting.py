@@ -190,9 +190,10 @@ def _with_hold(
 
 
 def _with_lineage(status: DataStatus, machine: UnitMachine, record: UnitRecord) -> DataStatus:
-    """Add the data's lineage to a status, so that the hub can detect lost writes.
+    """Return the status with the epochs and sync numbers that the data here contains.
 
-    These are syncs that an offline standby has, but that the primary lacks.
+    The hub compares them between devices. It can then detect that a primary runs without writes
+    that an offline standby has.
     """
     lineage = record.lineage
     if machine.copy:

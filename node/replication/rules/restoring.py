@@ -25,7 +25,11 @@ def _needs_restore(inputs: UnitInput) -> bool:
 
 
 def step_restore(inputs: UnitInput, new: UnitRecord) -> RecordChange | UnitDecision:
-    """Wait for the restore, then promote the restored data. ``new`` is an empty start's record."""
+    """Return the decision to wait for a backup's restore, or the record change once it is done.
+
+    The change promotes the restored data. If no backup exists, it starts empty volumes with the
+    record ``new``.
+    """
     progress = inputs.backup.restore
     # A neighbour that has just come back may be about to announce newer data.
     if inputs.reachable <= inputs.in_contact:
@@ -46,9 +50,9 @@ def step_restore(inputs: UnitInput, new: UnitRecord) -> RecordChange | UnitDecis
 
 
 def _empty_start_advice(inputs: UnitInput) -> str:
-    """Return advice on starting without the backup.
+    """Return the advice that tells an operator how to start with empty volumes instead.
 
-    It names all affected volumes, because the command takes only one.
+    The text lists all volumes that would start empty, because the command itself names only one.
     """
     saved = sorted({*inputs.unit.volumes}.difference(inputs.backup.exclude))
     promotion = inputs.promotion(option="--empty")
@@ -65,10 +69,10 @@ def usable_volumes(unit: Unit, backup: Snapshot) -> tuple[VolumeSpec, ...]:
 def with_excluded_volumes(
     inputs: UnitInput, staged: tuple[VolumeSpec, ...]
 ) -> tuple[VolumeSpec, ...]:
-    """Return the staged volumes, plus those that the backup skipped because of ``exclude``.
+    """Return the volumes restored from a backup, plus those that ``exclude`` kept out of it.
 
-    A promotion leaves the added volumes unchanged. If another device is the primary, the volumes
-    here are outdated, and none is added.
+    Listing the excluded volumes makes the promotion keep this device's present ones. They are not
+    listed if another device is the primary, because the ones here are then outdated.
     """
     if inputs.primary:
         return staged

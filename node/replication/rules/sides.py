@@ -1,8 +1,9 @@
 """Tracks how well a primary was connected during a network split, and so whether it had clients.
 
-A link fails some seconds before the neighbours are missed, and returns some seconds before they do.
-So the side that counts is the one on which the replicas have spent the most time since the split
-began.
+A device's level of connectivity, such as "reaches the gateway" or "unplugged", is its `Side`. The
+level changes at the edges of a split, because a link fails and returns some seconds before the
+neighbours do. So the level that counts is the one at which the replicas ran longest during the
+split.
 """
 
 from msgspec import Struct, field
@@ -44,7 +45,11 @@ class SideTracker(Struct):
         return max(self._seconds, key=self._seconds.__getitem__, default=Side.NOT_SERVING)
 
     def observe(self, inputs: UnitInput, synced_at: float) -> None:
-        """Add the time since the last step to the current side. ``synced_at`` is the last sync."""
+        """Add the time since the last step to the total of the current level of connectivity.
+
+        The totals are reset once a split is over. ``synced_at``, the time of the last successful
+        sync, can show that early.
+        """
         now = inputs.now
         if self._observed_at is None:
             if inputs.local.is_running:
@@ -68,9 +73,10 @@ class SideTracker(Struct):
         self.is_confirmed |= synced_at > 0 or (has_running_rival and self.side >= Side.GATEWAY)
 
     def _is_counting(self, inputs: UnitInput) -> bool:
-        """Return whether to count this time: the replicas serve, and no other primary is visible.
+        """Return whether the present time counts towards this primary's connectivity in a split.
 
-        Once another primary is back, the side must stay fixed to decide the conflict.
+        It counts while the replicas run and no other primary is reachable. Once the two primaries
+        meet again, the totals must stay fixed, because they decide which one wins.
         """
         local = inputs.local
         has_served = local.is_healthy or bool(self._seconds)
@@ -81,7 +87,7 @@ class SideTracker(Struct):
 
 
 class SplitOutcome(Struct):
-    """Remembers whether this primary won a split. Failover forgets that when the replicas stop."""
+    """Remembers whether this primary's data won after a split, even once its replicas stop."""
 
     stopped_side: Side = Side.UNKNOWN
     """The side of a split on which the replicas ran before they stopped."""
@@ -119,9 +125,10 @@ class SplitOutcome(Struct):
 def superseding_device(inputs: UnitInput, side: Side, generation: int, *, is_boot: bool) -> str:
     """Return a neighbour with newer data, because of which this primary must stop, or "".
 
-    Failover decides only between replicas that both run. The device that took over may have failed
-    or rebooted since, and a power cut of the site may bring its predecessor back first. ``is_boot``
-    is whether this original was unused when the daemon started, and has not been confirmed since.
+    The failover rules resolve a conflict only if the replicas run on both devices. This covers the
+    other cases: the device that took over may have failed or rebooted since, or this former primary
+    may have booted first after a power cut. ``is_boot`` means that this device's replicas were not
+    running when the daemon started, and nothing has confirmed its data since.
     """
     if side in {Side.UNKNOWN, Side.MAJORITY}:
         return ""

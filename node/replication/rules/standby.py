@@ -1,10 +1,14 @@
 """The rules for a device that has a copy of a unit, or has its replicas but no data.
 
-A copy becomes the original in three ways: its source has released the data to this device, an
-operator promotes it, or the original has been lost for ``failover_after`` and no intact, reachable
-copy is newer. In the last case the copy must not be outdated, nor lack more than ``max_lag``.
-``strict`` replicas must also have their lease. Otherwise a returning original could be set aside in
-favour of a copy on which nothing ever started.
+A copy is promoted to the original in three cases:
+
+* The primary has handed the data to this device in a planned move.
+* An operator promotes it.
+* The primary has been lost for ``failover_after``, and no intact, reachable copy is newer. The copy
+  must not be outdated, nor lack more than ``max_lag`` seconds of writes.
+
+In the last case, ``strict`` replicas must also have their lease. Otherwise the returning primary's
+data could be set aside in favour of a copy on which nothing ever started.
 """
 
 from msgspec import Struct
@@ -185,7 +189,9 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
     ) -> tuple[UnitInput, UnitRecord]:
         """Return the input and the record from which to decide whether the copy is outdated.
 
-        They omit a lost move target's claims if the copy is recent enough (`lost_target`).
+        They are normally unchanged. If the data had just moved to a device that then died, that
+        device's newer data is left out, provided that the copy is within ``max_lag``
+        (`lost_target`).
         """
         if original.writes_ended_at is None or not lost_target.has_lost_peer(inputs, record):
             return inputs, record
@@ -270,8 +276,8 @@ def step_without_data(inputs: UnitInput, original: OriginalTracker) -> RecordCha
 def _more_complete_original(inputs: UnitInput) -> PeerData | None:
     """Return a reachable primary with all of a unit's volumes, if this device has only some.
 
-    A replica from before its group was formed can win a conflict, and so bring the whole group
-    here. The other members would then start empty.
+    This happens if an update forms a ``together`` group, and one member that still runs here wins a
+    conflict. The whole group then moves here, and its other members would start without data.
     """
     source = inputs.primary
     unit = inputs.unit

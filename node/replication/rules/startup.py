@@ -1,8 +1,8 @@
 """Checks a primary's original at start-up, and decides whether the replicas may start on it.
 
-Before a standby commits a sync, the primary writes the sync's number to a *marker* on the volumes'
-own disk. So a restored disk has an old marker, and its next epoch does not descend from the later
-syncs.
+Before a standby commits a sync, the primary writes the sync's number to a *marker* file on the
+volumes' own disk. A disk that was restored from a backup therefore has an old marker. That shows
+that the standbys have syncs which the disk lacks, so they are not overwritten.
 """
 
 import hashlib

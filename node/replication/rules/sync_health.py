@@ -69,9 +69,10 @@ class SyncHealth(Struct):
         del self._began_at[unit_id]
 
     def is_working(self, inputs: UnitInput, now: float, *, can_wait: bool) -> bool:
-        """Return whether a unit's syncs work: one has succeeded recently, or a long one progresses.
+        """Return whether a unit's syncs work, for the health gate of an upgrade.
 
-        While the upgrade's health gate ``can_wait``, at least one sync must have finished.
+        They work if one has succeeded recently, or if a long one is still making progress. With
+        ``can_wait``, the gate has time left, and progress counts only after one sync has succeeded.
         """
         unit_id = inputs.unit.id
         limit = inputs.settings.lag_limit if inputs.settings else 0.0
@@ -89,7 +90,11 @@ class SyncHealth(Struct):
 
 
 def expects_sync(inputs: UnitInput, *, may_have_old_primary: bool) -> bool:
-    """Return whether a unit has a reachable partner to sync with in an upgrade's health gate."""
+    """Return whether an upgrade's health gate should require a working sync of this unit.
+
+    It should if the unit's primary, or one of its standbys, is a reachable neighbour. A primary
+    with an older release may sync too rarely for the gate, so a standby then requires none.
+    """
     record = inputs.record
     primary = inputs.primary
     if record is None or inputs.settings is None:

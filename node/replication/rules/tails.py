@@ -31,7 +31,10 @@ class StoredTail(Struct, frozen=True):
 
 
 class TailLog(Struct, frozen=True):
-    """The newest tails. Removed ones stay listed, so that a hub that was offline learns of them."""
+    """The list of this device's newest tails, for its reports to the hub.
+
+    A tail that was removed to free space stays listed, so that a hub that was offline learns of it.
+    """
 
     entries: tuple[StoredTail, ...] = ()
     removing: str = ""
@@ -100,6 +103,9 @@ def _oldest_first(tails: Iterable[StoredTail]) -> list[StoredTail]:
 
 
 def space_to_keep(total: Space) -> Space:
-    """Return the free space to keep, so that tails block no sync and raise no `disk-filling`."""
+    """Return how much of a disk must be free before this device stops removing tails.
+
+    It is enough for syncs to continue, and for the alert `disk-filling` not to fire.
+    """
     size = max(MIN_FREE.size, int(disk_space.low_disk_threshold(total.size))) + HEADROOM
     return Space(size, MIN_FREE.inodes if total.inodes else 0)

@@ -49,10 +49,11 @@ def takeover_candidates(
 def with_receivers(
     inputs: UnitInput, holders: tuple[str, ...], nodes: Mapping[str, NodeView]
 ) -> tuple[str, ...]:
-    """Return the devices with a copy, plus others if all of those are drained or cordoned.
+    """Return the devices that may take a unit's replicas over: normally the ``holders`` of a copy.
 
-    The device with the best copy then promotes it, and moves it to the device that has taken the
-    replicas.
+    If all holders are drained or cordoned and the owner is lost, the other devices that may receive
+    the data are added. One of them then takes the replicas, and the holder with the best copy
+    promotes it and moves the data there.
     """
     is_schedulable = any(nodes[each].scheduling == "active" for each in holders if each in nodes)
     has_resigned = any(e.device == inputs.owner and not e.is_present for e in inputs.peers)

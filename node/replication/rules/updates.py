@@ -1,8 +1,9 @@
-"""Holds a new revision back until the standbys have the state from before it.
+"""Holds a new revision back until the standbys have a restore point from before the update.
 
-The primary syncs, changes its `Marks`, and only then lets the revision start. The next sync makes
-each standby keep its copy as a restore point. A neighbour that runs other replicas of the
-deployment, such as a migration job, requests that restore point through its notice.
+The primary first syncs, then records the update in its `Marks`, and only then lets the revision
+start. The next sync carries the new marks, which makes each standby keep its copy as a restore
+point. A neighbour that runs other replicas of the deployment, such as a migration job, gossips
+which revision it waits to start. That makes the primary take the same steps.
 """
 
 from msgspec import Struct
@@ -132,7 +133,8 @@ class UpdateGate(Struct):
     def _series(self, marks: Marks, new: RevisionInfo) -> int:
         """Return the ID of the series of updates that a new revision belongs to.
 
-        The ID derives from the last good revision. A retry or an undo continues the present series.
+        A series is all the attempts to update from one good revision, and its ID is a hash of that
+        revision. A retry after a failure, or a return to that revision, stays in the same series.
         """
         is_undo = new.spec ^ marks.salt == marks.update_series
         is_continued = not self._has_succeeded(marks) or is_undo or new.spec == marks.spec

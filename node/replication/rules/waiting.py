@@ -1,4 +1,7 @@
-"""Tracks a unit's primary from a device that is not it, and explains why the replicas wait."""
+"""Tracks, on a standby, where a unit's primary is and since when it is lost.
+
+It also words the reasons why replicas wait for their data.
+"""
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -71,7 +74,10 @@ class OriginalTracker(Struct, kw_only=True):
         self._observe_handover(inputs, holder)
 
     def _observe_handover(self, inputs: UnitInput, holder: PeerData | None) -> None:
-        """Track a primary that has given up its replicas, but can still send its last writes."""
+        """Start or clear the deadline by which a sick primary must send its last writes here.
+
+        A primary whose tunnels have failed gives up its replicas, but can still sync.
+        """
         can_hand_over = holder and holder.can_still_sync and self.lost_at is not None
         if can_hand_over and holder and holder.notice.is_running:
             self.writes_ended_at = inputs.now
@@ -85,7 +91,7 @@ class OriginalTracker(Struct, kw_only=True):
         return self._handover_due_at is not None and now < self._handover_due_at
 
     def _observe_role(self, inputs: UnitInput) -> bool:
-        """Track this device's role; return whether the original data still counts as being here."""
+        """Note when this device was last the primary; return whether it still has the original."""
         record = inputs.record
         if record is None or record.role in {"copy", "diverging"}:
             return False
@@ -101,7 +107,11 @@ class OriginalTracker(Struct, kw_only=True):
         return True
 
     def can_replace_target(self, inputs: UnitInput) -> bool:
-        """Return whether this device may reuse the data that it sent to a move's lost target."""
+        """Return whether this device may run the data again that it moved to a device now lost.
+
+        It may if the lost device had the data for at most ``max_lag`` seconds. It also may if the
+        data is one part of a ``together`` group's volumes that were still being brought together.
+        """
         if inputs.record is None or not lost_target.has_lost_peer(inputs, inputs.record):
             return False
         if inputs.is_part:

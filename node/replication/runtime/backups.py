@@ -1,7 +1,7 @@
 """Starts and cancels the uploads and restores that the units' decisions ask for.
 
-Unlike orders, uploads and restores take hours, so they run alongside a unit's syncs. `node.backup`
-is imported only when a unit needs it.
+A unit does its other work, such as syncs, one piece at a time. Uploads and restores can take hours,
+so they run alongside that work. `node.backup` is imported only when a unit needs it.
 """
 
 import asyncio
@@ -96,7 +96,7 @@ class BackupRunner(Struct):
         return any(e.activity == "restore" or e.progress.staged for e in self._work.values())
 
     def activities(self, unit: Unit) -> set[Activity]:
-        """Return the uploads and restores running on a unit's volumes, even under an old ID."""
+        """Return the kinds of backup work running on a unit's volumes, even under a former name."""
         return {v.activity for k, v in self._work.items() if v.task and k.overlaps(unit)}
 
     def observe(self, inputs: UnitInput, *, is_reserved: bool) -> BackupInput:
@@ -119,7 +119,10 @@ class BackupRunner(Struct):
         return replace(backup, restore=work.progress)
 
     def follow(self, decided: Collection[DecidedUnit], reserved: Collection[str]) -> None:
-        """Start or cancel uploads and restores as decided. Skip units ``reserved`` by a command."""
+        """Start or cancel backup uploads and restores to match the units' decisions.
+
+        The units in ``reserved`` get neither, because an operator's command is working on them.
+        """
         own = [each for each in decided if _is_responsible(each.inputs)]
         if own or self._is_used:
             self._manager().keep_only(_target(each.inputs) for each in own)
@@ -168,7 +171,7 @@ class BackupRunner(Struct):
         return await self._manager().check_repository(_target(inputs))
 
     async def remove_stale_helpers(self) -> None:
-        """Remove restic containers left by the previous daemon, before their folder changes."""
+        """Remove leftover restic containers, so that none reads the local copy while it changes."""
         if self._is_used and self._may_have_helpers:
             await self._manager().remove_helpers()
             self._may_have_helpers = False

@@ -307,7 +307,11 @@ class DataCoordinator(Struct, kw_only=True):
         return tuple(filter(None, statuses))
 
     def check_syncs(self, *, may_have_old_primary: bool, can_wait: bool) -> dict[str, bool]:
-        """Return whether the syncs work, for each unit that should sync, by its first volume."""
+        """Return, for an upgrade's health gate, whether each unit's syncs work.
+
+        Only units that should be syncing are included. Each key is the name of one of the unit's
+        volumes. The arguments are explained in `node.replication.rules.sync_health`.
+        """
         return {
             inputs.volume_name: self._syncs.is_working(inputs, self.loop.clock(), can_wait=can_wait)
             for inputs in self.inputs.values()

@@ -1,6 +1,7 @@
 """Stores when each copy was last current, so that its age is known after a restart or a boot.
 
-A sync without changes commits nothing, so a snapshot's own time is that of its last change.
+A copy's own timestamp is not enough. A sync that finds no changes writes nothing, so that timestamp
+shows only when the data last changed.
 """
 
 from collections.abc import Container

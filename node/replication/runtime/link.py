@@ -1,8 +1,8 @@
 """Decides how well this device is connected, from its link and the neighbours that it reaches.
 
-A device without carrier has no clients. The exception is a pair of devices that are cabled
-directly, where one loses its carrier when the other fails. A pair is assumed to be cabled directly
-unless it had a gateway.
+A device whose network interface has no carrier signal is unplugged, and so has no clients. The
+exception is two devices that are cabled directly to each other, where one loses its carrier when
+the other fails. Two devices are assumed to be cabled like that unless they had a default gateway.
 """
 
 from collections.abc import Container
@@ -33,7 +33,10 @@ class LinkState(Struct, frozen=True, kw_only=True):
 
 
 class LinkReader(Protocol):
-    """Returns the link's state. A gateway that is one of the ``neighbours`` does not count."""
+    """Returns whether the LAN link is up, and whether the default gateway answers.
+
+    A gateway at one of the ``neighbours``' addresses counts as no gateway.
+    """
 
     def __call__(self, neighbours: Container[str], now: float, *, is_urgent: bool) -> LinkState: ...
 

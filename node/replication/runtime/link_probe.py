@@ -19,7 +19,10 @@ MAX_UNANSWERED_PROBES = 3
 
 
 class LinkProbe:
-    """The real `LinkReader`. It never blocks: an ARP reply is read at the next call."""
+    """Checks the LAN link and the default gateway without blocking.
+
+    One call sends an ARP request to the gateway, and a later call reads the reply.
+    """
 
     def __init__(self, on_change: Callable[[], None]) -> None:
         self._on_change = on_change

@@ -47,9 +47,9 @@ class PointMonitor(Struct):
                 self.spawn(self._check())
 
     async def note_staging(self) -> None:
-        """Prepare for a restore: wait for a running clean-up of the staging folder.
+        """Wait until no clean-up of the staging folder runs, so that a restore can write there.
 
-        Also schedule another clean-up, in case the restore is abandoned.
+        This also schedules a later clean-up, in case the restore is abandoned.
         """
         await self.run_job(STAGED_FOLDER, InspectJob())  # a folder's jobs run one at a time
         self._is_cleaned = False

@@ -23,9 +23,10 @@ class ReplicationProcess:
     """Starts the process when it is needed, and runs jobs in it."""
 
     def __init__(self, notes: Path, *, is_unit: bool) -> None:
-        """Create the client; the folder ``notes`` lists the paused containers.
+        """Create the daemon's client for the replication process, without starting that process.
 
-        With ``is_unit``, systemd starts the process.
+        The process records the containers that it has paused in the folder ``notes``. With
+        ``is_unit``, systemd starts it; otherwise the daemon does.
         """
         self._is_unit = is_unit
         self._worker = SocketWorker((*COMMAND, str(notes)), UNIT_SOCKET if is_unit else "")
@@ -42,7 +43,11 @@ class ReplicationProcess:
         on_start: Callable[[socket.socket], None] = lambda _: None,
         on_progress: Callable[[], None] = lambda: None,
     ) -> JobResult:
-        """Run a job. ``on_start`` gets a socket; shutting it down for writing cancels the job."""
+        """Run a job in the replication process, and return its result.
+
+        ``on_start`` is called with the job's socket. To cancel the job, shut that socket down for
+        writing.
+        """
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         ours.setblocking(False)  # noqa: FBT003 - the socket API
         self._jobs += 1
@@ -74,9 +79,10 @@ class ReplicationProcess:
             self._worker.disconnect()
 
     def _watch(self) -> None:
-        """Restart the process if it dies before the next job.
+        """Watch the idle replication process, and restart it at once if it dies.
 
-        That job may be the handover of a shutdown, during which systemd refuses to start the unit.
+        Waiting for the next job could be too late. That job may hand data over during a shutdown,
+        when systemd refuses to start any service.
         """
         with suppress(OSError):
             self._watched = self._worker.connect()

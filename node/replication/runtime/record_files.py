@@ -1,12 +1,12 @@
-"""Stores the units' records in three files, so that a device can go back to earlier releases.
+"""Stores the units' records in three files, so that a device can be downgraded and upgraded again.
 
-The file that 0.3.0 reads has the records without their `History`, and decides which records exist.
-The file that 0.4.0 added is written before it, and has both the old and the new records in full. A
-history is valid only while the rest of its record is unchanged, so 0.3.0 cannot leave a wrong one
-behind.
-
-The third file has each record's `Divergence`. That is valid only in its epoch, and 0.4.0 begins a
-new epoch when it starts.
+* `RECORDS_FILE`, which release 0.3.0 reads, has the records without their `History`. It decides
+  which records exist.
+* `HISTORY_FILE`, which 0.4.0 added, has the full records. It is written first, with both the old
+  and the new records, so that it matches after a power cut between the two writes. A history is
+  used only if the rest of its record still matches, because 0.3.0 may have changed the record.
+* `FORKS_FILE` has each record's `Divergence`. An entry is used only in the epoch in which it was
+  written. Release 0.4.0 does not update this file, but it begins a new epoch when it starts.
 """
 
 from collections.abc import Collection

@@ -55,7 +55,10 @@ class TailPruner(Struct):
             await self.make_room((await self._read_stats()).available.size + MIN_GAIN)
 
     async def make_room(self, free_bytes: int = 0) -> bool:
-        """Remove tails until the reserve, and at least ``free_bytes``, is free; return success."""
+        """Remove tails until enough disk space is free; return whether that was achieved.
+
+        Enough is the larger of ``free_bytes`` and `tails.space_to_keep`.
+        """
         async with self._lock:
             try:
                 if self._stored_tails() and not await self._has_room(free_bytes):

@@ -193,7 +193,11 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         return spec.settings.every if is_explicit else MAX_SYNC_INTERVAL
 
     def _restore_permit(self, slot: str) -> RestorePermit | None:
-        """Return the permit to restore a replica's volumes, or to create them empty."""
+        """Return the permission to restore a replica's volumes or create them empty, or None.
+
+        The hub gives it if it knows of no device with the data. A new replica from an offline
+        bundle has it automatically.
+        """
         assignment = self.agent.ledger.assignment
         if (place := self.agent.assigned.get(slot)) is None:
             return None

@@ -17,10 +17,11 @@ from node.replication.site.units import UnitSpec
 def match_offer(
     site: SiteObservation, specs: Collection[UnitSpec], offer: SyncOffer
 ) -> tuple[UnitSpec, SyncOffer]:
-    """Return the local unit that has an offer's volumes, and the offer under that unit's name.
+    """Return the local unit that an offered sync is for, and the offer under that unit's name.
 
-    The sender may be at another revision. A mismatch raises `TemporaryError`, because the documents
-    that resolve it may be on their way.
+    Units are matched by their volumes, because the sender may run another revision with other
+    names. Raise `TemporaryError` if the offer does not fit, because this device may be about to
+    receive the sender's revision.
     """
     sent = offer.snapshot.unit
     deployments = revisions_in_use.resolve(site).deployments
@@ -59,9 +60,11 @@ def require_acceptable(
 
 
 def _may_send(site: SiteObservation, spec: UnitSpec, inputs: UnitInput, sender: str) -> bool:
-    """Return whether the sender owns the replicas, or is the device that had the data before.
+    """Return whether to accept a sync from ``sender``.
 
-    Stopped replicas have no owner, so the device that announces the original may send.
+    The replicas' owner may send, and so may the partner of the last sync. Stopped replicas have no
+    owner, so their primary may send. If the replicas are assigned here, any neighbour may send that
+    could have their data.
     """
     owner = inputs.owner or (inputs.primary.device if inputs.primary else "")
     if sender in {owner, inputs.record.peer if inputs.record else ""}:

@@ -65,7 +65,7 @@ def _deployments_in_use(
 def combine_revisions(newest: Deployment, running: list[tuple[Deployment, Workload]]) -> Deployment:
     """Return one deployment with each workload at the revision that its replicas run.
 
-    ``running`` is sorted with the oldest revision first.
+    ``running`` has the revision and the workload of each replica, sorted from the oldest revision.
     """
     replicated = [each for each in running if each[1].replication]
     with_data = [each for each in running if volumes.named_volumes(each[1])]
@@ -83,9 +83,10 @@ def combine_revisions(newest: Deployment, running: list[tuple[Deployment, Worklo
 
 
 def _with_dropped_members_stopped(group: Deployment, updated: Deployment) -> Deployment:
-    """Mark the members that a group's update has dropped as stopped.
+    """Return a ``together`` group's revision, with the workloads that ``updated`` removes stopped.
 
-    They run until the rollout ends, but do not fail over. So the data must follow the others.
+    Those workloads run until the rollout ends, but do not fail over. Marking them as stopped makes
+    the group's data follow the remaining members in a failover.
     """
     if updated.version == group.version or not updated.together:
         return group

@@ -99,7 +99,10 @@ def _per_device_groupings(
     records: Collection[UnitRecord],
     joinable: Collection[str],
 ) -> Iterator[Grouping]:
-    """Yield the groupings of units whose data belongs to this device alone, by deployment."""
+    """Yield a `Grouping` for each deployment that has units which run on every device.
+
+    Such a unit's data belongs to this device alone, so the neighbours' gossip is left out.
+    """
     running = list(units.replicated_units(deployments, site.agent.assigned, is_per_device=True))
     for name in sorted({each.unit.deployment for each in running}):
         specs = [each for each in running if each.unit.deployment == name]

@@ -39,9 +39,9 @@ class UnitSpec(Struct, frozen=True, kw_only=True):
 
     @property
     def anchors(self) -> tuple[str, ...]:
-        """Return the replicas whose device the unit's data follows: its services, or else its jobs.
+        """Return the replicas whose device must have the unit's data: its services, or else jobs.
 
-        Stopped services are left out if others run, because they are assigned nowhere.
+        Stopped services are left out if others run, because a stopped service has no device.
         """
         services = tuple(slot for slot, each in self.workloads.items() if each.run is None)
         active = tuple(slot for slot in services if slot_kinds.is_active(self.workloads[slot]))
@@ -83,9 +83,10 @@ def describe_unit(unit: Unit, deployments: Mapping[str, Deployment]) -> UnitSpec
 def replicated_units(
     deployments: Mapping[str, Deployment], slots: Iterable[str], *, is_per_device: bool = False
 ) -> Iterator[UnitSpec]:
-    """Yield the units of replication that these replicas form.
+    """Yield the units with replication or backups that these replicas form.
 
-    With ``is_per_device``, yield only those whose data each device has for itself.
+    Replicas that run on every device, each with its own data, are left out. With ``is_per_device``,
+    only the units of such replicas are yielded.
     """
     slots = [slot for slot in slots if ("@" in slot) == is_per_device]
     for deployment, members in _by_deployment(deployments, slots):
@@ -101,8 +102,8 @@ def leader_units_elsewhere(
 ) -> Iterator[UnitSpec]:
     """Yield a placeholder unit for each ``leader`` workload that has no replica on this device.
 
-    It has no volumes. It makes the device's other replicas, such as a migration, wait for the
-    restore point.
+    The placeholder has no volumes. Through it, this device's other replicas, such as a migration
+    job, wait with an update until the leader has taken its restore point.
     """
     for workload in (each for each in deployment.workloads if each.leader and each.replication):
         slot = f"{deployment.name}/{workload.name}@{node}"

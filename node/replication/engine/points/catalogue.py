@@ -1,8 +1,10 @@
-"""The catalogue of a deployment's restore points on one device, and of their parts.
+"""The catalogue that lists a deployment's restore points on one device.
 
-Each volume has chains of layers, one layer for each point. The newest layer's delta turns the
-chain's base into that layer's point, and each older delta goes one point further back. A chain is
-*attached* while its base is a copy, and *frozen* once it has a base of its own.
+A restore point is stored as a *delta*: the changes that turn a *base*, a complete set of files,
+back into the earlier state. One volume's part of a point is a *layer*, and layers that build on
+each other form a *chain*. The newest layer's delta applies to the base, and each older delta goes
+one point further back. A chain is *attached* while its base is the standby's copy, which syncs keep
+changing. It is *frozen* once it has a base of its own.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator
@@ -159,7 +161,7 @@ class Catalogue(Struct, frozen=True, kw_only=True):
         )
 
     def drop_layers(self, layers: Iterable[Layer], reason: str) -> "Catalogue":
-        """Drop each restore point that has one of these layers, as a partial one is unusable."""
+        """Drop each restore point that has one of these layers, including its other volumes."""
         lost = {each.delta.name for each in layers if each.is_kept}
         points = {
             (c.copy, e.point.id) for c in self.chains for e in c.layers if e.delta.name in lost
@@ -186,7 +188,10 @@ class Catalogue(Struct, frozen=True, kw_only=True):
         return replace(kept, dropped=tuple(reported))
 
     def listing(self) -> list[PointInfo]:
-        """Return the restore points, oldest first. A base's size counts for its newest point."""
+        """Return one row for each volume of each restore point, oldest first.
+
+        The disk space of a frozen base is counted in the row of the newest point that uses it.
+        """
         rows = [(each.layer, 0, each.reason) for each in self.dropped]
         bases = {each.volume.name: each.base_size for each in self.chains if each.base}
         for chain in reversed(self.chains):

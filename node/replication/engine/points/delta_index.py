@@ -1,8 +1,8 @@
-"""Finds the old values that a restore point's delta must save before its base is changed.
+"""Finds the old data that a restore point's delta must save before a sync overwrites it.
 
-A delta keeps the first value that it sees of each entry and block. Anything that the delta lacks
-therefore still has its old value in the base, and the delta is valid before, during and after the
-change.
+A delta saves each file entry and each block only once, before its first change. Whatever the delta
+lacks therefore still has its old value in the base. So the restore point stays valid before, during
+and after the sync.
 """
 
 import os
@@ -37,7 +37,10 @@ its entries do. ``saved`` has a bit for each block."""
 
 
 class DeltaIndex:
-    """An index of what one delta has saved, in a scratch database. Yielded records are added."""
+    """A temporary database of the files and blocks that one restore point's delta has saved.
+
+    Every record that a method yields counts as saved, so the caller must append it to the delta.
+    """
 
     def __init__(self, folder: Path) -> None:
         self._db = index.open_scratch_database(folder, SCHEMA)
@@ -46,7 +49,7 @@ class DeltaIndex:
         self._db.close()
 
     def missing_records(self, records: Iterable[Record]) -> Iterator[Record]:
-        """Yield the records to copy from the next newer delta, so that the two can be merged."""
+        """Yield the ``records`` of a newer delta that this one lacks, so the two can be merged."""
         added = None
         for record in records:
             if isinstance(record, SetAttributes):
@@ -160,9 +163,10 @@ class DeltaIndex:
         self._db.execute("INSERT INTO entries VALUES (?, ?)", (path, shared))
 
     def _is_reachable(self, path: bytes) -> bool:
-        """Return whether the restore point takes a path's parent folder from the base.
+        """Return whether the restore point still reads the folder of ``path`` from the base.
 
-        Checking the parent is enough, because subfolders are cut before their folder.
+        If not, a change to ``path`` cannot affect the point. Folders further up need no check,
+        because a folder stops depending on the base only after all its subfolders have.
         """
         folder = path.rpartition(b"/")[0]
         return not folder or bool(self._shared(folder))

@@ -102,9 +102,10 @@ class PointFolder:
         return list(self._spares.values())
 
     def spare_purpose(self, copy: str, volume: str) -> Purpose | None:
-        """Return the restore point for which to prepare a spare base from this copy, or None.
+        """Return what a spare base of this volume must be prepared for, or None if none is needed.
 
-        If a volume has several copies, only the last one gets a spare base.
+        That is the newest restore point that depends on ``copy``. If the volume's points depend on
+        several copies, only the last of those copies gets a spare base.
         """
         saved = self.saved
         attached = [each for each in saved.chains_of({volume}) if not each.base]
@@ -122,7 +123,11 @@ class PointFolder:
         return replace(chain, layers=(*chain.layers[:-1], replace(chain.layers[-1], delta=delta)))
 
     def trim(self, draft: Catalogue, volumes: Collection[str]) -> Catalogue:
-        """Drop these volumes' restore points that are no longer kept, or exceed the size budget."""
+        """Return the catalogue without these volumes' surplus restore points.
+
+        Points are dropped if the retention rules no longer keep them. The least valuable ones are
+        also dropped while the deltas take more space than the volumes, but one point always stays.
+        """
         points = draft.points(volumes)
         kept = [each.id for each in restore_points.by_priority(points)]
         draft = self.merge_dropped(draft.drop_points({e.id for e in points} - set(kept), volumes))

@@ -1,8 +1,9 @@
 """Gives restore points their own base files before their copy is promoted or deleted.
 
-A volume has at most one frozen base. If it has one already, that base is updated to match the copy,
-and its existing points save what the update overwrites. Usually `preparing` has done the slow part
-already.
+Until then, the points are stored as differences from the standby's copy. A base of their own is
+called *frozen*, and a volume has at most one. If it has one already, that base is updated to match
+the copy, and its older points first save what the update overwrites. Usually `preparing` has done
+the slow part in advance.
 """
 
 from collections.abc import Callable, Iterator
@@ -79,7 +80,10 @@ def describe_base(purpose: Purpose, base: Path, volume: str) -> PreparedBase:
 
 
 def apply_pending(folder: PointFolder, copy: CopyStore, spare: Spare) -> None:
-    """Apply the prepared changes to a frozen base. The caller locks the points and the spare."""
+    """Update a volume's frozen base with the changes that `preparing` has collected for it.
+
+    The caller must hold the locks of both ``folder`` and ``spare``.
+    """
     if (pending := spare.pending) is None:
         return
     spare.pending = None
@@ -102,7 +106,10 @@ def apply_pending(folder: PointFolder, copy: CopyStore, spare: Spare) -> None:
 
 
 def _use_prepared_base(folder: PointFolder, copy: CopyStore, spare: Spare) -> None:
-    """Switch a volume's restore points to their prepared base, if it is intact; read no file."""
+    """Make a volume's restore points use the base that was prepared in advance, if it is intact.
+
+    This is quick, because it checks only the files' metadata and copies nothing.
+    """
     purpose = folder.spare_purpose(copy.folder.name, spare.volume)
     if purpose is None or (prepared := spare.load(purpose)) is None:
         return
@@ -194,10 +201,10 @@ def _change_base(
 def _rebase(
     draft: Catalogue, copy: CopyStore, volume: str, base: str, prepared: PreparedBase | None = None
 ) -> Catalogue:
-    """Return the catalogue with a volume's restore points moved to another base.
+    """Return a catalogue in which a volume's restore points use the folder ``base`` as their base.
 
-    The move takes effect once the base's folder exists. Without ``prepared``, the base is assumed
-    to equal the copy.
+    The change takes effect once that folder exists. The base's size and checksum come from
+    ``prepared``. If that is None, they are measured on the copy, which the base must then equal.
     """
     size = prepared.size if prepared else trees.volume_size(copy.data, volume)
     checksum = prepared.checksum if prepared else trees.volume_checksum(copy.data, volume)

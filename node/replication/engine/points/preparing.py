@@ -1,8 +1,11 @@
-"""Copies a standby's restore points' base files in the background, so that a takeover is quick.
+"""Duplicates a standby's copy in the background, as a spare base for its restore points.
 
-The newest delta has the old value of everything that has changed since its point. It therefore
-restores the point from any later state of the copy, and from any mixture of such states. So the
-copy is read while syncs go on, and the base needs no update until the next point is taken.
+A takeover turns the copy into live volumes, so the points then need a base of their own. Preparing
+it in advance keeps the takeover quick.
+
+The copy can be read while syncs change it. The newest delta has the old value of everything that
+changed since its point, so it restores that point from any mixture of the copy's later states. For
+the same reason, the spare base needs no update until the next point is taken.
 """
 
 import shutil
@@ -27,7 +30,7 @@ from node.replication.engine.points.trees import TreeWriter
 
 
 class OutdatedError(TemporaryError):
-    """The base files being prepared for restore points are no longer needed."""
+    """Cancels the preparation of a spare base that its restore points no longer need."""
 
 
 def prepare(folder: PointFolder, copy: CopyStore) -> None:
@@ -42,10 +45,10 @@ def prepare(folder: PointFolder, copy: CopyStore) -> None:
 
 
 def clone_size(folder: PointFolder, copy: CopyStore) -> int:
-    """Return the bytes that promoting a copy needs for its restore points' base files.
+    """Return the disk space that promoting a copy needs, to give its restore points a base.
 
-    Return 0 if all bases are prepared. If any is missing, all of them count, because making room
-    deletes the prepared ones.
+    Return 0 if every volume has a spare base already. Otherwise return the size of all the volumes,
+    because freeing disk space begins by deleting the existing spare bases.
     """
     volumes = [each.volume.name for each in folder.saved.attached_to(copy.folder.name)]
     for spare in map(folder.spare, volumes):

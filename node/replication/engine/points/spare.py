@@ -1,7 +1,7 @@
-"""The *spare*: base files that a standby prepares for its restore points, ahead of a takeover.
+"""The *spare base*: a duplicate of a standby's copy, for its restore points after a takeover.
 
-No point depends on it until then, so it can be deleted at any time. Release 0.4.0 deletes it too,
-like everything else that the catalogue does not refer to.
+No restore point depends on it before the takeover, so it can be deleted at any time. After a
+downgrade, release 0.4.0 deletes it, because the catalogue of restore points does not list it.
 """
 
 import shutil
@@ -32,7 +32,10 @@ RETRY_DELAY = 6 * HOUR
 
 
 class Purpose(Struct, frozen=True):
-    """The copy and restore point that a base is prepared for. Any change outdates the base."""
+    """The copy and the restore point that a spare base is prepared for.
+
+    If any field changes, the spare base must be prepared again.
+    """
 
     copy: str
     point: str
@@ -62,9 +65,9 @@ PREPARED_FILE = StateFile("prepared.json", PreparedBase, on_damage="ignore")
 
 
 class Spare:
-    """The base files that are prepared in advance for one volume's restore points.
+    """The spare base of one volume: files that its restore points will use after a takeover.
 
-    Its files are changed only under ``lock``, whose holder must not wait for another lock.
+    Hold ``lock`` while changing these files. To avoid a deadlock, take no other lock meanwhile.
     """
 
     def __init__(self, points: Path, volume: str) -> None:

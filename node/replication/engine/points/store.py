@@ -108,7 +108,9 @@ class PointStore:
     ) -> bool:
         """Delete the spare bases, or else one restore point; return whether anything was deleted.
 
-        Points that take no space are kept, except in ``own``, where they are about to grow.
+        The points whose IDs are in ``spared`` are kept. So are those of a deployment whose points
+        take no disk space, unless it is ``own``, the deployment whose points a sync is about to
+        enlarge.
         """
         if self.give_up_spares():
             return True

@@ -29,7 +29,11 @@ from node.replication.model.restore_points import RestorePoint
 
 
 class NoPointError(CodedError, StoreError):
-    """A sync would lose the restore point with the last good state before the primary's boot."""
+    """A sync is refused, because it would destroy the last good data from before a reboot.
+
+    The primary's data has not been healthy since that reboot, and the standby cannot keep its
+    present copy as a restore point.
+    """
 
     def __init__(self, reason: str, *, is_disk_full: bool) -> None:
         problem = f"{NO_POINT}: {reason}"
@@ -92,7 +96,10 @@ class PointTaker:
             self._copy.commit(snapshot)
 
     def freeze(self) -> None:
-        """Give the restore points their own base files now. On failure, the promotion does it."""
+        """Give the restore points their own base files now, so that promoting the copy is quick.
+
+        A failure is ignored, because the promotion then does this work itself.
+        """
         with self._folder.locked(), suppress(*STORAGE_ERRORS):
             self._drop_unusable()
             self._folder.save(self._add_due_points(self._folder.draft()))

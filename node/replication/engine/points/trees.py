@@ -1,4 +1,4 @@
-"""Reads, measures and copies a volume of the store. Links are never followed."""
+"""Reads, measures and copies the file tree of a volume. Symbolic links are never followed."""
 
 import hashlib
 import os

@@ -1,4 +1,4 @@
-"""Decides whether to delete a copy whose volumes got another history in a layout edit."""
+"""Deletes a copy that a layout edit has made surplus, or keeps it if it has unique writes."""
 
 from node.replication.model.inputs import RecordChange, UnitDecision, UnitInput
 from node.replication.model.models import Snapshot

@@ -13,11 +13,11 @@ SUPERSEDED = "its volumes belong to a replica of a later revision"
 def waits_outside_unit(
     inputs: UnitInput, decision: UnitDecision, replicas: Collection[Replica]
 ) -> dict[str, str]:
-    """Return why replicas of other revisions must not start on a unit's volumes.
+    """Return the wait reason of each replica that mounts a unit's volumes but is not in the unit.
 
-    A workload that an update adds waits only while the unit waits, because the update may need that
-    workload. The unit's volumes include those that none of its replicas mounts, as in the middle of
-    a rename.
+    Such a replica belongs to another revision. One from an older revision must not start on volumes
+    that the unit's replicas mount. One that an update adds waits only while the unit itself waits
+    or stops, because the update may need it to run.
     """
     if not (inputs.settings and (inputs.owner or inputs.local.is_assigned)):
         return {}  # after a rollback, the unit's own replicas may never come

@@ -1,13 +1,15 @@
-"""Keeps each data history with its volumes while updates rename, split or join units.
+"""Keeps each unit's record with its volumes while updates rename, split or join units.
 
-A unit's ID comes from its replicas' names, as release 0.3.0 expects. So when a revision renames,
-splits or joins units, the records follow, one change at a time:
+The record holds the data's *history*, which shows which copies descend from it. Records are stored
+by unit ID, and that ID comes from the replicas' names, as release 0.3.0 expects. So when a revision
+renames, splits or joins units, the records follow, one change at a time:
 
-- A record takes the ID of the unit that has its volumes now, or is split between several.
-- Volumes with separate histories stay separate *parts* of a unit until one device has all their
-  originals. That device joins the histories. It separates them again if a neighbour has taken over
-  only one part, because the other parts would be set aside without a successor.
-- Of two records for one volume, which 0.3.0 made, one remains.
+* A record takes the ID of the unit that has its volumes now, or is split between several.
+* Volumes with separate histories stay separate *parts* of a unit until one device is the primary of
+  all of them. That device joins the histories.
+* It separates them again if a neighbour has taken over only one part. Otherwise the other parts
+  would be set aside too, although no newer data replaces them.
+* If release 0.3.0 has made two records for one volume, only one is kept.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -107,7 +109,9 @@ class Grouping(Struct, frozen=True, kw_only=True):
     def _taken_over_part(self, record: UnitRecord) -> frozenset[str]:
         """Return the volumes that a neighbour has taken over, if they are only part of a unit.
 
-        The others must be announced as a part too. If not, they were only added since the copy.
+        Some device must also gossip about the unit's other volumes as a separate part. If none
+        does, the neighbour took over the whole unit, from a copy made before those volumes were
+        added.
         """
         if record.role != "primary":
             return frozenset()
@@ -124,7 +128,11 @@ class Grouping(Struct, frozen=True, kw_only=True):
         return frozenset()
 
     def _without_unrelated_news(self, part: UnitRecord, whole: Unit) -> UnitRecord:
-        """After a split, drop a part's note about newer data if only another part has that data."""
+        """Return the record of one part of a divided unit, without a false mark of being outdated.
+
+        Each part inherits the unit's note that a neighbour has newer data. The note is dropped if
+        that newer data concerns only other parts.
+        """
         history = part.history
         newer = [
             each
@@ -181,7 +189,10 @@ class Grouping(Struct, frozen=True, kw_only=True):
         return replace(change, is_ready=record.history.is_linked or self.has_met_peers)
 
     def _make_way(self, record: UnitRecord, unit: Unit) -> Regroup | None:
-        """Give a record a spare ID if its replicas now mount volumes with another history."""
+        """Return the change that moves a record to an unused ID, if its unit now has other data.
+
+        That is so if the unit's replicas now mount different volumes, whose data a neighbour has.
+        """
         for each in self.announcements:
             if each.notice.has_data and each.is_about(unit) and not each.is_about(record.unit):
                 return self._evict(record)
@@ -222,7 +233,7 @@ class Grouping(Struct, frozen=True, kw_only=True):
 def paused_units(
     specs: Mapping[str, UnitSpec], records: Mapping[str, UnitRecord], changes: Sequence[Regroup]
 ) -> frozenset[str]:
-    """Return the IDs of the units that must wait until their records and folders have moved."""
+    """Return the IDs of the units that must wait until a layout edit has renamed their data."""
     moving = {e.history.regrouping.source for e in records.values() if e.history.regrouping}
     pending = [records[name] for each in changes for name in each.old]
     pending += [record for each in changes for record in each.new]
@@ -235,10 +246,10 @@ def paused_units(
 
 
 def with_former_owner(record: UnitRecord, device: str) -> UnitRecord:
-    """Return a renamed primary's record, with the previous primary added as a former owner.
+    """Return a renamed primary's record, with ``device``, the previous primary, as a former owner.
 
-    A hub that has missed the takeover assigns the renamed replicas to that device. It must not
-    count as a later owner for that reason.
+    A hub that has missed the takeover assigns the renamed replicas to that device. Without this
+    entry, it would look like a later owner that may have newer data, and the replicas would wait.
     """
     history = record.history
     if record.role != "primary" or not device or device in history.later_owners:

@@ -29,10 +29,10 @@ def removed_without_data(in_use: RevisionsInUse) -> Iterator[str]:
 
 
 def removed_units(in_use: RevisionsInUse, running: list[UnitSpec]) -> list[UnitSpec]:
-    """Return the units that a rollout removes, which run beside the new revision until it ends.
+    """Return the replicated units of the workloads that a rollout is removing but still runs.
 
-    A replica that was replicated only through its group or a shared volume forms no unit. It would
-    take over the record of the workloads that stay.
+    Only workloads with replication settings of their own count. One that was replicated only
+    through its group or a shared volume would compete for the record of the workloads that stay.
     """
     removed: dict[tuple[str, int], list[str]] = {}
     for slot, (revision, workload) in in_use.outgoing.items():
@@ -49,9 +49,9 @@ def removed_units(in_use: RevisionsInUse, running: list[UnitSpec]) -> list[UnitS
 
 
 def drained_replicas(site: SiteObservation, in_use: RevisionsInUse) -> Iterator[Slot]:
-    """Yield the replicas on a drained device that a rollout is removing, and that have no data.
+    """Yield the replicas without data that a rollout is removing, if this device is drained.
 
-    Members of a ``together`` group are left out.
+    Neighbours may take these over at once. Members of a ``together`` group are left out.
     """
     ledger = site.agent.ledger
     node = ledger.nodes.get(ledger.me)
