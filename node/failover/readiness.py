@@ -304,9 +304,9 @@ def _peer_entries(view: MeshView, key: str) -> Iterator[ReadinessEntry]:
 
 
 def _wait_key(need: str, stopped: str) -> str:
-    """Return the key under which the last stop of the workload `stopped` is recorded.
+    """Return the key for the time at which the workload ``stopped`` was last stopped.
 
-    After that stop, the dependency `need` must become ready again.
+    After such a stop, replicas wait until the dependency ``need`` has become ready again.
     """
     return f"{need} {stopped}"
 

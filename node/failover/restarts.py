@@ -1,4 +1,4 @@
-"""Announced daemon restarts: how long one may take, and when the daemon may exit for it.
+"""Decides how long an announced daemon restart may take, and when the daemon may exit for it.
 
 The daemon gossips a grace period, and its neighbours wait that long before they take over. The
 leases that the device holds or votes on are extended by the same time (`node.lease.extension`).

@@ -103,7 +103,7 @@ class RevisionExchange(Struct):
         return {slot: each.revision for slot, each in self.records.items() if not each.term}
 
     def previous(self) -> dict[str, int]:
-        """Return the revision that a rollback restores, for each replica where it is unusual.
+        """Return the revision that each replica rolls back to, if not the rollback target.
 
         If this site never ran the deployment's rollback target, a replica returns to the older
         revision that it did run.
@@ -120,7 +120,11 @@ class RevisionExchange(Struct):
         return frozenset((deployment_of(slot), e.failed) for slot, e in records if e.failed)
 
     def without_rolled_back(self, writers: Mapping[str, int]) -> dict[str, int]:
-        """Return the revision that last wrote each replica's data, unless it was rolled back."""
+        """Return ``writers`` without the revisions that were rolled back.
+
+        ``writers`` has the revision that last wrote each replica's data. No older revision may
+        start on that data, except in a rollback.
+        """
         failed = {slot: each.failed for slot, each in self.records.items()}
         return {slot: each for slot, each in writers.items() if each > failed.get(slot, 0)}
 

@@ -88,7 +88,7 @@ def _causes(verdicts: Mapping[str, Verdict]) -> dict[str, str]:
 def with_troubles(
     nodes: Mapping[str, NodeView], verdicts: Mapping[str, Verdict]
 ) -> Mapping[str, NodeView]:
-    """Return the site's devices with their reported faults, so that takeovers avoid them."""
+    """Return ``nodes`` with each device's reported fault added, so that takeovers avoid it."""
     if not any(each.trouble for each in verdicts.values()):
         return nodes
     return {

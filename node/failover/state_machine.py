@@ -286,7 +286,10 @@ class FailoverStateMachine:
         return events + resolver.resolve()
 
     def _confirm_terms(self, inputs: FailoverInput, now: float) -> None:
-        """Mark the term of each local replica as final once it has its lease, or needs none."""
+        """Mark each local replica's term as final once the replica has its lease, or needs none.
+
+        Until then, the term is lowered again if this device gives the replica up.
+        """
         held = self.leasing.held_leases(now).keys()
         unleased = {
             e for e in self._strict_slots(inputs) if not inputs.lease_group(e).is_leased(held)

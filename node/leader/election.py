@@ -171,7 +171,7 @@ class LeaderElection(Struct, kw_only=True):
         self._request_lease()
 
     def stop(self, now: float) -> None:
-        """Make the leader stop. Its lease is no longer renewed, and is released after its exit."""
+        """Make the leader stop. Its lease is no longer renewed, and is released once it exits."""
         if self.leadership and self.leadership.stop_at is None:
             stop_at = min(now + STOP_TIMEOUT, self.kill_time(now) or now)
             self.leadership = replace(self.leadership, stop_at=stop_at)
@@ -553,7 +553,10 @@ class LeaderElection(Struct, kw_only=True):
         voter.copy_notes[self.name] = kept or self.note
 
     def _is_note_recorded(self, note: CopyNote) -> bool:
-        """Return whether the voters have saved an in-sync list. Resend it if the voters changed."""
+        """Return whether a majority of the voters has saved the in-sync list in ``note``.
+
+        If the voters have changed since it was written, write it again and return False.
+        """
         voter = self.leasing.voter
         if note.voters != voter.version:
             self._write(in_sync.list_of(note))
@@ -561,7 +564,7 @@ class LeaderElection(Struct, kw_only=True):
         return in_sync.is_recorded(note, self._voter_notes(), voter.voters)
 
     def _list_first_copy(self) -> bool:
-        """Put this replica's copy on the in-sync list if the list is empty; return if it did."""
+        """Put this replica's copy on an empty in-sync list; return whether it was added."""
         current = in_sync.list_of(self.note)
         if current.copies or not self.local.copy:
             return False

@@ -88,7 +88,10 @@ def may_lead(current: InSyncList, copy: ListedCopy, position: int) -> bool:
 
 
 def awaited_copies(recorded: InSyncList, proposed: InSyncList) -> frozenset[ListedCopy]:
-    """Return the copies that a commit must wait for: those on the saved or the proposed list."""
+    """Return the copies that must have a write before the leader may commit it.
+
+    While the in-sync list is changing, these are the copies on either the old or the new list.
+    """
     return frozenset((*recorded.copies, *proposed.copies))
 
 

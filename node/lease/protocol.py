@@ -301,9 +301,9 @@ class Voter(Struct, kw_only=True):
             self.longest_lease = max(self.longest_lease, length)
 
     def revert_lease_length(self, saved: float, now: float) -> bool:
-        """Reset `longest_lease` to its ``saved`` value after a failed write; return if it changed.
+        """Undo a change of `longest_lease` that could not be saved; return whether there was one.
 
-        If it changed, the caller must drop its unsent votes, because they may be for a longer lease
+        If there was, the caller must drop its unsent votes, because they may be for a longer lease
         than the disk records. Ordinary renewals then need no write, and continue on a full disk.
         """
         length = max(saved, self.manifest_lease)

@@ -73,7 +73,10 @@ class SuccessorTracker(Struct):
             on_change()
 
     def serving_predecessors(self) -> frozenset[str]:
-        """Return the removed ``strict`` services that must run until a successor is ready."""
+        """Return the renamed ``strict`` services that must keep running under their old names.
+
+        Each runs until the replica with the new name is ready to start.
+        """
         agent = self.agent
         serving = set()
         running = {each.slot for each in agent.observed.containers if each.is_running}
@@ -135,7 +138,10 @@ class SuccessorTracker(Struct):
                 yield Slot(other.slot)
 
     def _is_skipped(self, planned: PlanSlot) -> bool:
-        """Return whether the plan places a replica here at an old revision that never starts."""
+        """Return whether the plan places a replica here that will never start.
+
+        That is so if the replica is not assigned here, and its revision has been superseded.
+        """
         ledger = self.agent.ledger
         if planned.device != ledger.me or planned.slot in self.agent.assigned:
             return False

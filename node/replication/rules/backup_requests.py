@@ -9,7 +9,10 @@ START_TIMEOUT = 60.0
 
 
 class BackupRequest(Struct):
-    """A request for a backup that includes all writes before ``at``, in seconds since boot."""
+    """An operator's request for a backup, which must include all writes before ``at``.
+
+    ``at`` is in seconds since boot.
+    """
 
     at: float
     snapshot: str = ""

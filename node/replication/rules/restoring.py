@@ -90,7 +90,7 @@ def repeats_jobs(inputs: UnitInput) -> bool:
 
 
 def _has_revision(inputs: UnitInput, marks: Marks) -> bool:
-    """Return whether a backup was made after the update to the revision that runs here."""
+    """Return whether the backup with these ``marks`` is from the revision that runs here."""
     newest = inputs.newest
     # A fleet that was set up again counts its revisions from 1, so the number alone proves nothing.
     if marks.applied == newest.number and marks.spec != newest.spec:

@@ -160,7 +160,7 @@ class StandbySchedule(Struct):
         return {device: state.due_at(every, self._fresh_after) for device, state in states.items()}
 
     def local_due_at(self, inputs: UnitInput) -> float:
-        """Return when the next sync to the local copy is due for taking restore points."""
+        """Return when the local copy is next due for a sync, if it keeps the restore points."""
         if inputs.local_interval is None or not inputs.local.has_volumes:
             return float("inf")
         return self.local.due_at(inputs.local_interval, self._fresh_after)

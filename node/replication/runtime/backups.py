@@ -39,19 +39,22 @@ Activity = Literal["", "upload", "maintenance", "restore"]
 
 
 class BackupHost(Protocol):
-    """The background tasks and folders that backups need. Coroutines raise `EdgeError`."""
+    """What `BackupRunner` needs from the replication service: background tasks and folders.
+
+    Its coroutines raise `EdgeError`.
+    """
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> "Task[None]": ...
 
     async def local_copy_folder(self, unit: Unit) -> "Path": ...
 
     async def open_staging(self, unit: Unit) -> "Path":
-        """Return the unit's staging folder, which is created if it is missing."""
+        """Return the folder into which a unit's backup is restored; create it if it is missing."""
 
     async def clear_staging(self, unit: Unit) -> None: ...
 
     async def seal_staging(self, unit: Unit) -> Snapshot:
-        """Check the copy in the staging folder, and make it durable."""
+        """Check that a restored backup is complete, flush it to disk, and describe it."""
 
 
 class _UnitWork(Struct):
@@ -69,7 +72,7 @@ class _UnitWork(Struct):
     """Whether the local copy is being updated."""
 
     def end_requests(self, until: float, *, snapshot: str = "", problem: str = "") -> None:
-        """Complete the backup requests made up to ``until`` with a snapshot ID or a problem."""
+        """Answer the backup requests made up to ``until``, with a snapshot's ID or an error."""
         for request in (each for each in self.requests if each.at <= until):
             request.snapshot = snapshot
             request.problem = problem

@@ -366,7 +366,10 @@ class DataCoordinator(Struct, kw_only=True):
         return sorted(matches, key=lambda each: each.is_detached)
 
     def _find_units(self, site: SiteObservation) -> None:
-        """Find the units, and rename, split or join their records to match where possible."""
+        """Work out the site's units, and adapt the stored records to them after a layout edit.
+
+        A unit whose records cannot be renamed, split or joined yet is paused until they can.
+        """
         for remaining in reversed(range(MAX_CHANGES_PER_STEP)):
             joinable = [name for name in self.records if self._is_undisputed(name)]
             self._units = site_units.find_units(site, self.records.values(), joinable)

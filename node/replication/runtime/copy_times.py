@@ -22,7 +22,10 @@ MIN_SAVE_INTERVAL = 60.0
 
 
 class CopyTimes:
-    """Saves the time of every sync on a tmpfs, and only occasionally on the disk."""
+    """Stores when each copy was last current.
+
+    The time is written to a tmpfs after every sync, but to the disk only occasionally.
+    """
 
     def __init__(self, disk: StateFolder, run: StateFolder) -> None:
         self._disk = disk

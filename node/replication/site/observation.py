@@ -426,7 +426,10 @@ def _with_volumes(
 
 
 def _known_sick_for(verdict: Verdict, peer: Peer) -> float:
-    """Return how many seconds a neighbour must already have been failing when it reported sick."""
+    """Return for how many seconds a neighbour had been failing when it reported itself sick.
+
+    That time counts towards the wait before a takeover.
+    """
     if not verdict.cause:
         return 0.0
     # A read-only disk counts from its last good probe, after which it may have taken more writes.

@@ -174,7 +174,7 @@ def drop_invalid_points(folder: PointFolder) -> None:
 
 
 def _update_base(folder: PointFolder, copy: CopyStore, volume: str) -> None:
-    """Update the base files of a volume's frozen restore points to match the copy."""
+    """Make the separate base files of a volume's older restore points equal to the copy."""
     base = folder.base_of(folder.saved.frozen_chains(volume)[0])
     differences = trees.differences(base, copy.data, volume, folder.store)
     spool = delta_file.append_records(folder.path, Delta(), differences, copy.pending_growth)
@@ -184,7 +184,10 @@ def _update_base(folder: PointFolder, copy: CopyStore, volume: str) -> None:
 def _change_base(
     folder: PointFolder, volume: str, spool_folder: Path, spool: Delta, spared: Growth
 ) -> None:
-    """Apply changes to a frozen base. Its restore points stay valid if this is interrupted."""
+    """Apply the changes in ``spool`` to the base files of a volume's restore points.
+
+    The points first save the data that is overwritten, so they stay valid even after a power cut.
+    """
     draft = folder.draft()
     chains = draft.frozen_chains(volume)
 

@@ -54,7 +54,10 @@ class PreparedBase(Struct, frozen=True):
 
 
 class PendingChanges(Struct, frozen=True):
-    """Changes to apply to a frozen base; valid only while the base still has ``checksum``."""
+    """The changes that make the base files of older restore points equal to the copy.
+
+    They may be applied only while those files still have ``checksum``.
+    """
 
     purpose: Purpose
     checksum: int
