@@ -132,8 +132,10 @@ def test_each_known_issue_has_a_symptom_a_cause_and_a_command(entry: re.Match[st
     """`test_each_documented_command_and_option_exists` checks the command itself."""
     before, *parts = ISSUE_PART.split(entry[2])
     assert not before.strip()
-    assert parts[::2] == ["Symptom", "Cause", "What to do"]
-    assert INLINE.search(parts[-1])
+    labels = parts[::2]
+    assert labels[:3] == ["Symptom", "Cause", "What to do"]
+    assert labels[3:] in ([], ["To avoid it"])
+    assert INLINE.search(parts[1::2][2])
 
 
 def test_each_known_issue_has_a_heading() -> None:
