@@ -226,7 +226,8 @@ def test_data_survives_a_stop_and_the_replacement_of_a_device_meanwhile() -> Non
         site.run("status")
 
 
-def test_restore_point_outlasts_the_handover_of_an_update() -> None:
+@pytest.mark.parametrize("target", ["shop", "shop --site a"])
+def test_restore_point_outlasts_the_handover_of_an_update(target) -> None:
     with open_site() as site:
         site.wait(30)
         before = set(site.acknowledged)
@@ -237,9 +238,9 @@ def test_restore_point_outlasts_the_handover_of_an_update() -> None:
         assert point["node"] != site.leader
         updated_at = min(e.began_at for e in site.world.container_runs if e.version == 2)
         later = {row for row, at in site.acknowledged.items() if at > updated_at}
-        site.run("stop shop --yes")
+        site.run(f"stop {target} --yes")
         site.run(f"volumes promote shop/data --from {point['id']} --yes")
-        site.run("start shop --yes")
+        site.run(f"start {target} --yes")
         site.wait_until_whole()
         assert before <= site.rows_on(site.leader)
         assert later.isdisjoint(site.rows_on(site.leader))

@@ -6,6 +6,7 @@ from pathlib import Path
 from msgspec import Struct
 from msgspec.structs import replace
 
+from edge import conditions
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.commands import volumes_promote
 from edge.ctl.commands.shared import backups
@@ -177,7 +178,7 @@ def _prepare(
     notes += _standby_warnings(request, unit)
     if unit.owner.leader:
         notes.append(leader_copies.REPLACES_OTHERS)
-    if not unit.replicas:
+    if all(row.node == node and conditions.is_stopped(row) for row in unit.replicas):
         notes.append(f"{unit.owner.name} is stopped, and stays stopped")
         return PreparedPromotion(request=request, node=node, notes=tuple(notes))
     replica = unit.replicas[0]
