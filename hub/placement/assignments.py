@@ -150,11 +150,11 @@ def previous_replica_placements(current: CurrentPlacement) -> PreviousPlacements
 
 
 def _drop_superseded_replicas(old: Assignment, current: CurrentPlacement) -> Assignment:
-    """Return a replaced device's assignment without the replicas that its successor supersedes.
+    """Return a replaced device's last assignment, without the replicas that are outdated.
 
-    The successor is the new device with the same name. It supersedes a replica if it has that
-    replica, or has only other revisions of the deployment.
-    A revoked device gets no further assignment, so a later rollout would revive them.
+    A replica is outdated if the new device of the same name has it, or has only other revisions of
+    its deployment. The old device is revoked, so its assignment never changes. Without this filter,
+    a later rollout would treat those replicas as still running.
     """
     status = current.statuses.get(NodeName(old.node))
     new = current.last.get(status.device, old) if status else old

@@ -43,9 +43,10 @@ def fence_replicas(
     owners: ReplicaOwners,
     places: dict[Slot, NodeName],
 ) -> FencedPlacement:
-    """Hold back the ``strict`` replicas that could otherwise run twice.
+    """Decide which ``strict`` replicas must stay unassigned, so that none runs twice.
 
-    A replica stays unassigned while its old copy, or the same workload under another name, may run.
+    A replica waits while it may still run on its previous device, or under its name from before a
+    rename.
     """
     places = predecessor_fencing.drop_predecessors(desired, current, previous, places)
     fenced_terms = predecessor_fencing.still_fenced_terms(current, previous, owners, places)
@@ -147,8 +148,8 @@ def _has_failed(
 ) -> bool:
     """Return whether a replica's move is blocked only by its old device being unreachable.
 
-    The move must be within an upgraded site. Every revision of the replica that the old device
-    reported must allow failover.
+    The result is False unless the replica stays at one site, and all devices there are upgraded. It
+    is also False if the old device last reported the replica in a revision without failover.
     """
     if not fencing.is_within_upgraded_site(fences, owner.node, node):
         return False

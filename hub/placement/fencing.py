@@ -135,9 +135,9 @@ def is_within_upgraded_site(inputs: FencingInput, before: NodeName, after: NodeN
 
 
 def without_lost_owner(inputs: FencingInput, slot: Slot, owner: NodeName) -> FencingInput | None:
-    """Return the fencing input without a replica's previous device, if that is unreachable.
+    """Return the fencing input without a replica's previous device, if the site has lost it.
 
-    Return None if the device may still renew the replica's lease.
+    Return None if that device is revoked, or may still be able to renew the replica's lease.
     """
     holder = inputs.statuses[owner]
     if holder.is_revoked or not _is_lost(inputs, holder):
@@ -148,9 +148,10 @@ def without_lost_owner(inputs: FencingInput, slot: Slot, owner: NodeName) -> Fen
 
 
 def former_owners(inputs: FencingInput, places: Mapping[Slot, NodeName]) -> Iterator[FormerOwner]:
-    """Yield the reachable devices that still run a replica which has moved within their site.
+    """Yield (device, status) for each moved replica that still runs on its previous device.
 
-    Each comes with the replica's status. The new device must not have started the replica yet.
+    This covers only moves within an upgraded site, where the previous device is reachable and the
+    new one has not started the replica yet.
     """
     for device in inputs.statuses.values():
         if device.is_revoked or device.site not in inputs.voters:

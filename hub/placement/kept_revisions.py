@@ -1,7 +1,7 @@
 """Keeps a replica at its revision while it moves within its site in the middle of a rollout.
 
-The hub reads the owner's record (`node.failover.revision_records`) from that device's report. The
-target has it from the mesh, and so accepts the revision even if its own wave is closed.
+The hub reads that revision from the old device's status report. The new device has learned it by
+gossip (`node.failover.revision_records`), and so accepts it even before its own wave opens.
 """
 
 from collections.abc import Mapping
@@ -47,10 +47,11 @@ def handover_target(
 def device_with_data(
     spec: WorkloadSpec | None, place: ReplicaPlace, holder: DeviceStatus, plan: Plan | None
 ) -> NodeName | None:
-    """Return the device for a drained replica with data, which a rollout will remove.
+    """Return the device on which a replica with data runs after a drain, or None if it has none.
 
-    Only the old revision ``spec`` has the replica, so the scheduler does not know it. It stays on
-    its device until that has handed the data over. Return None if it has no data to follow.
+    This is for a replica that a rollout will remove. Only the old revision ``spec`` has it, so the
+    scheduler does not place it. It stays on ``holder`` until that device has handed the data to a
+    neighbour, and then follows the data.
     """
     if spec is None or holder.is_revoked or not site_features.has_transitions(plan):
         return None
@@ -74,9 +75,10 @@ def device_after_drain(
     places: Mapping[Slot, NodeName],
     current: CurrentPlacement,
 ) -> NodeName | None:
-    """Return the device for a drained replica without data, which a rollout will remove.
+    """Return the device on which a replica without data runs after a drain, or None.
 
-    It follows its group, or else moves to a suitable neighbour. An ``available`` replica needs no
+    This is for a replica that a rollout will remove, which the scheduler does not place. It follows
+    its ``together`` group, or else moves to a suitable neighbour. An ``available`` replica needs no
     target, because it runs until a neighbour has taken it over.
     """
     is_drained = holder.scheduling == "drained" and "@" not in slot

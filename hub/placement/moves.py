@@ -161,7 +161,8 @@ def may_job_move_to_shared_volume(
 def replicas_without_port(node: DeviceStatus) -> list[Slot]:
     """Return the replicas that wait on a device, because another replica uses their host port.
 
-    The hub may have assigned one just before the other returned from a needless takeover.
+    This can happen if the hub assigns a replica to a device just before another one returns there
+    after a failover.
     """
     return [Slot(e.slot) for e in node.replicas if conditions.find(e, conditions.PORT_IN_USE)]
 
@@ -169,8 +170,8 @@ def replicas_without_port(node: DeviceStatus) -> list[Slot]:
 def awaiting_ports(nodes: Iterable[DeviceStatus], current: Mapping[Slot, Held]) -> dict[Slot, Held]:
     """Return the placement of each replica that waits for a host port, with its ports removed.
 
-    The scheduler then treats that replica as changed. It keeps the running replica in place, and
-    moves the waiting one.
+    To the scheduler, the replica then seems to need a new port. So the scheduler moves this
+    replica, and not the running one that has the port.
     """
     return {
         slot: replace(held, workload=replace(held.workload, ports=()))

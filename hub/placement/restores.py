@@ -101,10 +101,11 @@ class RestorePlanner:
             yield RestorePermit(slot=slot, term=place.term, record=record)
 
     def _waiting_takeovers(self, device: DeviceStatus) -> Iterator[ReplicaPlace]:
-        """Yield the replicas that a device has taken over but not started, as they await a restore.
+        """Yield the replicas that a device has taken over, but cannot start without a restore.
 
-        The hub adopts a takeover only once the replica runs. The assigned device must have given
-        the replica up, or it could have finished its own restore unseen.
+        They are not in its assignment, because the hub accepts a takeover only once the replica
+        runs. A replica is yielded only if its assigned device no longer reports it. That device
+        might otherwise have restored the backup too.
         """
         current = self._current
         for claim in (each for each in device.replicas if each.deployment in self._with_backup):

@@ -286,8 +286,8 @@ def _unleased_groups(
 def _needs_record(inputs: FailoverPlanInput, place: ReplicaPlace, site: str) -> bool:
     """Return whether a failover plan must list a replica so that a drain can move it.
 
-    That holds for a replica that only a superseded revision has, because the neighbours must record
-    that revision.
+    It must if only a superseded revision has the replica. A neighbour runs such a revision only if
+    it has recorded it for the replica, which needs the entry in the plan.
     """
     targets = inputs.targets
     if "@" in place.slot or (place.deployment, place.version) not in targets.superseded:

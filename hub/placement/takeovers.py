@@ -69,8 +69,8 @@ def _superseded_writer(
 ) -> int:
     """Return the superseded revision that a replica with replicated data still runs, or 0.
 
-    The rest of its group may never have got that revision, and their revision must not open the
-    data.
+    The other members of its group may be at an older revision, which must not open data that this
+    one has written.
     """
     own = (each for each in reports if slot in owners and each.node == owners[slot].node)
     for status in (each for report in own for each in report.replicas if each.slot == slot):
@@ -110,9 +110,9 @@ def reported_failovers(
 ) -> Iterator[ReplicaStatus]:
     """Yield the replicas in a device's status report that it has validly taken over.
 
-    A takeover is new if the replica's takeover counter (term) is higher than the hub's record. If
-    an update turns the replica's failover off, the old setting applies until one of the ``others``
-    reports that update.
+    Only takeovers with a higher term than the hub's record are yielded. If an update switches a
+    replica's failover off, a takeover stays valid until one of the reports in ``others`` shows that
+    the update has been applied.
     """
     for replica in report.replicas:
         if "@" in replica.slot:  # it is tied to its device

@@ -155,7 +155,10 @@ def _select_other_workloads(
     candidates: Iterable[RolloutReplica],
     stalled: Collection[str],
 ) -> frozenset[str]:
-    """Select replicas of other workloads to update, ignoring the ``stalled`` ones in the budget."""
+    """Select replicas to update, except those of the workloads that have a ``stalled`` replica.
+
+    The stalled replicas are not counted against the disruption limits.
+    """
     workloads = set(map(workload_of, stalled))
     others = (unit for unit in candidates if workload_of(unit.slot) not in workloads)
     counted = [unit for unit in usage.counted if unit.slot not in stalled]
@@ -167,8 +170,9 @@ def _safe_to_revert(
 ) -> Iterable[RolloutReplica]:
     """Return the candidates that can roll back without breaking a replica that still works.
 
-    If a workload fails after its rollback, the dependencies of its working replicas stay on the new
-    revision. With ``together``, only the groups that are already broken are rolled back.
+    If a replica fails after its rollback, the other replicas of its workload may be all that still
+    works. Their dependencies therefore stay on the new revision. With ``together``, only the groups
+    that are already broken are rolled back.
     """
     broken = scope.broken_after_rollback
     if scope.together:

@@ -1,8 +1,9 @@
-"""Moves a replica back to a rollout wave that failover or rescheduling has left without one.
+"""Moves a replica back into a rollout wave whose devices no longer run any.
 
-The operator signs the devices of each wave, so the hub cannot choose another canary. It does choose
-where replicas run, and the new revision is a signed cause for a replica to leave its device. The
-rollout makes the move like any update: in its wave, and within the disruption limits.
+A failover or a rescheduling can empty a wave. The hub cannot put other devices into it, because the
+operator signs the waves. But it may move a replica to a device of that wave, because a new revision
+allows a replica to leave its device. The move is made like any update: when the wave is open, and
+within the disruption limits.
 """
 
 from collections import Counter

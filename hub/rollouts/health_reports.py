@@ -159,7 +159,10 @@ def pick_witness_reports(
 def _relevant_rollouts(
     sources: HealthReportSources, status: DeviceStatus, assignment: Assignment | None
 ) -> list[str]:
-    """Return the deployments in a rollout that a device runs, is assigned or has data of."""
+    """Return the deployments in a rollout for which a device needs health reports.
+
+    These are the ones that it runs or is assigned, and those in a rollback whose data it has.
+    """
     names = {each.deployment for each in status.replicas} | _rollbacks_with_data(sources, status)
     if assignment:
         names.update(each.deployment for each in assignment.replicas)
@@ -303,7 +306,10 @@ def _is_wave_justified(
 
 
 def _split(reports: Iterable[SignedHealthReport]) -> tuple[list[str], dict[str, str]]:
-    """Return the devices that report a pass, and the code of each that has nothing to test."""
+    """Sort health reports into the devices that passed, and those that had nothing to test.
+
+    The second result maps each such device to the code of its reason.
+    """
     reports = list(reports)
     passed = [each.node for each in reports if not each.abstention]
     abstaining = (each for each in reports if each.abstention not in {"", UNCHANGED_REPLICA})
@@ -405,7 +411,10 @@ def _with_abstentions(
     selected: tuple[SignedHealthReport, ...],
     wave: int,
 ) -> tuple[SignedHealthReport, ...]:
-    """Add the reports of devices with nothing to test, so that a wave needs fewer passes."""
+    """Return ``selected`` plus the reports of the devices that had nothing to test.
+
+    Those reports lower the number of passed health checks that ``wave`` needs to start.
+    """
     passed, known = _split(selected)
     codes = progress.abstentions_by_device(state.scope.units)
     if not state.has_enough_proof(wave, passed, codes):
@@ -421,9 +430,10 @@ def _with_moved_canary(
     selected: tuple[SignedHealthReport, ...],
     wave: int,
 ) -> tuple[SignedHealthReport, ...]:
-    """Add to ``selected`` the health report of a canary that has moved to another device.
+    """Return ``selected`` plus the health report of a canary that has moved to another device.
 
-    If an older device in the rollout would not accept such a report, remove it instead.
+    Devices with an older release do not accept such reports. If the rollout has any such device,
+    the reports of moved canaries are removed instead.
     """
     if state.scope.has_older_devices:
         return tuple(e for e in selected if sources.ledger.names.get(e.node) == e.device)

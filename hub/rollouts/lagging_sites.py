@@ -1,9 +1,9 @@
-"""Sites that are behind a rollout's rollback target, because they have waited for earlier ones.
+"""Handles the sites that are older than a rollout's rollback target.
 
-- While its wave is closed, such a site catches up to the rollback target in its own window.
-- If it has begun the new revision, a rollback returns it to the revision that it ran.
-
-Both apply only to a deployment that `lets_sites_wait`.
+A site can miss revisions while it waits for its update window or a busy application
+(`lets_sites_wait`). Until its wave opens, such a site is updated to the rollback target, in its own
+window. If it has gone straight to the new revision, a rollback returns it to the revision that it
+ran before.
 """
 
 from collections.abc import Mapping

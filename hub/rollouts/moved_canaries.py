@@ -51,7 +51,8 @@ def with_moved_canaries(
 def _waves_without_reporter(scope: RolloutScope, newest: Deployment) -> set[int]:
     """Return the waves that have lost their canaries, and so need a moved replica's report.
 
-    A wave of sites includes their standbys, but only the devices that it names can report for it.
+    With waves by site, a wave has lost them if no device that it names has a replica. The site's
+    other devices belong to the wave too, but their reports do not count by themselves.
     """
     rollout = newest.rollout
     present = [unit for unit in scope.units if unit.online or unit.proved]

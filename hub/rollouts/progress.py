@@ -53,8 +53,8 @@ def advance_waves(inputs: RolloutInput, *, is_halted: bool) -> RolloutProgress:
 def awaits_only_sites(inputs: RolloutInput, delays: Delays) -> bool:
     """Return whether a rollout waits only for sites' update windows and busy applications.
 
-    A site that updates while its production line is idle then waits for sensor readings. That wait
-    counts too, once the workload has passed its health checks elsewhere.
+    A wait for the sensor readings of ``fail_on`` counts as such a wait too, because the site's
+    production line may be idle. For that, the workload must have passed its checks elsewhere.
     """
     memory = inputs.memory
     last = len(inputs.rollout.waves) - 1
@@ -146,9 +146,10 @@ def _revoked_wave_devices(inputs: RolloutInput) -> list[str]:
 
 
 def _start_times(inputs: RolloutInput, active: Iterable[RolloutReplica]) -> Iterable[float]:
-    """Return the times at which the replicas that are being updated started their update.
+    """Return the times from which the progress deadline counts for the replicas being updated.
 
-    If offline replicas exhaust the disruption limits, the next update can only start when they time
+    Normally that is when each update began. But if no active replica has the new revision, offline
+    ones may be using up the disruption limits. The next update can then begin only when they time
     out, so that time is returned for them.
     """
     scope = inputs.scope

@@ -355,7 +355,10 @@ class _Step:
         return None
 
     def _time_older_device(self, device: _Device, turn: Turn) -> Turn | None:
-        """Time an older device's bake time with new secrets; return None once it has passed."""
+        """Track the bake time of new secrets for a device whose release does not do that itself.
+
+        Return the device's updated turn, or None once its replicas have stayed healthy long enough.
+        """
         slots = {each.slot for each in device.users}
         down = [e for e in device.down if e[1] in slots and self.down_since.get(e) != -math.inf]
         if down:

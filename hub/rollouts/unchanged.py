@@ -42,9 +42,10 @@ def with_unchanged(
 
 
 def _mark_updated(spec: RolloutSpec, unit: RolloutReplica, status: ReplicaStatus) -> RolloutReplica:
-    """Mark an updated replica as unchanged or lacking hardware, as its device reports it.
+    """Mark an updated replica as unchanged or lacking hardware, if its device reports that.
 
-    The device's own comparison is used, because that is what the devices of later waves see.
+    The hub does not compare the revisions itself here. The devices of later waves decide from the
+    same report, and the hub must agree with them.
     """
     code = conditions.unchanged_code(status)
     if not (code or status.conditions):

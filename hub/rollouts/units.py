@@ -366,8 +366,9 @@ def _source(
 def _can_roll_back(spec: RolloutSpec, slot: Slot, status: DeviceStatus, *, is_new: bool) -> bool:
     """Return whether the previous revision has this replica and may run on the device.
 
-    If the hub has lost that revision, the answer is yes, because devices keep it on disk. A missing
-    placeholder value rules out only a new replica, because an existing one may have to stay.
+    If the hub has lost that revision, the result is True, because devices keep it on disk. If the
+    revision uses a placeholder without a value on the device, the result is False only for a new
+    replica. An existing one may be unable to leave its device.
     """
     before = spec.previous
     if before is None:

@@ -1,8 +1,8 @@
-"""Gives a canary to each workload that the devices of the earlier waves do not run.
+"""Makes each workload pass on one device first, even if no earlier wave runs that workload.
 
-Adding devices to the signed first wave would not be enough: reports from half of its devices open
-the next wave, whichever workloads they run. New placeholder values get their own canary, among the
-devices that they apply to.
+Adding that device to the first wave would not be enough. Reports from half of a wave's devices open
+the next wave, whichever workloads they run. A change of placeholder values also gets its own
+canary, among the devices that the new values apply to.
 """
 
 from collections.abc import Iterable

@@ -50,9 +50,10 @@ def unleased_group(
     holder: DeviceStatus,
     place: ReplicaPlace,
 ) -> str:
-    """Return the group key of a replica that is changing from no failover to ``strict``, or "".
+    """Return a replica's group key if it is becoming ``strict`` and has no lease yet, or "".
 
-    ``last`` is the last failover plan of the site of ``holder``.
+    That is so while its device, ``holder``, still reports a revision with ``failover = "none"``.
+    ``last`` is the last failover plan of that device's site.
     """
     spec = targets.spec_for_replica(place.slot, place.version)
     if spec is None or spec[1].failover != "strict":

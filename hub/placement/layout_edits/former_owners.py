@@ -1,8 +1,9 @@
-"""Remembers which offline device must report before a replica may create its volumes.
+"""Remembers which offline device must report before a replica may create empty volumes.
 
-Only the decision that moves, updates or renames a replica knows where it ran before. `new_volumes`
-issues the permit once that device is back without the volumes. Forgetting an entry is always safe,
-because the replica then waits for an operator.
+If a replica is moved, updated or renamed while its device is offline, that device may have its
+volumes. The hub knows the device only at the time of the change, so it is recorded here.
+`new_volumes` allows the creation once the device is back and reports no such volumes. Losing a
+record is safe, because the replica then waits for an operator.
 """
 
 from collections.abc import Iterator, Mapping
@@ -93,7 +94,8 @@ def _changed_while_offline(
 ) -> Iterator[Slot]:
     """Yield the replicas that are now being moved off, or updated on, an offline device.
 
-    Only those count that need the hub's permit to create their replicated volumes.
+    Only replicas that cannot create their replicated volumes without the hub's permit are yielded.
+    Those with backups are left to `hub.placement.restores`.
     """
     for device in (each for each in current.statuses.values() if not each.is_reporting):
         for place in device.assigned_replicas(current.last):

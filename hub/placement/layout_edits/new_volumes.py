@@ -82,10 +82,11 @@ class NewVolumes:
         return not is_in_transit and (place.slot, place.version) not in self._assigned
 
     def _is_first_use(self, slot: Slot, revision: Deployment, names: Collection[str]) -> bool:
-        """Return whether volumes are used for the first time, so no device can have them already.
+        """Return whether no earlier revision has used these volumes, so no device can have them.
 
-        An operator may have removed the volumes of a deleted deployment. So a revision from before
-        a deletion counts only if a device that could have its volumes is not reporting.
+        Revisions from before a deletion of the deployment are normally ignored, because an operator
+        may have removed their volumes since. They do count while a device that could still have
+        those volumes is not reporting.
         """
         history = self._desired.history
         fallback = history.deployment(revision.name, revision.fallback)
@@ -112,10 +113,10 @@ class NewVolumes:
         return any(matches_site(e.sites, site) for site in self._silent_sites for e in users)
 
     def _is_used_otherwise(self, slot: Slot, names: Collection[str]) -> bool:
-        """Return whether volumes with these names exist that `_reported` would not find.
+        """Return whether a device has volumes of these names that may belong to this replica.
 
-        The last replica that used them is unknown, or has another kind of ID, such as ``db.1``
-        instead of ``db~SITE``.
+        This finds the ones that `_reported` misses: their last user is unknown, or has another kind
+        of replica ID, such as ``db.1`` instead of ``db~SITE``.
         """
         separator = parts_of(slot)[1]
         keys = ((deployment_of(slot), name) for name in names)

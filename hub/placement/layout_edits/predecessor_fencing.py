@@ -53,7 +53,10 @@ def predecessor_leases(
     slot: Slot,
     node: NodeName,
 ) -> dict[Slot, float]:
-    """Return the lease lengths of a renamed replica's old copies that other sites may run."""
+    """Return the lease length of each replica that may be this one under its old name.
+
+    Only those at other sites are returned, and only if they are not yet known to have stopped.
+    """
     leases: dict[Slot, float] = {}
     spec = target_spec(desired, slot)
     if spec is None or spec[1].failover != "strict" or parts_of(slot)[1] != ".":
@@ -105,9 +108,9 @@ def ended_predecessors(
     owners: ReplicaOwners,
     arrived: Mapping[Slot, NodeName],
 ) -> Iterator[Slot]:
-    """Yield the old names of newly assigned replicas, if they cannot run any more.
+    """Yield the old IDs of the renamed replicas in ``arrived``, if those can no longer run.
 
-    Only the old replicas (predecessors) at other sites are checked.
+    Only old replicas at other sites are checked.
     """
     fences = fencing_input(current)
     for slot, node in arrived.items():
@@ -127,10 +130,11 @@ def still_fenced_terms(
     owners: ReplicaOwners,
     places: Mapping[Slot, NodeName],
 ) -> dict[Slot, int]:
-    """Return the terms of the renamed replicas' predecessors that are still known to be stopped.
+    """Return the entries of ``current.fenced_terms`` that are still valid.
 
-    An entry is dropped if its replica is assigned or running again, or has a new term because it
-    returned under an older hub.
+    Each entry records that a replica's old name from before a rename has stopped in that term. It
+    is dropped if that replica is assigned or running again. It is also dropped if the term has
+    changed, as when an older hub has assigned the replica meanwhile.
     """
     if not current.fenced_terms:
         return {}

@@ -34,7 +34,10 @@ class PlacedReplica(Struct, frozen=True, kw_only=True):
 
 
 def replaced_replicas(replicas: Iterable[PlacedReplica]) -> set[Slot]:
-    """Return the ``strict`` replicas to leave unassigned, as they block a renamed one's lease."""
+    """Return the ``strict`` replicas that a renamed replica replaces.
+
+    They must be left unassigned, because the renamed replica gets no lease while they run.
+    """
     groups: dict[tuple[str, str], list[PlacedReplica]] = {}
     for replica in sorted(replicas, key=lambda each: (each.priority, each.slot)):
         name = deployment_of(replica.slot)
@@ -71,7 +74,8 @@ def pruned_predecessors(
 ) -> dict[Slot, float]:
     """Return the reported replicas that may be this one under an old name, with a lease length.
 
-    Their workload is gone, and the hub has pruned their revision, so it cannot rule out a rename.
+    These are replicas whose workload no longer exists, and whose revision the hub has deleted.
+    Without that revision, the hub cannot rule out that the workload was renamed to this one.
     """
     revision, workload = spec
     return {

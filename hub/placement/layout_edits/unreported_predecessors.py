@@ -1,7 +1,9 @@
-"""Keeps a renamed replica from starting empty while its predecessor's device has not reported.
+"""Keeps a renamed replica from starting empty while its old device may have its volumes.
 
-The scheduler prefers that device (`edge.placement.layout_edits.unreported_volumes`). On any other
-one, a replica with replicated volumes skips its first term, so that it waits for its data.
+This applies until that device has reported. The scheduler prefers it for the renamed replica
+(`edge.placement.layout_edits.unreported_volumes`). On any other device, a replica with replicated
+volumes gets a term above 1. A device creates such volumes by itself only in term 1, so the replica
+waits for its data.
 """
 
 from collections.abc import Iterator, Mapping
@@ -66,7 +68,7 @@ def find_waiting_successors(
 
 
 def may_await_data(desired: DesiredPlacement, current: CurrentPlacement, old: Slot) -> bool:
-    """Return whether a renamed replica may have been waiting for data under its old ID too."""
+    """Return whether the replica ``old`` may have been waiting for its data before the rename."""
     owner = current.slot_owners[old]
     last = current.last[current.statuses[owner.node].device]
     had_permit = any(each.slot == old for each in last.restores)

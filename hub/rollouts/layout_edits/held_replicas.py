@@ -27,8 +27,9 @@ def withheld_replicas(
 ) -> Iterator[str]:
     """Yield the replicas that must stay unassigned, as an unfinished rollout removed them.
 
-    A superseded revision has removed them from their site. If they started at the rollback target,
-    they would run beside their successors or split their co-location group.
+    That rollout was superseded by the current one, whose rollback target still has them. If they
+    started again, they would run beside the replicas that replaced them, or apart from their
+    ``together`` group.
     """
     superseded = {each.version for each in spec.superseded.values()}
     by_site: dict[str, set[int]] = {}
