@@ -227,8 +227,8 @@ def unchanged_code(status: ReplicaStatus) -> str:
 def with_unchanged_mark(status: ReplicaStatus) -> ReplicaStatus:
     """Return a status with its `UNCHANGED` condition also recorded in its reason text.
 
-    Even if its conditions are later removed, the replica then does not count as a test of the
-    revision.
+    A report may be sent without conditions. The text then still shows that the revision did not
+    change the replica, so its health does not count as a test of the revision.
     """
     if not (status.proved and find(status, UNCHANGED)):
         return status
@@ -267,7 +267,10 @@ def is_restoring(replica: HasConditions) -> bool:
 
 
 def has_restarted_recently(restarts: int, since: float, at: float) -> bool:
-    """Return whether a healthy replica may be in a crash loop at the time ``at``."""
+    """Return whether a replica has restarted, and has since run for less than `STABLE_UPTIME`.
+
+    It may then be in a crash loop, although it is healthy at the time ``at``.
+    """
     return restarts > 0 and (not since or at - since < STABLE_UPTIME)
 
 

@@ -1,14 +1,15 @@
-"""Decides whether all devices of a site support recorded transitions.
+"""Decides whether all devices of a site support the ``transitions`` feature.
 
-Those are the records of renames, of each replica's revision, and of data handovers. All devices
-must support them, because two majorities of the voters may share only one. Devices always write
-their records. A mark in the site's failover plan says whether their neighbours do so too.
+With that feature, devices record renames, each replica's revision, and handovers of data. A device
+always writes these records, but relies on them only if all devices of its site do. A majority is
+not enough, because two majorities of the voters may have only one device in common.
 
-The mark is a reserved entry instead of a new field. So a device that joins with an older release,
-or rolls back to one, can still read the plan. The mark then disappears, which stops no replica.
+The hub marks the site's failover plan when all devices support the feature. The mark is a reserved
+entry instead of a new field, so that a device with an older release can still read the plan. If
+such a device appears, the mark is removed, which stops no replica.
 
-Voters order a renamed replica after its old name whatever the plan says, so a hub cannot turn that
-off.
+One rule does not depend on the mark, so a hub cannot turn it off: voters make a renamed replica
+wait for the lease of its old name.
 """
 
 from collections.abc import Container, Iterable

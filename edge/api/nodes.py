@@ -61,7 +61,7 @@ class CopyStatusRow(CopyStatus, frozen=True, forbid_unknown_fields=False):
 
 
 class EpochStatusRow(EpochStatus, frozen=True, forbid_unknown_fields=False):
-    """A part of some data's history, by which the hub recognises a restored disk."""
+    """One period (epoch) of a replicated volume's history, used to detect a restored disk."""
 
 
 class TailStatusRow(TailStatus, frozen=True, forbid_unknown_fields=False):
@@ -69,7 +69,7 @@ class TailStatusRow(TailStatus, frozen=True, forbid_unknown_fields=False):
 
 
 class HandoverRow(Handover, frozen=True, forbid_unknown_fields=False):
-    """A move of data between two device IDs. The state `accepted` is the target's receipt."""
+    """A move of data between two devices. `accepted` means that the target has stored it."""
 
 
 class DataStatusRow(DataStatus, frozen=True, forbid_unknown_fields=False):
@@ -94,7 +94,7 @@ class LostVolume(Struct, frozen=True, kw_only=True):
 
 
 class LostVolumes(Struct, frozen=True, kw_only=True):
-    """The losses that a request has ended."""
+    """The lost volumes that the request has marked as restored, or as accepted losses."""
 
     volumes: tuple[LostVolume, ...] = ()
 

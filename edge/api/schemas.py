@@ -13,8 +13,9 @@ JsonObject = dict[str, Any]
 def expand_schemas(description: JsonObject) -> tuple[JsonObject, JsonObject]:
     """Replace Python types in an API description with JSON schemas; also return the components.
 
-    Schema names are part of the released API: `NodeRow` is Node in generated clients. So a
-    description cannot have both `Node` and `NodeRow`.
+    The suffix ``Row`` is removed from schema names, so `NodeRow` is Node in generated clients.
+    Those names are part of the released API. A description cannot have both `Node` and `NodeRow`,
+    because they would clash.
     """
     types: list[object] = []
     msgspec.to_builtins(description, enc_hook=types.append)

@@ -332,9 +332,10 @@ class SiteNetwork(SettingsDocument, frozen=True, tag="network"):
 
 
 class SiteStop(SettingsDocument, frozen=True, tag="stop"):
-    """The workloads of one deployment that are stopped at one site.
+    """An operator's order that stops workloads of one deployment at one site.
 
-    It is no part of a revision, because a revision reaches every site and repeats run-once jobs.
+    It is a separate document, because a new revision would go to every site and repeat run-once
+    jobs.
     """
 
     name: Name

@@ -101,8 +101,9 @@ def _expiring_credential(credential: Credential, left: float) -> Problem:
 def check_join_tokens(rows: FleetRows) -> Iterator[Problem]:
     """Yield a problem for each long-lived join token that expires with uses left.
 
-    Firmware images contain such tokens. Revoking a token also revokes its devices, so a newer token
-    ends the alert too. Once it has expired, a token matters only if devices have used it.
+    Firmware images contain such tokens. The problem ends when a newer token is created for the
+    site, because revoking the old one would also revoke its devices. A token that has expired
+    without ever being used is not reported.
     """
     ledger = rows.ledger
     if not ledger.counts_uses:  # only the hub sees every use

@@ -73,9 +73,10 @@ def failover_delay(rows: FleetRows, row: ReplicaRow) -> float:
 
 
 def is_original_lost(rows: FleetRows, row: ReplicaRow) -> bool:
-    """Return whether a connected standby confirms that an offline replica's primary is gone.
+    """Return whether a replica's device is offline, and a connected standby has its data.
 
-    After a power cut, neighbours have never seen the device, so they do not report it dead.
+    This does not wait for the neighbours to report the device as dead. After a power cut of the
+    whole site, they have not seen it since their boot, and never would report that.
     """
     device = rows.devices.get(row.node)
     if device is None or device.state != "offline":

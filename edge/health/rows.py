@@ -185,7 +185,7 @@ class FleetRows(Struct, frozen=True, kw_only=True, dict=True):
         }
 
     def _has_newer_device(self, name: str, issued_at: float) -> bool:
-        """Return whether a join token issued at or after a time has replaced a device."""
+        """Return whether a token issued at ``issued_at`` or later has replaced device ``name``."""
         ledger = self.ledger
         later = (e for e in ledger.vouchers.values() if e.issued_at >= issued_at)
         return any(each.replaces == name and ledger.uses.get(each.id) for each in later)

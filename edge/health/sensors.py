@@ -112,7 +112,10 @@ def check_silence(rows: FleetRows) -> Iterator[Problem]:
 
 
 def format_heading(sites: Iterable[str], rules: Iterable[str]) -> str:
-    """Return the sites and rules that begin a sensor alert, so a cut email subject has them."""
+    """Return the start of a sensor alert's text: its sites and its rules.
+
+    They come first so that a truncated email subject still shows them.
+    """
     parts = (join_truncated(sorted(set(names) - {""})) for names in (sites, rules))
     return ": ".join(filter(None, parts))
 

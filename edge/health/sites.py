@@ -43,7 +43,7 @@ def check_sizes(rows: FleetRows) -> Iterator[Problem]:
 
 
 def check_old_members(rows: FleetRows) -> Iterator[Problem]:
-    """Yield a problem for each site whose failover plan omits entries for an old device's sake."""
+    """Yield a problem for each site where replicas cannot fail over, as a device is too old."""
     old: dict[str, list[str]] = {}
     for device in rows.devices.values():
         if 0 < device.schema < schemas.SITE_SCHEMA and device.approved and not device.trouble:

@@ -96,9 +96,10 @@ def check_diverged(rows: FleetRows) -> Iterator[Problem]:
 
 
 def _volumes_without_tails(device: NodeRow) -> Iterator[VolumeStatus]:
-    """Yield a device's volumes, except those with the writes that a failover lost (tails).
+    """Yield a device's volumes, except its tails (the last writes that a failover has lost).
 
-    A device that cannot reach Podman does not mark them, so its list of tails is checked too.
+    A device that cannot reach Podman does not mark a volume as a tail, so its separate list of
+    tails is checked too.
     """
     tails = {(e.deployment, volume) for e in device.tails for volume in (e.volume, *e.others)}
     for stored in device.volumes or ():
@@ -107,9 +108,9 @@ def _volumes_without_tails(device: NodeRow) -> Iterator[VolumeStatus]:
 
 
 def _tails(rows: FleetRows, device: NodeRow) -> Iterator[Problem]:
-    """Yield a problem for each set of writes that a failover left on a device (a tail).
+    """Yield a problem for each tail on a device: the last writes that a failover has lost.
 
-    Each notifies once, and is over when a copy is current.
+    Each tail causes one notification. Its alert ends once the volume has a current copy again.
     """
     for tail in device.tails:
         if (deployment := rows.effective.get(tail.deployment)) is None:

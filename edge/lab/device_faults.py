@@ -111,7 +111,10 @@ def _is_podman_suspended(machine: LabMachine) -> bool:
 
 
 def _suspend_podman(machine: LabMachine) -> None:
-    """SIGSTOP Podman's API service. A request starts it first, because it exits when idle."""
+    """Suspend Podman's API service with SIGSTOP.
+
+    The service exits when idle, so a request is sent first to make sure that it runs.
+    """
     try:
         with socket.socket(socket.AF_UNIX) as connection:
             connection.settimeout(PODMAN_START_TIMEOUT)

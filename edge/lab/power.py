@@ -117,7 +117,7 @@ def list_mounts(*below: Path) -> list[str]:
 
 
 def _release_blocked_writers(machine: LabMachine, containers: frozenset[str]) -> None:
-    """Thaw a hung disk so that its blocked writers can be killed, suspending them first."""
+    """Suspend a machine's processes and thaw its hung disk, so that they can be killed."""
     network = processes.namespace_id(machine.namespace_path)
     if network is not None and network != processes.namespace_id(switch.HOST_NETNS):
         processes.suspend_matching_processes(processes.match_network_namespace(network))

@@ -24,9 +24,10 @@ FolderReader = Callable[[str], FolderContents]
 
 
 def read_seeds(table: TomlTable) -> tuple[FileDraft, ...]:
-    """Return a workload's seeds, each with its volume as the target.
+    """Return a workload's seeds (the initial contents of volumes), each with its volume as target.
 
-    The source "" is an empty seed, which only sets the volume's owner. Git keeps no empty folder.
+    The source "" is an empty seed, which only sets the volume's owner. It exists because an empty
+    folder cannot be stored in Git.
     """
     volumes = {each.source for each in mounts.read_volumes(table) if "/" not in each.source}
     drafts = []

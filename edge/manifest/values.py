@@ -178,7 +178,7 @@ def unused_value_warnings(
 
 
 def find_literal_placeholders(value: object, place: Place) -> Iterator[tuple[str, ManifestError]]:
-    """Yield each ``@{key}`` in a setting that has no placeholders, with a warning about it."""
+    """Yield (key, warning) for each ``@{key}`` in a setting that does not support placeholders."""
     if place.path[:1] == ("workload",) and place.path[2:] in TEMPLATE_PATHS:
         return
     if place.path == WINDOW_PATH or (*place.path[2:3], *place.path[4:]) in SITE_SETTING_KEYS:
@@ -199,9 +199,10 @@ def find_literal_placeholders(value: object, place: Place) -> Iterator[tuple[str
 
 
 def with_placeholder_warnings(parsed: Manifest) -> Manifest:
-    """Return a manifest with a warning for each unreplaced ``@{key}`` whose key it defines.
+    """Return a manifest with warnings about each ``@{key}`` that will not be replaced.
 
-    Other such texts may be a program's own syntax, unless the fleet has such a label.
+    Only keys that the manifest defines get a warning here. Any other may be a program's own syntax,
+    so it stays in ``literal_placeholders`` to be compared with the fleet's labels.
     """
     known = {SITE_LABEL, NODE_LABEL, *parsed.values}
     for workload in (each.template for each in parsed.workloads):

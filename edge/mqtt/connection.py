@@ -294,7 +294,11 @@ class MqttConnection:
         self._received_at = now
 
     def _fatal_silence(self) -> float:
-        """Return the connection's idle time, if a proxy may have closed it for that; else 0."""
+        """Return the seconds that the connection was idle, if a proxy may have closed it for that.
+
+        The result is 0 without a proxy, or if the connection has already survived as long an idle
+        time.
+        """
         if self._settings.proxy is None or not self._is_answered:
             return 0.0
         silence = min(self._loop.time() - self._received_at, self._settings.keepalive)

@@ -45,7 +45,10 @@ class FilteredSocket(ReadSizeLimitedSocket):
         return content
 
     def send(self, content: bytes | bytearray, /) -> int:
-        """Send bytes, ignoring a closed connection so that `fill` first reads what is left."""
+        """Send bytes, and ignore the error if the peer has closed the connection.
+
+        `fill` can then still read the data that arrived before the close.
+        """
         try:
             return super().send(content)
         except (ConnectionError, ssl.SSLEOFError, ssl.SSLZeroReturnError):

@@ -73,7 +73,7 @@ class FloodFilter:
             del self._protected[next(iter(self._protected))]
 
     def for_new_connection(self, packet_max: int) -> "FloodFilter":
-        """Return a filter that shares only the protected topics with this one."""
+        """Return a filter with fresh state, which keeps the topics that `protect` has exempted."""
         new = FloodFilter(packet_max, self._on_flood, self._on_overload, self._on_oversize)
         new._protected = self._protected
         return new
@@ -132,8 +132,9 @@ class FloodFilter:
     def _discard_message(self, header: int, data: bytes, body: int) -> bytes | None:
         """Return the bytes that replace an oversized message; None until its topic and ID arrive.
 
-        At QoS 1 that is a message on `DISCARDED_TOPIC`, which needs only an acknowledgement. Its
-        zero byte is the empty list of properties in MQTT 5, and the payload in MQTT 3.1.1.
+        A QoS 0 message is replaced by nothing. A QoS 1 message must still be acknowledged, so it
+        becomes a tiny message on `DISCARDED_TOPIC` with the same ID. That message ends in a zero
+        byte, which MQTT 5 reads as an empty property list and MQTT 3.1.1 as the payload.
         """
         topic_end = body + 2 + int.from_bytes(data[body : body + 2])
         if len(data) < topic_end + PACKET_ID_BYTES:

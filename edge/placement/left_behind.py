@@ -227,10 +227,10 @@ def _per_device_successor(
     replicas: Iterable[Sequence[Slot]],
     nodes: Mapping[NodeName, NodeView],
 ) -> Slot:
-    """Return the per-device replica that replaced a volume's user after an edit of ``every``.
+    """Return the per-device replica that now needs a volume after an edit of ``every``, or "".
 
-    Return "" if there is none. Only the first replica's volume counts, because the edit may have
-    scaled the others down.
+    Only a volume of the first replica (of the fleet or of a site) counts. The edit may have removed
+    the other replicas on purpose.
     """
     if not slot_kinds.is_first_replica(volume.slot):
         return Slot("")

@@ -75,8 +75,9 @@ def unit_revision(
 ) -> Deployment | None:
     """Return the revision of a replica, or of its `together` group; None if it is unknown.
 
-    A group's members restart one by one, but the group has changed with the first of them. An old
-    group's records count only while they cover all of it, because the hub may have dissolved it.
+    ``recorded`` has each replica's revision. A group's members are updated one by one, and the
+    group has the highest of their revisions. If that is not the newest revision, the result is None
+    unless ``recorded`` has every member, because the hub may have dissolved the group.
     """
     if not newest.fallback:
         return newest if slot in recorded else None
@@ -123,7 +124,9 @@ def is_superseded(version: int, newest: Deployment | None) -> bool:
 def oldest_accepted(newest: Deployment) -> int:
     """Return the oldest revision that a device stores when its site's failover plan lists it.
 
-    Storing one starts nothing: a takeover continues only a revision that a neighbour has recorded.
+    That is normally the rollback target. If sites can delay their updates, it is any revision. This
+    is safe, because a takeover runs an old revision only if a neighbour has recorded that it ran
+    it.
     """
     return 1 if newest.fallback and newest.lets_sites_wait else newest.fallback
 

@@ -58,12 +58,18 @@ def finder(deployment: str, rollout: Rollout) -> Callable[..., int]:
 
 
 def is_pair(wave: Wave) -> bool:
-    """Return whether a wave has two independent canaries, so that one pass starts the next wave."""
+    """Return whether a wave has exactly two devices, and is not limited to one site.
+
+    The next wave then starts as soon as the revision has passed on either of them.
+    """
     return len(wave.nodes) == 2 and len(wave.sites) != 1  # noqa: PLR2004 - a pair
 
 
 def spread_key(rollout: Rollout, node: str, site: str) -> str:
-    """Return the name whose hash delays a device within the update window."""
+    """Return the name, of the site or the device, whose hash sets a device's update delay.
+
+    The delay spreads updates over the window. With waves by site, a site's devices share one delay.
+    """
     return site if rollout.waves_by == "site" else node
 
 

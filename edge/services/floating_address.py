@@ -62,15 +62,16 @@ def reported_status(features: Iterable[str]) -> AddressStatus | None:
 
 
 def encode_macs(macs: Iterable[bytes]) -> str:
-    """Encode the MAC addresses that answer for a floating address, as a reported feature.
+    """Encode the MAC addresses with which this device answers for its floating address.
 
-    Another site that sees an address conflict recognises the device by them.
+    The text goes into the ``features`` list of the device's status report. If another site on the
+    same LAN finds its address used by one of these MAC addresses, the alert can name this device.
     """
     return MACS_FEATURE_PREFIX + ",".join(each.hex(":") for each in macs)
 
 
 def reports_mac(features: Iterable[str], mac: str) -> bool:
-    """Return whether a device reports that it answers for a floating address with this MAC."""
+    """Return whether a status report's ``features`` list this MAC; see `encode_macs`."""
     listed = (each for each in features if each.startswith(MACS_FEATURE_PREFIX))
     return any(mac in each.removeprefix(MACS_FEATURE_PREFIX).split(",") for each in listed)
 

@@ -72,7 +72,10 @@ def _accepted_callers(workload: Workload, newest: Deployment) -> tuple[str, ...]
 
 
 def _networks(definitions: Sequence[Workload], revisions: Iterable[Deployment]) -> tuple[str, ...]:
-    """Return a workload's networks, named per revision so that merging connects no new pair."""
+    """Return a workload's networks in all revisions, each prefixed with its revision number.
+
+    With the prefix, two workloads share a network only if one revision puts both into it.
+    """
     if not any(each.networks for each in definitions):
         return ()
     networks = set[str]()
@@ -86,7 +89,11 @@ def _networks(definitions: Sequence[Workload], revisions: Iterable[Deployment]) 
 def _without_shadowing(
     workloads: Sequence[Workload], present: Collection[str]
 ) -> tuple[Workload, ...]:
-    """Return the workloads, without the names by which absent ones would shadow running ones."""
+    """Return the workloads, changed so that an alias resolves to a workload that has replicas.
+
+    If a workload is not in ``present``, it loses each alias that a present one also has. It is left
+    out entirely if its own name is such an alias.
+    """
     taken = {alias for each in workloads if each.name in present for alias in each.aliases}
     result = []
     for workload in workloads:

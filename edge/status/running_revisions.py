@@ -27,7 +27,8 @@ class RunningRevision(Struct, frozen=True, kw_only=True):
 def container_revision(status: ReplicaStatus) -> int:
     """Return the revision of the container that does a replica's work, or 0 if there is none.
 
-    A device reports the new revision from the start of an update, such as a long download.
+    This can differ from ``status.version``. That shows the new revision from the start of an
+    update, while the old container may still run, as during a long download.
     """
     if status.old_running:
         old = conditions.find(status, conditions.OLD_CONTAINER)

@@ -56,9 +56,10 @@ def name_from_topic(topic_filter: str, topic: str) -> str:
 
 
 def to_sensor_name(name: str) -> str:
-    """Return a valid sensor name, shortened if needed to its two ends and a checksum.
+    """Return a valid sensor name, shortened if needed to its start, a checksum and its end.
 
-    The ends still match the patterns of rules, and the checksum keeps the name distinct.
+    Keeping the start and the end lets alert rules' patterns still match. The checksum keeps
+    different names apart.
     """
     if is_sensor_name(name):
         return name
@@ -115,7 +116,8 @@ def _find_nested(document: object, path: str) -> object:
 def find_items(document: object, path: str) -> Iterator[tuple[ItemKeys, object]]:
     """Yield the keys and value of each item that a path with ``*`` selects in a document.
 
-    A path that leads nowhere yields `ABSENT`, so that it is counted.
+    If the path matches nothing, `ABSENT` is yielded as the value, so that the caller can count
+    that.
     """
     before, wildcard, after = path.partition("*")
     parent = find_field(document, before.removesuffix(".") or WHOLE_PAYLOAD)

@@ -22,7 +22,8 @@ def merge(first: Crossings, second: Crossings) -> Crossings:
 def update(stored: Crossings, received: Crossings) -> Crossings:
     """Return the stored limit crossings, with the period that ``received`` covers replaced.
 
-    The device may have pruned that period since it first sent it.
+    The two are not just merged, because the device may have dropped some of that period's crossings
+    since it first sent them.
     """
     kept = dict(stored)
     for condition, new in received.items():

@@ -131,9 +131,10 @@ def is_sensor_name(name: str) -> bool:
 
 
 def normalise_sensor_name(name: str) -> str:
-    """Return a name with composed accents, and without spaces and NULs around its parts.
+    """Return a sensor name in Unicode NFC, without spaces and NULs around its path segments.
 
-    Devices send names as they are, so that the hub can continue a series of an earlier release.
+    Devices do not apply this before they send a name. The hub needs the original to match it with a
+    series that an earlier release has stored.
     """
     parts = (part.strip("\0").strip().strip("\0") for part in _restore_padding(name).split("/"))
     trimmed = "/".join(parts)

@@ -106,7 +106,8 @@ def verified_restricted_key(
 def are_restricted_keys_authorised(ledger: Ledger) -> bool:
     """Return whether a current root key signed the stored list of restricted keys.
 
-    A key rotation signs the genuine list again, so it invalidates a list signed with a stolen key.
+    A rotation of the root keys signs the genuine list again. A list that was signed with a stolen
+    former key therefore fails this check.
     """
     return meets_signature_threshold(ledger.roots[-1], ledger.restricted_keys_signers)
 

@@ -109,7 +109,8 @@ def is_enough(
 def _has_nothing_to_test(deployment: str, rollout: Rollout, wave: int, codes: list[str]) -> bool:
     """Return whether the previous wave's reports show that the revision changes nothing there.
 
-    Those devices took the revision only after they had verified that their own wave was open.
+    The waves before that one need no check here. A device gets the revision only after it has
+    verified that its own wave is open.
     """
     named = _named(deployment, rollout, wave - 1)
     unchanged_waves = codes.count(UNCHANGED_WAVE)

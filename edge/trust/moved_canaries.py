@@ -30,7 +30,11 @@ def canaries_by_site(deployment: Deployment, sites: Mapping[str, str]) -> dict[s
 
 
 def reports_itself(deployment: Deployment, node: str, canary: str) -> bool:
-    """Return whether a device is in the same wave as ``canary``, and so cannot report for it."""
+    """Return whether one wave names both ``node`` and ``canary``.
+
+    The report of ``node`` then already counts for that wave, and must not count again for
+    ``canary``.
+    """
     waves = deployment.rollout.waves if deployment.rollout else ()
     return any(node in each.nodes and canary in each.nodes for each in waves)
 

@@ -1,8 +1,9 @@
 """How a recovery file appears in the fleet's list of trusted keys.
 
-It has a spare root key, and an operator entry that never expires and whose signing key was
-discarded. Every release of edgectl therefore encrypts each secret for the file too. The entry's
-name links it to the root key, because a new field would lock out older releases.
+The file appears as a spare root key, and as an operator that never expires and whose signing key
+was discarded. edgectl encrypts each secret for all operators, so even older releases include the
+file. The operator's name contains the start of the root key. That links the two without a new
+field, which older releases would reject.
 """
 
 from edge.documents import Operator, Trust

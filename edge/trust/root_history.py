@@ -1,9 +1,10 @@
 """The root keys that a fleet has had, and the fingerprints with which people identify them.
 
-A new machine downloads every version of the fleet's key list. Its fingerprint covers the current
-root keys, so that a former key cannot fork the chain. It also covers the first ones, so that a hub
-cannot invent earlier versions with operators of its own. A new device needs no earlier version, so
-a join file pins only the current keys (`edge.trust.ledger.root_fingerprint`).
+An operator's new machine downloads every version of the fleet's key list, and checks them against
+the fleet's fingerprint. That covers the current root keys, so that a former key cannot sign a rival
+history. It also covers the first ones, so that a hub cannot invent earlier versions with operators
+of its own. A new device needs no earlier version, so a join file pins only the current keys
+(`edge.trust.ledger.root_fingerprint`).
 """
 
 import hashlib

@@ -1,12 +1,13 @@
 """Starts a rollout wave only after the workloads in ``fail_on`` have passed in an earlier one.
 
-`edge.trust.evidence` accepts a report in which any replica has passed, so a site's database could
-vouch for its camera's model. So the workload itself must also have passed, on half of the wave's
-signed hosts.
+`edge.trust.evidence` accepts a report in which any replica has passed. A healthy database could
+thus open the next wave for an untested camera workload. So each ``fail_on`` workload must itself
+have passed, on half of the wave's devices that run it.
 
-The operator signs on how many devices of each wave the workload changes, and only their passes
-count. A release inherits the waves, but its image changes the workload on every device or on none.
-So there, an unchanged replica shows that there is nothing to test.
+The operator signs on how many devices of each wave the revision changes the workload, and only
+their results count. A deploy key's release has no such numbers of its own. But a new image changes
+a workload on every device or on none, so there an unchanged replica shows that there is nothing to
+test.
 """
 
 from collections.abc import Collection, Iterator, Mapping
@@ -41,7 +42,10 @@ class Hosts(NamedTuple):
     """Whether the revision is known to change the workload on them."""
 
     def includes(self, wave: int, *, is_unchanged: bool) -> bool:
-        """Return whether a replica that passed its checks in ``wave`` is one of these."""
+        """Return whether a replica that has passed in ``wave`` counts towards these devices.
+
+        An unchanged replica does not count if the revision is known to change the workload on them.
+        """
         return wave == self.wave and not (is_unchanged and self.are_changed)
 
 

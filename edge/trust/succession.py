@@ -131,10 +131,11 @@ def countersign(data: bytes, signer: Signer) -> bytes:
 
 
 def adopt_token(data: bytes, signer: Signer) -> bytes:
-    """Replace a join token's signatures, so that it admits devices again.
+    """Replace a join token's signatures with the signer's, so that it admits devices again.
 
-    A second signature, for `ADOPTION_TYPE`, states that intent. Otherwise anyone could reopen a
-    countersigned token by dropping its creator's signature. Every release ignores the second one.
+    The signer adds a second signature, of type `ADOPTION_TYPE`, which states that intent. Without
+    it, anyone could make a merely countersigned token admit devices, by removing its creator's
+    signature. The ordinary verification of every release ignores the second signature.
     """
     sealed = envelope.decode(data)
     own = envelope.decode(envelope.sign(sealed.payload_type, sealed.body, [signer]))
@@ -166,7 +167,10 @@ def adoptable_tokens(ledger: Ledger, now: float) -> Iterator[Voucher]:
 
 
 def closed_tokens(ledger: Ledger, operator: str, now: float) -> Iterator[Voucher]:
-    """Yield the countersigned join tokens that this former operator's signature still blocks."""
+    """Yield the countersigned join tokens that admit no devices because of this former operator.
+
+    They still carry that operator's signature, whose key was removed or has expired.
+    """
     for token in unspent_tokens(ledger, now):
         signers = ledger.signed.get(token.stream, frozenset())
         if len(signers) > 1 and _lapsed_names(ledger, signers, now) == [operator]:
@@ -192,8 +196,8 @@ def accept_countersignature(
 ) -> Accepted | Known:
     """Accept a known join token or secret again, if new signatures make it valid once more.
 
-    ``stored`` is the envelope that it would replace; a document that stays known is returned with
-    that one. ``now`` is None on replay.
+    ``stored`` is the signed copy that is already stored. If the new signatures are not accepted,
+    the result is `Known` with that copy. ``now`` is None when stored documents are loaded again.
     """
     document = verdict.document
     if not isinstance(document, Voucher | Secret) or verdict.envelope == stored:

@@ -259,7 +259,10 @@ def rename_no_replace(
 
 
 def _rename_on_fat(temporary: Path, path: Path) -> None:
-    """Rename a file on FAT and sync it, since only that points its entry to the new content."""
+    """Rename a file on a FAT file system, and sync it.
+
+    On FAT, the directory entry on disk points to the new content only after that sync.
+    """
     temporary.replace(path)
     sync_file(path)
 

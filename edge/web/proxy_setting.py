@@ -50,7 +50,8 @@ class ProxySetting(Struct, frozen=True, kw_only=True):
     def except_neighbour(self, url: str, hub_urls: Iterable[str]) -> "ProxySetting":
         """Return the setting with ``url`` exempt from the proxy, if it points to a neighbour.
 
-        An IP address that no hub has belongs to a neighbour or was found by mDNS.
+        A URL counts as a neighbour's if its host is an IP address that is not in ``hub_urls``. That
+        includes addresses found by mDNS.
         """
         host = urlsplit(url).hostname or ""
         try:

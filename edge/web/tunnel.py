@@ -79,9 +79,10 @@ def inspection_error(proxy: ProxySetting, host: str) -> ProxyError:
 
 @contextmanager
 def detect_inspection(proxy: ProxySetting, host: str) -> Iterator[None]:
-    """Raise `ProxyError` if a TLS handshake with the hub shows that the proxy has intercepted it.
+    """Turn a TLS error in this context into `ProxyError`, if the proxy has intercepted TLS.
 
-    A certificate of the fleet's CA for another name is the hub's own fault.
+    A certificate that the fleet's CA has issued for another name is no sign of that. That error is
+    the hub's, and is raised unchanged.
     """
     try:
         yield
@@ -106,7 +107,7 @@ def _request(proxy: ProxySetting, host: str, port: int) -> bytes:
 def _append_byte(response: bytearray, byte: bytes) -> bool:
     """Append a byte to the proxy's response, and return whether its headers continue.
 
-    The bytes after them belong to the server.
+    The response is read byte by byte, because anything after the headers is the tunnel's data.
     """
     response += byte
     return bool(byte) and len(response) < HEADERS_BYTES_MAX and not response.endswith(HEADERS_END)

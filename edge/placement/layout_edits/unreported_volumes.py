@@ -1,7 +1,8 @@
 """Assumes that a renamed replica has created its volumes, even if no device has reported them.
 
-A device that loses its uplink during the first image pull starts the replica unseen. The successor
-has a new ID and no history, so it would otherwise start on another device with empty volumes.
+A device may start a replica and lose its uplink before it reports that. After a rename, the replica
+has a new ID, and nothing links it to that device. Without the assumption, it could start on another
+device with empty volumes.
 """
 
 from collections.abc import Collection, Iterable, Mapping
