@@ -178,7 +178,10 @@ class NetworkTrialService(OptionalService):
         await handler(call, stream)
 
     async def _start(self, call: RemoteCall, stream: CallStream) -> None:
-        """Wait until the site can spare the device, and begin the trial."""
+        """Begin a trial of new settings once the site can do without this device for a while.
+
+        A new proxy is tested first, and refused at once if it does not work.
+        """
         request = call.decode_body(NetworkRequest)
         if fault := await self._find_proxy_fault(self._read_change(request)):
             self._emit(f"keeping the old network settings: {fault}")
@@ -202,8 +205,8 @@ class NetworkTrialService(OptionalService):
     async def _find_proxy_fault(self, change: ProxyChange | FileChange) -> str:
         """Test a new proxy on a second connection; return why it fails, or "".
 
-        The working connection stays open, because it could not be reopened if its login has
-        expired.
+        The current connection stays open. If the old proxy's password has expired, that connection
+        could not be opened again.
         """
         self._check_change(change)
         if isinstance(change, ProxyChange) and not self._allows_neighbour(change):
@@ -357,7 +360,7 @@ class NetworkTrialService(OptionalService):
                 await asyncio.sleep(SETTLE_TIME)
 
     def _abandon_file(self) -> None:
-        """Request the old ``network.toml`` if the daemon stops during a trial."""
+        """Have the stored ``network.toml`` applied again, if the daemon stops during a trial."""
         path = self._settings.run / NETWORK_TRIAL_FILE
         if path.exists():
             with suppress(StoreError):
@@ -365,9 +368,10 @@ class NetworkTrialService(OptionalService):
                 files.write(self._settings.run / REQUEST_FILE, b"")
 
     def _describe_forgotten_trial(self, request: NetworkRequest) -> NetworkProgress:
-        """Return the result of a trial that is no longer in memory, from the stored settings.
+        """Return the result of a trial that is no longer in memory.
 
-        The trial may have been kept, with only the reply to its confirmation lost.
+        If the requested settings are the stored ones, the trial was confirmed, and only the reply
+        to the operator was lost. Otherwise it was reverted.
         """
         with suppress(EdgeError):
             if self._read_change(request).is_stored:

@@ -145,7 +145,11 @@ class _Wiper:
                 path.rmdir()
 
     def _remove_volumes(self) -> None:
-        """Remove Tutti's volumes, without force, as that would remove others' containers too."""
+        """Remove Tutti's volumes.
+
+        This does not use Podman's force option, which would also remove any other program's
+        container that mounts one.
+        """
         listing = VolumeStore(self._api).list_volumes()
         for volume in listing.image_volumes.values():
             if volume.uses_anonymous_volume:  # a failure must keep the volume that names it

@@ -127,7 +127,11 @@ def _unconfirmed_devices(inputs: FencingInput, site: str) -> Iterator[DeviceStat
 
 
 def is_within_upgraded_site(inputs: FencingInput, before: NodeName, after: NodeName) -> bool:
-    """Return whether a move stays in one upgraded site, whose voters grant both leases."""
+    """Return whether a replica moves within one site, and that site is *upgraded*.
+
+    That means that all its devices support `edge.site_features`. The site's voters then give the
+    new device a lease only after the old device's has ended.
+    """
     holder = inputs.statuses.get(before)
     if holder is None or holder.site != inputs.statuses[after].site:
         return False

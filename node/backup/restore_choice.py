@@ -37,8 +37,10 @@ def choose_after_error(
 ) -> RestoreChoice:
     """Decide whether a unit starts empty or waits, if its backup repository cannot be read.
 
-    A new site starts empty without its backup server, but only once restic has really tried to
-    reach it. A wrong password proves that a repository exists, which may have the unit's backups.
+    It starts empty only if no backup is known and the repository has never been opened, so that a
+    new site can start without its backup server. It still waits after a local error, because the
+    server was then not tried. It also waits after a wrong password, which proves that a repository
+    exists.
     """
     if record is None and not was_opened and error.code not in {"local", "wrong-password"}:
         return StartEmpty()

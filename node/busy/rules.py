@@ -84,7 +84,10 @@ class BusyTimer(Struct, frozen=True, kw_only=True):
     """The seconds since boot at which `waited` was exact."""
 
     def elapsed(self, now: float) -> float:
-        """Return the seconds of waiting. After a boot, this may be too low, but never too high."""
+        """Return the seconds for which the probe has delayed restarts so far.
+
+        The clock restarts at a boot, so the result may then be too low. It is never too high.
+        """
         return self.waited + max(0.0, now - self.counted_at)
 
     def advance(self, revision: int, now: float) -> "BusyTimer":

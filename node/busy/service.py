@@ -166,8 +166,8 @@ class BusyService(OptionalService):
     def _peer_entries(self, key: str, shape: type[T]) -> Iterator[tuple[str, T]]:
         """Yield each neighbour's name and its gossip entry for ``key``.
 
-        A lost neighbour still counts for a while, because a crashed daemon's containers keep
-        running.
+        An unreachable neighbour is included for `DEAD_PEER_TIMEOUT`. Only its daemon may have
+        crashed, and its containers would then still be running.
         """
         view = self._mesh.view
         for device, peer in view.peers.items():

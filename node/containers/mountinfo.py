@@ -52,7 +52,8 @@ def paths_to_same_folder(mountinfo: str, path: str) -> tuple[str, ...]:
 def is_source_deleted(mountinfo: str, source: str, target: str) -> bool:
     """Return whether the bind mount of ``source`` at ``target`` holds a deleted file or folder.
 
-    The mount point differs from ``target`` if the image has a symlink on the way, like /var/run.
+    Mounts are also matched by their last path component. If ``target`` contains a symlink, such as
+    /var/run, ``mountinfo`` shows the resolved path instead.
     """
     for mount in _parse(mountinfo):
         root = mount.root.removesuffix(DELETED_ROOT_SUFFIX)

@@ -147,9 +147,9 @@ def with_site_stops(replicas: Iterable[Replica], stops: Collection[SiteStop]) ->
 
 
 def mark_as_old_in_blue_green(replicas: Iterable[Replica]) -> tuple[Replica, ...]:
-    """Mark the replicas as the old (blue) side of a blue-green rollout.
+    """Return the replicas, marked as the old (blue) side of a blue-green rollout.
 
-    Jobs and ``strict`` services are dropped, because they would run twice.
+    Jobs and ``strict`` services are left out, because they must not run on both sides at once.
     """
     services = (each for each in replicas if not (each.workload.run or each.is_at_most_once))
     return tuple(replace(e, is_blue=True, starts_first=False, has_baked=False) for e in services)
@@ -181,7 +181,10 @@ def with_other_runs(
 def with_finished_init_jobs(
     replicas: Iterable[Replica], finished: Mapping[str, int]
 ) -> tuple[Replica, ...]:
-    """Mark the run-once jobs whose output came with replicated data as finished."""
+    """Return the replicas, with each job that fills a volume marked as done if in ``finished``.
+
+    Such a job has run on another device, and its output came here with the replicated data.
+    """
     return tuple(
         replace(each, ended=finished[each.slot])
         if each.fills_volume and each.slot in finished

@@ -34,7 +34,7 @@ def lacks_leader(slot: str, states: LeaderStates) -> bool:
 
 
 def is_catching_up(slot: str, states: LeaderStates) -> bool:
-    """Return whether a replica is neither the ready leader nor able to take over from it."""
+    """Return whether a ``leader`` workload's replica can neither serve as leader nor take over."""
     state = state_for(slot, states)
     return state is not None and not (state.is_ready and _node_of(slot) in state.available)
 

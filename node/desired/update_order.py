@@ -108,7 +108,10 @@ def port_hold(
 
 
 def _port_holder(own: Workload, old: Deployment, new: Deployment, local: Container[str]) -> str:
-    """Return a local workload that keeps a host port which the update of ``own`` adds, or ""."""
+    """Return the name of a local workload that uses a host port which ``own`` now wants, or "".
+
+    Only a workload that has the port in both the ``old`` and the ``new`` revision counts.
+    """
     added = [each for each in own.ports if each not in old.workloads_by_name[own.name].ports]
     for other in new.workloads:
         previous = old.workloads_by_name.get(other.name)

@@ -179,7 +179,7 @@ class SicknessMonitor(Struct, kw_only=True):
         return self._symptoms.get(cause, Symptom(inf)).since <= since
 
     def is_podman_failing(self, now: float) -> bool:
-        """Return whether Podman's container list is overdue. This precedes a sick verdict."""
+        """Return whether Podman's container list is late, even if the device is not yet sick."""
         return self.has_symptom(Cause.PODMAN, since=now - PODMAN_DOUBTED_AFTER)
 
     def evaluate(self, view: MeshView, failure_timeout: float, now: float) -> bool:

@@ -51,8 +51,9 @@ async def find_duplicate(state: NetworkState, attempts: int) -> tuple[str, bytes
 async def find_black_hole(neighbours: Collection[str], routers: Collection[str]) -> tuple[int, int]:
     """Find an MTU black hole: return the MTU and the largest packet that passes, or zeros.
 
-    If large packets reach one neighbour or a router, the fault is on another device's link.
-    A router's silence proves nothing, because many ignore large pings.
+    The result is zeros if large pings reach any neighbour or router, because this device's link is
+    then not at fault. It is also zeros if there is no neighbour to ping. Routers alone cannot show
+    the fault, because many ignore large pings.
     """
     mtu = max(map(_route_mtu, neighbours), default=0)
     if not mtu or await _passes(neighbours, mtu) is not False or await _passes(routers, mtu):

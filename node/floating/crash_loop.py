@@ -17,7 +17,11 @@ SUSPENSION = 10.0
 
 
 class CrashLoopDetector:
-    """Counts the daemon's short runs. Each is counted at its start, as a kill records nothing."""
+    """Counts how often in a row the daemon has ended soon after its start.
+
+    Each start is counted at once, because a killed daemon cannot record its end. The count is reset
+    once the daemon has run for `STABLE_AFTER`.
+    """
 
     def __init__(self, run: StateFolder, now: float) -> None:
         self._run = run

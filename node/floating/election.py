@@ -296,7 +296,7 @@ class Election(Struct, kw_only=True):
             self._request_every(ANNOUNCE_INTERVAL, now)
 
     def _defend(self, now: float) -> None:
-        """Announce the floating address again after another machine has sent ARP for it."""
+        """Announce the floating address again if another machine has just sent ARP for it."""
         if now in self._arp.strangers.values() and now >= self._defended_at + DEFEND_INTERVAL:
             self._defended_at = self._announced_at = now
             self._actions.append("announce")

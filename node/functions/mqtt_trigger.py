@@ -191,7 +191,7 @@ class MqttTrigger(Struct, kw_only=True):
     async def _subscribe(
         self, broker: MqttClient, address: BrokerAddress, *, is_resumed: bool
     ) -> Disconnected:
-        """Keep the subscription's options current; return only if it is refused."""
+        """Subscribe, and subscribe again whenever the options change; return only on a refusal."""
         topic = self.access.source.topic
         try:
             while True:

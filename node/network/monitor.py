@@ -107,9 +107,10 @@ class NetworkMonitor(Struct, kw_only=True):
             self.request_replan()
 
     def _check_forwarding(self) -> None:
-        """Detect that IP forwarding was turned off, as by reloading a hardened sysctl.conf.
+        """Check whether IP forwarding was turned off, as by reloading a hardened sysctl.conf.
 
-        IPv6 is only reported: with forwarding, the device may ignore router advertisements.
+        IPv4 forwarding is turned on again. IPv6 forwarding is only reported as a problem, because
+        turning it on may make the device ignore router advertisements.
         """
         if self.overlay.needs_forwarding and _is_zero(str(wireguard.IP_FORWARD_SYSCTL)):
             self.request_refresh()

@@ -164,7 +164,10 @@ def _entries(state: NetworkState) -> Iterator[SetEntry]:
 
 
 def _may_publish(endpoint: ContainerEndpoint, state: NetworkState) -> bool:
-    """Return whether a replica may publish its ports. Site-wide ports go only to a ready leader."""
+    """Return whether a replica may publish its ports on this device.
+
+    If a ``leader`` workload has site-wide ports, only its ready leader may.
+    """
     key = endpoint.workload_key
     route = state.leaders.get(key)
     return route is None or key not in state.site_ports or route.backend == endpoint.slot

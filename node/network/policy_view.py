@@ -32,7 +32,9 @@ class PolicyView(Struct, frozen=True, kw_only=True):
     def for_caller(self, deployment: str, workload: str) -> Mapping[str, Deployment]:
         """Return the deployments from which a local workload's network policy is computed.
 
-        An updated workload sees only its own revision, so a canary is tested with its final policy.
+        During a rollout, the rules of the old and the new revision are normally merged. A workload
+        that is already updated gets only the new rules, so that a canary is tested with its final
+        policy.
         """
         is_merged = self.deployments.get(deployment) is not self.newest.get(deployment)
         if not is_merged or (deployment, workload) in self.outdated:

@@ -218,9 +218,11 @@ class ReadingCollector(Struct, OptionalService):
 def _find_brokers(
     replica: Replica, containers: Sequence[Container]
 ) -> Iterator[tuple[Collect, Container | None]]:
-    """Yield each ``collect`` entry with each local broker container to connect to, or None.
+    """Yield each ``collect`` entry with the local broker container to connect to.
 
-    During an update, sensors are connected to both the old and the new container.
+    The container is None if the broker is not this replica, or has no address of its own. During an
+    update, an entry is yielded for both the old and the new container, because sensors may be
+    connected to either.
     """
     for entry in replica.workload.collect:
         if not _is_own_broker(replica, entry):

@@ -216,15 +216,15 @@ class Coordinator(Struct, kw_only=True):
         return next(filter(None, blockers), "")
 
     def _resign(self) -> list[str]:
-        """Start handing over each leadership that this device holds; return those replicas."""
+        """Start handing over each leadership that this device holds; return those replicas' IDs."""
         leaders = self.failover.failover_loop.leaders
         slots = sorted(self.failover.agent.assigned)
         return [slot for slot in slots if leaders and leaders.hand_over(Slot(slot))]
 
     def _successor_blocker(self, resigned: list[str]) -> str:
-        """Return why the device must stay up until a new leader is ready, or "".
+        """Return why the device must stay up, or "" once each ``resigned`` leader is replaced.
 
-        The election may need this device's vote.
+        The device waits because the election of the new leader may need its vote.
         """
         leaders = self.failover.agent.site_decision.leaders
         for slot in resigned:

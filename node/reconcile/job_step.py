@@ -77,7 +77,8 @@ def job_health_sample(status: ReplicaStatus) -> HealthSample:
 def _stop_actions(inputs: ReplicaStepInput, job: JobState) -> tuple[Action, ...]:
     """Return the action that stops a job that has exceeded its timeout or storage limit.
 
-    At a stopped site, a run may finish, unless it has no timeout and so may never do that.
+    After `edgectl stop --site`, a running job is allowed to finish. A job without a timeout is
+    stopped instead, because it might never finish.
     """
     current = inputs.current
     reason = job.stop_reason or inputs.storage_violation

@@ -126,7 +126,11 @@ class SecretRotator(Struct, kw_only=True):
         self.rotation.delays = {slot: hold for slot, hold in holds.items() if hold}
 
     def _protect_copies(self, replicas: Iterable[Replica]) -> None:
-        """Delay a ``leader`` replica's restart for new secrets until enough copies remain."""
+        """Delay the restart of a ``leader`` workload's replica for new secrets, if that is unsafe.
+
+        It waits until enough current copies of the data would remain, and then for its turn within
+        the site's disruption limits.
+        """
         site = self.agent.site_decision
         delays = self.rotation.delays
         asking = set()

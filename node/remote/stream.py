@@ -43,7 +43,7 @@ class FramePublisher:
         self._turn = asyncio.Lock()
 
     async def wait_for_room(self) -> None:
-        """Wait until the link has room for a chunk. Calls take turns."""
+        """Wait until the congestion window has room for a chunk. Calls are served in order."""
         async with self._turn:
             while not self._window.has_room or self._frames_in_flight >= FRAMES_IN_FLIGHT_MAX:
                 self._acknowledged.clear()

@@ -114,9 +114,9 @@ def assigned_candidate(
 ) -> Candidate:
     """Return the revision that the hub assigns to a replica, as a candidate to check.
 
-    The hub may not know yet that a revision has failed here, so assigning that revision is not a
-    violation. If the saved replica list was damaged, a revision that this device accepted before
-    needs no open wave. Neither exception allows a downgrade.
+    Normally this device's wave must be open for it. That check is skipped in two cases, unless the
+    revision is older than the current one. The revision may have failed here, which the hub may not
+    know yet. Or the device may have accepted it before, and then lost its saved list of replicas.
     """
     gates = rules.device.rollout_gates
     key = (place.slot, place.version)
@@ -170,7 +170,10 @@ def _arrival_fallbacks(place: ReplicaPlace, rules: PlacementRules) -> Candidates
 
 
 def recorded_revision(slot: str, rules: PlacementRules) -> int:
-    """Return the revision that a replica continues with if it comes here, or 0 if unknown."""
+    """Return the revision that a replica continues with if it moves to this device; 0 if unknown.
+
+    That is the revision that its owner last announced, unless its data or its group needs another.
+    """
     own = max(rules.device.ownership.recorded.get(slot, 0), data_revision(slot, rules))
     return _group_revisions(slot, rules).get(slot, own)
 
@@ -207,7 +210,11 @@ def _group_revisions(slot: str, rules: PlacementRules) -> dict[str, int]:
 
 
 def data_revision(slot: str, rules: PlacementRules) -> int:
-    """Return the oldest revision that may open a replica's data here; 0 for any."""
+    """Return the oldest revision that may open a replica's data here; 0 for any.
+
+    That is the revision that last wrote the data. After a rollback, the rollback target may open it
+    too.
+    """
     writer = rules.device.ownership.writers.get(slot, 0)
     newest = rules.deployments.get(deployment_of(slot))
     if newest is None or writer > newest.version:

@@ -43,7 +43,7 @@ class RuleWatch(Struct, kw_only=True):
     """Only those of the series that are beyond a limit, or have made a rule fire."""
 
     def observe(self, new: frozenset[str], now: float, *, has_old: bool) -> None:
-        """Note the IDs of the workload's new containers, and whether an old one still runs."""
+        """Record which containers run the new revision, and whether an old one still runs."""
         self.new_containers = new
         self._alone_since = math.inf if has_old else min(self._alone_since, now)
         for name, tracker in tuple(self._trackers.items()):

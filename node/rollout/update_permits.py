@@ -281,7 +281,8 @@ class UpdatePermits(Struct, kw_only=True):
     def _next_slot(self, name: str, inputs: UpdatePermitInput) -> Slot | None:
         """Return the next replica of a deployment to update.
 
-        Failing replicas go first, and then those that cannot start: both would block the others.
+        Failing replicas go first, and then others that are down. Both count against the disruption
+        limits, and so would keep the healthy replicas from being updated.
         """
         broken = {slot for slot, each in inputs.replicas.items() if each.is_broken}
         down = {slot for slot, e in inputs.replicas.items() if not (e.is_up_to_date or e.is_exempt)}

@@ -124,7 +124,10 @@ class JobConfig(Struct, frozen=True, kw_only=True):
 
     @property
     def may_be_daemon(self) -> bool:
-        """Return whether the job may really be a daemon, so interruptions use up no retries."""
+        """Return whether the job may be a long-running program that never finishes by itself.
+
+        A reboot or another interruption then does not use up its retries.
+        """
         return self.may_run_until_stopped and not self.is_strict
 
 

@@ -266,7 +266,11 @@ def _expected_name(url: str, trust: Trust) -> str:
 
 
 def _verify_voucher(device: Device, join: JoinFile, hub: HubApi) -> Accepted | Known:
-    """Verify the join token. If its signer's key has lapsed, use the hub's countersigned copy."""
+    """Verify the join token, or raise `TrustError`.
+
+    If its signer's key was removed or has expired, the hub's copy of the token is verified instead,
+    because another operator may have countersigned that.
+    """
     verdict = judge(join.voucher, device.ledger, device.clock())
     if isinstance(verdict, Refused) and verdict.reason in authority.LAPSED_KEY_REASONS:
         copy = judge(hub.fetch_token_copy(join.voucher), device.ledger, device.clock())

@@ -123,11 +123,11 @@ class NewVolumes:
         return any(self._separators.get(key, set()) - {separator} for key in keys)
 
     def lacked_volumes(self, owner: ReplicaOwner, slot: Slot, names: Collection[str]) -> bool:
-        """Return whether a replica's last device reports that the volumes never existed.
+        """Return whether a replica's last device reports that its volumes never existed.
 
-        A device that was waiting for its data lacks the volumes too, but they existed elsewhere.
-        Return False also if it waits for other volumes, because a rollback would use the permit to
-        create those.
+        It is not enough that the device lacks them, because it may have been waiting for data that
+        exists elsewhere. The result is also False if the device was waiting for other volumes. A
+        rollback would then use the permit to create those empty.
         """
         former = self._current.statuses.get(owner.node)
         if former is None or former.volumes is None:

@@ -39,7 +39,8 @@ def is_withheld(
 def _may_have_been_strict(slot: Slot, ledger: Ledger, failover_mode: FailoverMode) -> bool:
     """Return whether a replica was ``strict`` in its previous revision, or may have been.
 
-    Without a rollout, the device may not have the previous revision.
+    If this device lacks that revision, the result is True only for an update without a rollout. A
+    device need not keep the previous revision for such an update.
     """
     fallback = ledger.deployments[deployment_of(slot)].fallback
     version = next((each.version for each in ledger.plan_slots if each.slot == slot), fallback)

@@ -15,7 +15,7 @@ from node.desired.resolved import ReplicaRevision, ResolvedReplica
 
 
 class ProposedUpdate(Struct, frozen=True, kw_only=True):
-    """A replica's update from the revision that it runs meanwhile to the chosen one.
+    """A replica's update to the chosen revision, from ``interim``: the one it runs if it must wait.
 
     The two revisions may be the same.
     """

@@ -140,7 +140,10 @@ def _replicated_volumes(revision: ReplicaRevision) -> frozenset[str]:
 def _missed_update(
     choice: RevisionChoice, candidates: Candidates, inputs: DesiredStateInput
 ) -> RevisionChoice | None:
-    """Return the revision for a replica that was updated while on a neighbour, or None."""
+    """Return the revision for a replica that returns here after an update on a neighbour.
+
+    Return None if the replica has missed no update, so that ``choice`` stands.
+    """
     place = choice.place
     if place is None or place.slot in inputs.site.ownership.others:
         return None

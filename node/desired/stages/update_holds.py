@@ -134,9 +134,10 @@ def _secret_hold(
 
 
 def _must_ask_if_busy(update: ProposedUpdate, inputs: DesiredStateInput) -> bool:
-    """Return whether an update restarts a replica that a ``busy`` probe protects.
+    """Return whether an update must wait for the answer of a ``busy`` probe.
 
-    A takeover, a rollback, a stopped replica and an emergency never wait.
+    It must if it restarts a replica that such a probe protects. A takeover, a rollback, a stopped
+    replica and an update with ``--now`` never wait.
     """
     before = update.replica.present
     after = update.replica.chosen

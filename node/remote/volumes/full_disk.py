@@ -42,7 +42,10 @@ def is_idle(context: HandlerContext, volume: VolumeRequest) -> bool:
 async def back_up_idle_volume(
     context: HandlerContext, volume: VolumeRequest, stream: CallStream
 ) -> None:
-    """Send a tar archive of an unused volume without a snapshot, for which there is no space."""
+    """Send a tar archive of an unused volume, read directly because a snapshot would not fit.
+
+    Raises `ConfigError` if the volume was used meanwhile.
+    """
     folder = await _find_folder(context, volume)
     before = await podman_api.run_in_thread(folder_tar.measure_folder, folder, math.inf)
     await copy_handler.send_archive(folder_tar.stream_folder(folder), stream)

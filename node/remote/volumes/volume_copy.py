@@ -79,7 +79,10 @@ async def save_volume(call: RemoteCall, stream: CallStream) -> None:
 
 
 async def _require_kept(context: HandlerContext, volume: VolumeRequest) -> None:
-    """Raise if a volume was removed while it was read, as happens to tails on a full disk."""
+    """Raise if a volume was removed while it was read.
+
+    A device with a full disk removes tails (the last writes that a failover lost) by itself.
+    """
     if await helper_containers.volume_path(context, volume) is None:
         raise ConfigError(f"cannot read all of {volume.title}: it was removed meanwhile")
 

@@ -62,7 +62,10 @@ async def list_volumes(call: RemoteCall, stream: CallStream) -> None:
 
 
 async def _check_podman(context: HandlerContext) -> None:
-    """Raise if Podman hangs. The test lists volumes, which a busy container does not block."""
+    """Raise `Unreachable` if Podman does not answer in time.
+
+    The test request lists volumes, because a busy container cannot delay that request.
+    """
     try:
         async with asyncio.timeout(PODMAN_TIMEOUT):
             await helper_containers.list_podman_volumes(context)

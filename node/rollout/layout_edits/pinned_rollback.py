@@ -43,7 +43,7 @@ def is_duplicate(place: ReplicaPlace, rules: PlacementRules) -> bool:
 
 
 def _pinning_revision(place: ReplicaPlace, rules: PlacementRules) -> int:
-    """Return the revision that a rollback returns to if it has ``failover = "none"``, or 0."""
+    """Return the rollback target, if the replica must roll back and has no failover there; or 0."""
     newest = rules.deployments.get(place.deployment)
     if newest is None or not 0 < newest.fallback < place.version:
         return 0

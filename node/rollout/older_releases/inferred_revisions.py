@@ -68,7 +68,11 @@ def superseded_announcements(ledger: Ledger, announced: Mapping[Slot, int]) -> d
 def replica_settings(
     ledger: Ledger, slot: str, revisions: DeploymentsByRevision, running: Mapping[str, int]
 ) -> FailoverSettings:
-    """Return a replica's failover settings; ``running`` has revisions from claims and the plan."""
+    """Return a replica's failover settings.
+
+    ``running`` has each replica's presumed revision, from the neighbours' gossip and the failover
+    plan.
+    """
     newest = ledger.deployments[deployment_of(slot)]
     deployment = _defining_revision(ledger, slot, revisions, running)
     is_pinned = False

@@ -92,5 +92,5 @@ def paginate_document_versions(versions: DocumentVersions) -> Iterator[DocumentV
 
 
 def has_long_names(request: VersionsRequest) -> bool:
-    """Return whether a neighbour with an older release would ignore a request."""
+    """Return whether a request has document names that are too long for an older release."""
     return any(len(name) > LEGACY_NAME_MAX for name, _ in request.held)
