@@ -9,7 +9,9 @@ from edge import manifest
 from edge.ctl.commands.simulate import simulate
 from tests.support import manual
 
-ONE, TWO, THREE, LEADER = manual.code_blocks("start/choose-settings.md", "toml")
+ONE, TWO, LEADER = manual.code_blocks("start/choose-settings.md", "toml")
+THREE = TWO.replace("[workload.db]\n", '[workload.db]\nfailover = "strict"\nlease = "30s"\n')
+"""The page describes this manifest as an edit of the one for two devices."""
 DATABASE = "shop/db~shop-1"
 FAULT_AT = 60
 """Seconds; by then the database has its lease, and the standby has a copy."""
