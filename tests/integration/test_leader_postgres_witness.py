@@ -3,6 +3,7 @@
 The tests share one lab and run in order, while clients outside keep writing.
 """
 
+import json
 import threading
 import time
 from collections.abc import Iterator
@@ -41,11 +42,13 @@ def check_waits_for(shop: LeaderShop, standby: str, leader: str) -> None:
         return leader in shop.find_condition(standby, conditions.NO_LEADER).get("waits_for", "")
 
     def is_reported() -> bool:
-        problems = shop.lab.edgectl("status", "-o", "json", code=None).stdout
-        return any(leader in line and "volumes promote" in line for line in problems.splitlines())
+        status = json.loads(shop.lab.edgectl("status", "-o", "json", code=None).stdout)
+        return any(leader in each["waits_for"] for each in status["leaders"])
 
     shop.wait(is_waiting, f"{standby} waits for {leader}")
     shop.wait(is_reported, f"status names {leader}", every=2)
+    remedy = f"volumes promote shop/data@{standby}"
+    shop.wait(lambda: remedy in shop.lab.edgectl("doctor", code=None).stdout, "a remedy", every=2)
     # A voter waits a minute after its boot if another is missing.
     time.sleep(max(0.0, began_at + events.PARTIAL_BOOT_LIMIT - time.monotonic()))
     writes = (*shop.seller.writes, *shop.writers[standby].writes)
