@@ -73,7 +73,10 @@ class TreeChecksum(msgspec.Struct, frozen=True):
 
 
 class JournalWriter:
-    """Writes a journal: length-prefixed batches, then the snapshot, then a checksum of both."""
+    """Writes the journal in which a standby stores a sync before applying it to its copy.
+
+    The file has length-prefixed batches of changes, then the snapshot, then a checksum of both.
+    """
 
     def __init__(self, path: Path) -> None:
         self._file = path.open("wb")

@@ -54,7 +54,8 @@ def _container_control(lines: Iterable[str], container: str) -> list[Path]:
 def pause_lock(notes: Path) -> AbstractContextManager[None]:
     """Return the lock for pausing containers, so that a sync and a backup never pause at once.
 
-    Otherwise one job would resume the other's containers.
+    Otherwise one job would resume the other's containers. ``notes`` is the folder in which the
+    paused containers are recorded.
     """
     return files.lock_folder(notes)
 

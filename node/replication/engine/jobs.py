@@ -116,7 +116,11 @@ class DropSparesJob(Struct, frozen=True, tag=True):
 
 
 class CloneSizeJob(Struct, frozen=True, tag=True):
-    """Return the disk space that a copy's restore points will need when the copy is promoted."""
+    """Return the extra disk space that promoting a copy needs in order to keep its restore points.
+
+    The points are stored as differences from the copy, so they need a duplicate of it once it is in
+    use.
+    """
 
 
 class ExportJob(Struct, frozen=True, tag=True):
@@ -142,7 +146,7 @@ class InspectJob(Struct, frozen=True, tag=True):
 
 
 class SealJob(Struct, frozen=True, tag=True):
-    """Check the copy that a restore has written, make it durable, and return its snapshot."""
+    """Check that a backup was restored completely, flush it to disk, and return its `Snapshot`."""
 
 
 class RenameJob(Struct, frozen=True, tag=True):

@@ -61,11 +61,11 @@ def record_sync(store: Path, job: SendJob, index: CopyIndex) -> None:
 
 
 def record_idle(store: Path, job: SendJob, index: CopyIndex, committed: Position | None) -> None:
-    """Update the volumes' sync marker file after a sync that found no changes.
+    """Update the marker file, which describes the volumes' last sync, after a sync without changes.
 
-    The marker's time is refreshed every `IDLE_REFRESH_INTERVAL`. If the marker has no digest of the
-    volumes yet, one is computed from ``index``, provided that the marker is for the ``committed``
-    sync, which the index describes.
+    The marker's time is refreshed at most every `IDLE_REFRESH_INTERVAL`. A missing digest of the
+    volumes is computed from ``index``, the sender's list of their files. That list describes the
+    sync at ``committed``, so the marker must be for the same sync.
     """
     if (marker := _read_marker(store, job.marker)) is None:
         return
@@ -77,7 +77,10 @@ def record_idle(store: Path, job: SendJob, index: CopyIndex, committed: Position
 
 
 def unsynced_seconds(store: Path, job: CompareJob) -> float:
-    """Return a lower bound on the seconds between the volumes' last sync and their last write."""
+    """Return for at least how many seconds the volumes were still written after their last sync.
+
+    This shows how much a takeover has lost. The result is 0 if the time of that sync is unknown.
+    """
     marker = _read_marker(store, job.marker)
     if marker is None or not marker.synced_at:
         return 0.0

@@ -88,9 +88,10 @@ class Digests(_Operation, frozen=True, tag=4):
 
 
 class Cut(_Operation, frozen=True, tag=5):
-    """A record in a restore point's delta: use only the first ``size`` bytes of the base's file.
+    """An entry in a restore point's delta that limits how much of a file comes from the base.
 
-    With a size of 0, the file or folder in the base is not used at all.
+    When the point is restored, only the first ``size`` bytes of the base's file are used. With a
+    size of 0, the file or folder in the base is not used at all.
     """
 
     size: Offset

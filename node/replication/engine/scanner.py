@@ -97,9 +97,11 @@ class ScanPass:
         quick_hashes: QuickHashes | None = None,
         exclude: Sequence[str] = (),
     ) -> Iterator[Operation]:
-        """Yield the changes of the volumes, given as name → folder.
+        """Yield the operations that bring a copy up to date with the volumes.
 
-        A path that matches a pattern of ``exclude`` is treated as if it did not exist.
+        ``volumes`` maps each volume's name to its folder. With ``quick_hashes``, chunks whose fast
+        64-bit hash is unchanged are skipped. A path that matches a pattern of ``exclude`` is
+        treated as if it did not exist.
         """
         self._exclude = exclude
         self._quick_hashes = quick_hashes

@@ -131,10 +131,10 @@ class SnapshotTaker(Struct, kw_only=True):
         self._emit_all(changes)
 
     def confirm(self) -> None:
-        """Check that the quick hashes have not hidden a change; raise `TemporaryError` if so.
+        """Check that a hash collision has not hidden a change; raise `TemporaryError` if it has.
 
-        A sync skips the chunks whose 64-bit hash is unchanged. This reads them again and compares
-        their full digests, while the containers run.
+        For speed, a sync skips the file chunks whose 64-bit hash is unchanged. This reads those
+        chunks again and compares their full digests, while the containers run.
         """
         if self._quick_hashes:
             self._quick_hashes.confirm(self.volumes, self.check)

@@ -166,7 +166,7 @@ class LeaderInput(Struct, frozen=True, kw_only=True):
 
     @property
     def announced(self) -> Notice:
-        """Return the leading neighbour's gossip about this unit, or an empty notice."""
+        """Return the gossip of the neighbour whose replica is the leader, or an empty notice."""
         return next((each for each in self.notices if each.role == "primary"), Notice("none"))
 
 
@@ -275,7 +275,10 @@ class UnitInput(Struct, frozen=True, kw_only=True):
 
     @property
     def keeps_points(self) -> bool:
-        """Return whether the primary takes the restore points itself, from a local copy."""
+        """Return whether the primary takes restore points itself, because the unit has no standbys.
+
+        It takes them from a second copy of the data on its own disk.
+        """
         return self.local_interval is not None
 
     def name(self, device: str) -> str:
@@ -288,7 +291,11 @@ class UnitInput(Struct, frozen=True, kw_only=True):
 
     @property
     def stored_volumes(self) -> tuple[str, ...]:
-        """Return the unit's named volumes, except those added since its record was saved."""
+        """Return the unit's named volumes that this device's stored record already covers.
+
+        Volumes that an update has added since are left out. If there is no record, or it covers
+        none of them, all volumes are returned.
+        """
         held = self.unit.limited_to(self.record.unit.all_volumes) if self.record else self.unit
         return held.volumes or self.unit.volumes
 

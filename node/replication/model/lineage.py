@@ -68,10 +68,13 @@ class Lineage(Struct, frozen=True, kw_only=True):
     def resume(self, sent: Position | None, random: int, in_use: Container[int]) -> "Lineage":
         """Return the lineage with a new epoch, for a primary that restarts on the same data.
 
-        The new epoch descends from ``sent``, the last sync that the disk contains. ``sent`` is None
-        if the old epoch had no sync. The new ID is higher than the old one, because among copies of
-        one generation the higher epoch counts as newer. The step is random, so that two starts from
-        one disk image get different IDs.
+        The new epoch descends from ``sent``, the last sync that the disk contains, which is None if
+        the old epoch had no sync. If the lineage gets too long, the epochs in ``in_use``, which
+        standbys' copies still have, are dropped last.
+
+        The new ID is higher than the old one, because among copies of one generation the higher
+        epoch counts as newer. It rises by a ``random`` amount, so that two starts from one disk
+        image get different IDs.
         """
         epoch = (self.epoch + 1 + random % EPOCH_STEP_LIMIT) % EPOCH_LIMIT
         if sent is None:
@@ -88,7 +91,9 @@ class Lineage(Struct, frozen=True, kw_only=True):
     def join(self, other: "Lineage", sync: int, in_use: Container[int]) -> "Lineage":
         """Return this lineage with the ancestors of ``other`` added, for two units that merge.
 
-        The result also descends from the current epoch of ``other``, up to sync number ``sync``.
+        The result also descends from the current epoch of ``other``, up to sync number ``sync``. If
+        the lineage gets too long, the epochs in ``in_use``, which standbys' copies still have, are
+        dropped last.
         """
         past = (*other.ancestors, Position(other.epoch, sync), *self.ancestors)
         return replace(self, ancestors=_trim(past, in_use))

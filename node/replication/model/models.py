@@ -134,7 +134,7 @@ class Snapshot(Struct, frozen=True, kw_only=True):
 
     @property
     def rank(self) -> tuple[int, int, int]:
-        """Return the sort key for versions of the data; the highest wins."""
+        """Return (generation, epoch, sync number), by which the newest data sorts highest."""
         return self.lineage.generation, self.lineage.epoch, self.sync
 
     def missing_volumes(self, unit: Unit) -> tuple[str, ...]:

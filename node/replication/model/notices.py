@@ -79,7 +79,7 @@ class Notice(Struct, frozen=True, array_like=True):
 
     @property
     def rank(self) -> tuple[int, int, int]:
-        """Return the sort key for versions of the data; the highest wins."""
+        """Return (generation, epoch, sync number), by which the newest data sorts highest."""
         return self.generation, self.position.epoch, self.position.sync
 
     @property
@@ -141,10 +141,10 @@ def volume_hashes(unit: Unit) -> tuple[int, ...]:
 
 
 def lease_unit(unit: Unit, lease: str) -> Unit:
-    """Return a unit named after a ``leader`` workload's lease, for use as a gossip key.
+    """Return a stand-in unit with the ID ``lease``, under which a ``leader`` workload gossips.
 
-    Each of the workload's replicas is a unit of its own. They need this common key to agree on when
-    an update may start.
+    Each replica of such a workload is a unit of its own, with its own gossip key. The workload's
+    lease name gives them a common key, which they need to agree on when an update may start.
     """
     return Unit(id=lease, slots=unit.slots)
 

@@ -71,10 +71,10 @@ def by_priority(points: Sequence[RestorePoint]) -> list[RestorePoint]:
 
 
 def guarding_point(points: Sequence[RestorePoint], new: Snapshot) -> RestorePoint | None:
-    """Return the restore point with the last good state before the primary's boot, or None.
+    """Return the restore point with the last good data from before the primary's reboot, or None.
 
-    While the replicas have not been healthy since that boot, the ``new`` data may be damaged. A
-    standby must then not drop this point to make room for a sync.
+    ``new`` describes the incoming sync. Its data may be damaged if the replicas have not been
+    healthy since that reboot. A standby must then not drop this point to make room for the sync.
     """
     series = (e for e in points if e.reason == "boot" and e.series == new.marks.boot_series)
     return next(series, None)

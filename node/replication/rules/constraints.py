@@ -75,8 +75,9 @@ def limit_replicas(
 def _handed_over(decided: DecidedUnit) -> tuple[str, ...]:
     """Return the replicas that this device gives up, because it has sent their data to a neighbour.
 
-    Return none if that neighbour is lost and this device may take the replicas back with the data
-    that it still has. Otherwise it would give them up and take them over again at each step.
+    The result is empty if that neighbour is now unreachable, and this device may run the replicas
+    again on the data that it still has. Without that exception, it would give them up and take them
+    back in an endless loop.
     """
     inputs = decided.inputs
     target = decided.machine.decision.hand_to
@@ -97,7 +98,10 @@ def _restored_replicas(inputs: UnitInput) -> tuple[str, ...]:
 def _finished_jobs(
     inputs: UnitInput, assigned: Mapping[str, ReplicaPlace]
 ) -> Iterator[tuple[str, int]]:
-    """Yield (replica, revision) if that revision's run-once job already ran on this data."""
+    """Yield (replica ID, revision) for run-once jobs whose output the unit's data already has.
+
+    Those jobs must not run again at that revision, for example after the data has moved here.
+    """
     record = inputs.record
     if record and record.history.finished:
         yield from ((slot, record.history.finished) for slot in inputs.unit.slots)
@@ -108,7 +112,11 @@ def _finished_jobs(
 
 
 def _writers(decided: DecidedUnit) -> dict[str, int]:
-    """Return the revision that last wrote a unit's data, for each replica that may open it."""
+    """Map each replica that uses a unit's data to the revision that last wrote that data.
+
+    No older revision may start on it. The result is empty if that revision is unknown, or if this
+    device's own replicas already use the original.
+    """
     inputs = decided.inputs
     record = inputs.record
     if record is None or (record.role in {"primary", "released"} and inputs.local.writer):
@@ -140,10 +148,11 @@ def next_step_at(
 def limit_failover(
     decided: Collection[DecidedUnit], failover: FailoverInput, owners: Mapping[Slot, str]
 ) -> tuple[FailoverInput, frozenset[Slot]]:
-    """Return the failover input, limited so that replicas move only to devices with their data.
+    """Restrict failover so that replicas move only to devices that have their data.
 
-    The second result is this device's replicas that no neighbour can take over, because no move of
-    their data is in progress.
+    Return the restricted failover input, and a set of this device's own replicas. Those replicas
+    cannot be handed over, because no move of their data is in progress, so a shutdown need not wait
+    for them. ``owners`` has each replica's owner.
     """
     held: set[Slot] = set()
     stuck: set[Slot] = set()
@@ -212,11 +221,11 @@ def _without_futile(
 
 
 def _lease_wait(inputs: UnitInput, failover: FailoverInput) -> float:
-    """Return by how many seconds to bring forward the takeover from a sick ``strict`` owner.
+    """Return how many seconds early to claim the ``strict`` replicas of a sick owner.
 
-    That is the length of its lease, or 0 for any other owner. A dead owner's lease expires during
-    the ``failover_after`` wait, but a sick owner renews its lease until a neighbour claims the
-    replica. Claiming early lets the two waits overlap in this case too.
+    That is the length of their lease, or 0 if the owner has not given up such a replica. A dead
+    owner's lease expires during the ``failover_after`` wait. But a sick owner renews its lease
+    until a neighbour claims the replica, so without the early claim the two waits would add up.
     """
     replicas = (failover.movable.get(Slot(each)) for each in inputs.unit.slots)
     strict = [each for each in replicas if each and each.is_strict]
@@ -225,7 +234,11 @@ def _lease_wait(inputs: UnitInput, failover: FailoverInput) -> float:
 
 
 def _partly_taken(inputs: UnitInput) -> list[Slot]:
-    """Return the unit's replicas if a neighbour is taking over only part of their volumes."""
+    """Return all of a unit's replicas if a neighbour runs them with only some of their volumes.
+
+    A neighbour that waits to run them counts too. Otherwise the result is empty. Such a neighbour
+    cannot become healthy, so the conflict rules do not require that of its claim.
+    """
     for peer in inputs.peers:
         is_rival = peer.is_present and (peer.notice.is_running or peer.notice.is_waiting)
         if is_rival and (inputs.is_part or not peer.details.covers(inputs.unit)):

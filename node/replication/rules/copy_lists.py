@@ -57,12 +57,15 @@ class CopyListWriter(Struct):
 def corrected_lag(
     inputs: UnitInput, copy: Snapshot | None, lag: float, *, is_measured: bool
 ) -> float:
-    """Return the most seconds of writes that a copy may lack, given the voters' list of copies.
+    """Return how many seconds of writes a copy may lack, corrected with what the voters know.
 
-    ``lag`` is the estimate from the copy's age. A copy that the voters list as current lacks at
-    most ``max_lag``, however old it is. If the voters know that all copies were behind, a small
-    ``lag`` must come from a wrong wall clock, and the result is infinite. That check is skipped
-    with ``is_measured``, which means that this daemon has timed the last sync itself.
+    ``lag`` is the estimate from the copy's age. The voters' list of current copies changes it in
+    two cases:
+
+    * The copy is on the list. It then lacks at most ``max_lag`` seconds, however old it is.
+    * The list says that all copies were behind, yet ``lag`` is within ``max_lag``. The wall clock
+      must be wrong, so the result is infinite. This does not apply with ``is_measured``, which
+      means that this daemon has timed the last sync itself.
     """
     recorded = inputs.recorded_copies
     if recorded is None or copy is None or copy.is_damaged:

@@ -21,7 +21,10 @@ def is_contained_in_original(inputs: UnitInput, copy: Snapshot) -> bool:
 
 
 def diverge_on_verdict(inputs: UnitInput, copy: Snapshot) -> RecordChange | None:
-    """Keep a copy as diverged if the primary announces that it lacks some of the copy's writes."""
+    """Return the record change that keeps this standby's copy as a diverged volume, or None.
+
+    The copy is kept if the primary gossips that its own data lacks some of the copy's writes.
+    """
     primary = inputs.primary
     if primary is None or position_hash(copy.position) not in primary.details.diverged:
         return None

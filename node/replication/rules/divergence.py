@@ -49,9 +49,10 @@ class ForkDetector(Struct):
     def observe(
         self, inputs: UnitInput, record: UnitRecord, schedule: StandbySchedule
     ) -> UnitRecord:
-        """Return the unit's record with ``is_fork`` set if a takeover now would leave a fork here.
+        """Return the unit's record with the flag ``is_fork`` brought up to date.
 
-        The flag is set if the replicas have run too long without a sync, or may also be running on
+        The flag means that if a standby took over now, the data here would be a fork and not just a
+        tail. It is set if the replicas have run too long without a sync, or may also be running on
         another device. The next successful sync clears it.
         """
         if (settings := inputs.settings) is None:
@@ -109,10 +110,10 @@ class ForkDetector(Struct):
 
 
 def note_current_copies(record: UnitRecord, copies: CopyList) -> UnitRecord:
-    """Return the record with ``min_rank`` set to the oldest copy that is still current.
+    """Return the primary's record with ``min_rank`` set to the oldest of the current ``copies``.
 
-    If another device takes over from an even older copy, the data here counts as a fork. The time
-    since the last sync cannot show that, because this primary may have gone on syncing to other
+    If a standby takes over from a copy older than that, the data here counts as a fork. The time
+    since the last sync cannot show this, because this primary may have gone on syncing to other
     standbys without learning of the takeover.
     """
     if not copies.current:
@@ -121,10 +122,11 @@ def note_current_copies(record: UnitRecord, copies: CopyList) -> UnitRecord:
 
 
 def note_standby_change(inputs: UnitInput, old: UnitRecord, change: RecordChange) -> RecordChange:
-    """Return a change of a standby's record, completed with the facts for tails and forks.
+    """Return a standby's record change, with the details added that classify diverged data.
 
-    If the copy is set aside, it is classified as a fork or as replaced by an operator. If the copy
-    is promoted, the takeover is recorded, so that the former primary can classify its own data.
+    If the change sets the copy aside, the copy is marked as a fork or as replaced by an operator.
+    If the change promotes the copy, this takeover is added to those in the ``old`` record. The
+    former primary uses that entry to tell whether its own data is a tail or a fork.
     """
     new = change.record
     if new is None or new.role != "promoting" or new.snapshot is None:
@@ -145,9 +147,10 @@ def describe_takeover(copy: Snapshot, lag: int | None = None) -> Takeover:
 
 
 def note_offer(change: RecordChange, offer: SyncOffer) -> RecordChange:
-    """Return a standby's record change, with the past takeovers that the primary's offer lists.
+    """Return a standby's record change, with the past takeovers from a primary's sync offer.
 
-    If the offer makes the standby set its copy aside, the takeovers classify that copy instead.
+    If the standby keeps its copy, it stores that list of takeovers. If it sets the copy aside, the
+    list decides whether the copy is a fork or was replaced by an operator.
     """
     record = change.record
     if record and record.role == "copy":
@@ -156,10 +159,10 @@ def note_offer(change: RecordChange, offer: SyncOffer) -> RecordChange:
 
 
 def note_diverging_copy(change: RecordChange, takeovers: tuple[Takeover, ...]) -> RecordChange:
-    """Return the record change with its copy classified, if the change sets the copy aside.
+    """If a record change sets a standby's copy aside, return it with the cause filled in.
 
-    The copy is *replaced* if ``takeovers`` show that an operator chose other data, or else a
-    *fork*.
+    The cause is ``replaced`` if the primary's ``takeovers`` show that an operator promoted other
+    data in place of this copy's. Otherwise it is ``fork``. Any other change is returned as it is.
     """
     record = change.record
     if record is None or record.role != "diverging" or record.snapshot is None:
@@ -173,10 +176,11 @@ def note_diverging_copy(change: RecordChange, takeovers: tuple[Takeover, ...]) -
 def find_takeover(
     lineage: Lineage, sync: int, winner: PeerData
 ) -> tuple[Takeover, Position] | None:
-    """Return the takeover by which ``winner`` got this primary's data, and their last common sync.
+    """Find the takeover in which the new primary, ``winner``, started from this device's data.
 
-    ``lineage`` and ``sync`` describe the data on this device. Return None if there is no such
-    takeover, or if this device's disk was restored from a backup that lacks the common sync.
+    Return that takeover, and the last sync that both devices have. ``lineage`` and ``sync``
+    describe the data on this device. Return None if the new primary gossips no such takeover, or if
+    this device's disk was restored from a backup that lacks that sync.
     """
     epochs = (*(each.epoch for each in lineage.ancestors), lineage.epoch)
     by_hash = {epoch_hash(lineage.generation, each): each for each in epochs}
@@ -189,7 +193,10 @@ def find_takeover(
 
 
 def demote_replaced(inputs: UnitInput, record: UnitRecord) -> RecordChange:
-    """Demote this primary, because an operator chose another version of the data."""
+    """Return the record change that sets this primary's data aside after an operator's promotion.
+
+    The operator has promoted another version of the data, so this one is not reported as a fork.
+    """
     return demote_copy(inputs, record, REPLACED)
 
 
@@ -203,7 +210,11 @@ def demote_copy(inputs: UnitInput, record: UnitRecord, reason: str) -> RecordCha
 
 
 def demote_unused(record: UnitRecord, copy: Snapshot, winner: PeerData) -> RecordChange:
-    """Undo the promotion of a copy on which nothing has run."""
+    """Return the record change that turns a just-promoted original back into a standby's copy.
+
+    No replica has run on the data, so it still equals the snapshot ``copy``. ``winner`` is the
+    neighbour that stays the primary.
+    """
     history = History(
         is_linked=True, newer_on=winner.device, newer_generation=winner.notice.generation
     )
@@ -213,9 +224,11 @@ def demote_unused(record: UnitRecord, copy: Snapshot, winner: PeerData) -> Recor
 
 
 def demote_loser(inputs: UnitInput, record: UnitRecord, winner: PeerData) -> RecordChange | None:
-    """Demote this primary, because ``winner`` has taken over.
+    """Return the record change that demotes this primary, as the neighbour ``winner`` took over.
 
-    Return None while the winner's gossip about its takeovers may still arrive.
+    If the two have a sync in common, the volumes are next compared with that sync. Otherwise they
+    are set aside as diverged. Return None to wait while the neighbour's gossip about its takeovers
+    may still arrive.
     """
     history = record.history
     lineage = record.lineage
@@ -254,9 +267,10 @@ def demote_loser(inputs: UnitInput, record: UnitRecord, winner: PeerData) -> Rec
 
 
 def after_comparison(inputs: UnitInput, record: UnitRecord, result: OrderResult) -> RecordChange:
-    """Continue a demotion after comparing the volumes with the sync that the new primary used.
+    """Return the record change that follows the comparison of a former primary's volumes.
 
-    Unchanged volumes become a copy. Changed ones are kept as diverged.
+    ``result`` says whether they still equal the sync from which the new primary started. If so,
+    they become a standby's copy. Otherwise they are set aside as diverged.
     """
     if (unchanged := result.snapshot) is None:
         # Without a lease, containers keep writing while the daemon is down and cannot set the fork

@@ -31,7 +31,11 @@ class HandoverLog(Struct, frozen=True):
 
 
 def follow_role(entries: tuple[Handover, ...], inputs: UnitInput) -> tuple[Handover, ...]:
-    """Return the log of data moves, updated from the role in a unit's stored record."""
+    """Return the log of data moves (``entries``), updated to match this device's role for a unit.
+
+    For example, the role ``released`` adds an outgoing move, and ``promoting`` an incoming one. If
+    the device is the primary again, its outgoing move is marked as cancelled.
+    """
     record = inputs.record
     if (
         record is None

@@ -25,11 +25,11 @@ WAITING = "waiting for a leader whose data it can copy"
 def follow_history(
     inputs: UnitInput, leader: LeaderInput, record: UnitRecord
 ) -> RecordChange | None:
-    """Return the record change that the election requires for a ``leader`` replica, or None.
+    """Return the record change that keeps a ``leader`` replica's data in step with the election.
 
-    Once the replica's data is on the in-sync list, the record stores the list's history ID. The
-    data is set aside if it has lost files in a reboot, or if an operator has replaced it. The
-    program must then copy the leader's data again.
+    When the data first appears on the in-sync list, the change stores the list's history ID. If the
+    data has lost files in a reboot, or an operator has promoted other data, the change sets it
+    aside. The application must then copy the leader's data again. Return None if nothing changes.
     """
     history = record.history
     own = history.marks.history
@@ -44,10 +44,11 @@ def follow_history(
 
 
 def choose(inputs: UnitInput, record: UnitRecord, *, is_loss: bool) -> UnitRecord:
-    """Return the record with a new history ID, which lets this device's data become the leader's.
+    """Return the record marked as promoted or restored, so that its replica may become the leader.
 
-    ``is_loss`` marks that the data may lack acknowledged writes. The record of a workload without
-    ``leader`` is returned unchanged.
+    The record gets a history ID that supersedes those of all known copies. ``is_loss`` marks that
+    the data may lack acknowledged writes. The record of a workload without ``leader`` is returned
+    unchanged.
     """
     if inputs.leader is None:
         return record
@@ -61,11 +62,13 @@ def choose(inputs: UnitInput, record: UnitRecord, *, is_loss: bool) -> UnitRecor
 def promote(
     inputs: UnitInput, leader: LeaderInput, request: PromoteVolumeRequest, empty: UnitRecord
 ) -> RecordChange:
-    """Apply an operator's ``promote``: let a replica lead although it is not on the in-sync list.
+    """Return the record change for an operator's ``promote`` of a ``leader`` workload's volume.
 
-    Raise `ConfigError` if a replica leads or may still be elected without losing writes. Also raise
-    it if this device has never had complete data, unless the request allows an empty start.
-    ``empty`` is the record to use for that start.
+    The change lets the local replica lead although it is not on the in-sync list. ``empty`` is the
+    record to start from if this device has none.
+
+    Raise `ConfigError` if a replica leads, or may still be elected without losing writes. Also
+    raise it if this device has never had complete data, unless the request allows an empty start.
     """
     problem = f"cannot promote {inputs.volume_name}"
     record = inputs.record
@@ -100,9 +103,10 @@ def keeps_points(inputs: UnitInput) -> bool:
 def step_without_data(
     inputs: UnitInput, leader: LeaderInput, new: UnitRecord
 ) -> RecordChange | UnitDecision:
-    """Decide whether a ``leader`` replica without a record starts, waits or restores a backup.
+    """Decide how a ``leader`` replica starts on a device that stores nothing about its data yet.
 
-    Without ``backup``, it starts at once, with the record ``new``. With ``backup``, an empty
+    Return either a change that saves the fresh record ``new``, so that the replica can start, or a
+    decision to wait. Without ``backup``, the replica starts at once. With ``backup``, an empty
     replica could be elected although a backup has the data. It therefore waits until the device
     that the hub has chosen has restored the backup and leads, or has found no backup.
     """
@@ -121,12 +125,14 @@ def step_without_data(
 
 
 def build_notice(inputs: UnitInput, leader: LeaderInput, decision: UnitDecision) -> Notice | None:
-    """Return the gossip with which a ``leader`` workload's devices coordinate an update, or None.
+    """Return this device's gossip about a ``leader`` workload's data and updates, or None.
 
-    The leader announces the role ``primary``, and the newest revision that may start because its
-    restore point is taken. Other devices announce the revision that they wait to start, with the
-    role ``copy`` if they have data. Before the first in-sync list exists, a replica that has
-    started without data announces a waiting ``copy``.
+    * The leader announces the role ``primary``, and the newest revision that may start because its
+      restore point has been taken.
+    * Any other device announces the revision that it waits to start. Its role is ``copy`` if it has
+      data, and otherwise ``none``.
+    * While no in-sync list exists yet, a replica that has started empty announces ``copy`` with
+      ``is_waiting``. That lets the other new replicas start without looking for a backup.
     """
     record = inputs.record
     if record and inputs.is_leading:

@@ -27,16 +27,21 @@ NEW_LEADER_DELAY = 15.0
 
 
 def folder_name(unit: Unit, existing: Container[str]) -> str:
-    """Return the local copy's folder name. It derives from a volume, so it survives renames."""
+    """Return the name of the folder for a unit's local copy.
+
+    The name is a hash of one of the unit's volumes, so it survives a rename of the unit. A name
+    among the ``existing`` folders is preferred.
+    """
     volumes = (f"{unit.deployment}/{each}" for each in sorted(unit.all_volumes) or [unit.id])
     names = [FOLDER_PREFIX + hashlib.sha256(each.encode()).hexdigest()[:20] for each in volumes]
     return next((each for each in names if each in existing), names[0])
 
 
 def replaces_standbys(inputs: UnitInput, record: UnitRecord) -> bool:
-    """Return whether the copy on the primary's own disk is the only one that the unit needs.
+    """Return whether the local copy, on the primary's own disk, stands in for standbys' copies.
 
-    Return False if the unit should have standbys and once had one, because it then lacks a copy.
+    It does if the unit has no standbys. The exception is a unit that is configured to have standbys
+    and once had one, because that unit is really missing a copy.
     """
     if inputs.settings is None or not inputs.keeps_points:
         return False
@@ -74,7 +79,11 @@ class LocalCopyRules(Struct):
     _leading_since: float = float("inf")
 
     def step(self, inputs: UnitInput, marks: Marks, schedule: StandbySchedule) -> LocalCopyPlan:
-        """Plan the local copy's next sync or upload, while the data is in use and not moving."""
+        """Return when to sync the local copy next, or which snapshot of it to upload as a backup.
+
+        Call this only while the data is in use here and is not moving. ``marks`` describe the
+        data's last reboot and update, which can delay a backup.
+        """
         backup = inputs.backup
         since = min(self._leading_since, inputs.now)
         self._leading_since = since if inputs.is_leading else float("inf")

@@ -50,7 +50,11 @@ class OwnerWatch(Struct):
         self._without_original = (self._without_original | inputs.in_contact) - holders
 
     def is_lost_without_data(self, inputs: UnitInput, record: UnitRecord) -> bool:
-        """Return whether a ``together`` group's device died before these volumes moved to it."""
+        """Return whether these volumes are still current, because their destination has died.
+
+        An update was bringing a ``together`` group's volumes onto one device. That device must be
+        unreachable now, and must last have been seen without these volumes.
+        """
         if not inputs.is_part or inputs.failover == "none" or inputs.local.is_running:
             return False
         absent = {*record.history.later_owners} - inputs.reachable
@@ -61,19 +65,29 @@ class OwnerWatch(Struct):
 
 
 def has_lost_peer(inputs: UnitInput, record: UnitRecord) -> bool:
-    """Return whether the unit may fail over, and the partner in its last sync is unreachable."""
+    """Return whether a unit that can fail over has lost the device it last exchanged data with.
+
+    That device is ``record.peer``: the sender of this device's copy, or the other end of a move.
+    """
     can_fail_over = inputs.is_part or (inputs.settings is not None and inputs.failover != "none")
     return can_fail_over and bool(record.peer) and record.peer not in inputs.reachable
 
 
 def is_released_to_lost_owner(inputs: UnitInput, source: Notice) -> bool:
-    """Return whether a neighbour has handed replicated data over to an owner that is now lost."""
+    """Return whether a neighbour has moved replicated data to a device that is now unreachable.
+
+    ``source`` is that neighbour's gossip. The unreachable device must be the replicas' owner.
+    """
     is_lost = inputs.settings is not None and inputs.owner not in {"", inputs.me, *inputs.reachable}
     return is_lost and source.role == "released" and source.peer == device_hash(inputs.owner)
 
 
 def without_peer(inputs: UnitInput, record: UnitRecord) -> tuple[UnitInput, UnitRecord]:
-    """Return the unit's input and record as if the lost sync partner had no newer data."""
+    """Return the unit's input and record with all evidence of newer data on a lost device removed.
+
+    That device is ``record.peer``, to which the data had just moved. With the results, the usual
+    rules no longer treat the data here as outdated.
+    """
     later = tuple(each for each in record.history.later_owners if each != record.peer)
     history = replace(record.history, later_owners=later)
     if history.newer_on == record.peer:

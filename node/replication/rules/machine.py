@@ -64,7 +64,10 @@ class UnitMachine(Struct, kw_only=True):
 
     @property
     def is_idle(self) -> bool:
-        """Return whether no work on the data is running, and no copy is about to be inspected."""
+        """Return whether no work on the unit's data, such as a sync, is running or about to start.
+
+        A standby is not idle until it has read the state of its copy from the disk, or failed to.
+        """
         is_unknown = isinstance(self.state, StandbyRules) and not self.state.is_inspected
         return self.order is None and (bool(self.problem) or not is_unknown)
 
@@ -197,11 +200,11 @@ class UnitMachine(Struct, kw_only=True):
         return True
 
     def _senders(self, inputs: UnitInput) -> frozenset[str]:
-        """Return the neighbours whose sync to this device may continue; any other is cancelled.
+        """Return the neighbours that may go on sending a sync here; any other's sync is cancelled.
 
-        A neighbour must be reachable, and must not hang. A sick primary that has given up its
-        replicas may still be serving, so its sync continues. That ends when a takeover is due,
-        because the sync would delay it.
+        A sender must be reachable, and must not hang. A sick primary that has given up its replicas
+        may still be serving clients, so it may go on sending. It is cut off once this device's
+        takeover is due, because the sync would delay the takeover.
         """
         is_awaited = inputs.local.is_assigned or inputs.waiting_device
         is_due = is_awaited and self.original.is_takeover_due(inputs)

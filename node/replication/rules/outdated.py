@@ -15,7 +15,11 @@ from node.replication.model.records import History, UnitRecord
 
 
 def learn_as_primary(inputs: UnitInput, record: UnitRecord) -> History:
-    """Return the primary's stored history, updated with any new evidence of newer data."""
+    """Return the primary's `History`, updated with which devices have or may have newer data.
+
+    While the replicas are stopped, such evidence is collected, and keeps them from starting. While
+    they run here, old evidence is cleared, because the failover rules then decide any conflict.
+    """
     history = record.history
     newer = newer_peers(inputs, record)
     generation = record.lineage.generation
@@ -37,7 +41,11 @@ def learn_as_primary(inputs: UnitInput, record: UnitRecord) -> History:
 
 
 def learn_as_copy(inputs: UnitInput, record: UnitRecord, copy: Snapshot) -> History:
-    """Return a copy's stored history, updated with any new evidence of newer data."""
+    """Return a standby's `History`, updated with which devices have or may have newer data.
+
+    Such evidence keeps ``copy`` from being promoted automatically. It is cleared once the copy is
+    of the same generation and epoch as the primary's data.
+    """
     history = record.history
     primary = inputs.primary
     lineage = copy.lineage
@@ -70,14 +78,18 @@ def newer_device(inputs: UnitInput, history: History) -> str:
 
 
 def awaits_owner(inputs: UnitInput, history: History) -> bool:
-    """Return whether a later owner of the replicas has yet to gossip which data it has."""
+    """Return whether to wait for a device that has owned the replicas since this data was current.
+
+    That device may have newer data. The wait ends when its gossip has shown which data it has.
+    """
     return not all(_has_answered(inputs, each) for each in history.later_owners)
 
 
 def next_generation(inputs: UnitInput, own: int) -> int:
-    """Return a generation above any that another device, even an offline one, may have used.
+    """Return the generation to give this device's data, so that it supersedes all other copies.
 
-    Of two versions of a unit's data, the one with the higher generation wins.
+    The result is above ``own``, the data's present generation, and above every known one. It also
+    allows for one promotion by each offline device that has owned the replicas since.
     """
     history = inputs.record.history if inputs.record else History()
     unknown = sum(each not in inputs.reachable for each in history.later_owners)
@@ -85,10 +97,11 @@ def next_generation(inputs: UnitInput, own: int) -> int:
 
 
 def _unheard(inputs: UnitInput, history: History, newer: set[str]) -> tuple[str, ...]:
-    """Return the devices whose copies must not stop this primary, which is already running.
+    """Return the devices to whose newer copies this running primary will not give way.
 
-    These are the devices that were away when its replicas started after a boot, and have not
-    answered since. The devices in ``newer``, which have announced newer data since, are added.
+    Its replicas have started without those copies, and clients may have written since. The result
+    has the devices that were offline when the replicas started after a boot and have not answered
+    yet. It also has the ``newer`` devices, which have announced newer data while the replicas ran.
     """
     devices = set(history.unheard)
     if history.marks.is_unverified:

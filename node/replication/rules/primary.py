@@ -157,10 +157,11 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     def _keep_unreleased(
         self, inputs: UnitInput, record: UnitRecord
     ) -> RecordChange | UnitDecision:
-        """Declare the volumes here current, because the device they were to move to has died.
+        """Cancel the move of these volumes, because the device that was to get them has died.
 
         That device ran the rest of their ``together`` group. Until the group has failed over,
-        return a decision to wait instead (`lost_target`).
+        return a decision to wait. Then return a record change that raises the data's generation, so
+        that the volumes here count as current.
         """
         self.move = None
         if inputs.lacks_lease or not (inputs.local.is_assigned or inputs.waiting_device):
@@ -265,10 +266,11 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     def _update_marks(
         self, inputs: UnitInput, record: UnitRecord, updates: UpdateGate
     ) -> RecordChange | None:
-        """Return a change of the record if its `Marks` are out of date, or else None.
+        """Return a record change that updates the unit's `Marks`, or None if they are current.
 
-        The marks say which revision may start, which run-once jobs have finished, and whether the
-        replicas have been healthy since the last boot. A change makes a sync due at once.
+        The marks are metadata that each sync carries. They say which revision may start, which
+        run-once jobs have finished, and whether the replicas have been healthy since the last boot.
+        If they change, a sync becomes due at once.
         """
         marks = record.history.marks
         if inputs.settings:
@@ -329,7 +331,12 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         return None
 
     def _is_updating_after_win(self, inputs: UnitInput, rival: PeerData) -> bool:
-        """Return whether this primary won against ``rival``, and is stopped only for an update."""
+        """Return whether this device stays the primary although an update has stopped its replicas.
+
+        ``rival`` is a neighbour that is also a primary, as after a network split. The failover
+        rules have already stopped its replicas and kept those here. A restart for an update must
+        not reverse that result and set the data here aside.
+        """
         has_won = self._rival_since is not None and not rival.notice.is_running
         is_restarting = inputs.local.is_updating and not inputs.local.is_running
         return has_won and is_restarting and inputs.owner == inputs.me
@@ -355,10 +362,11 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         return RecordChange(with_highest_generation(inputs, record))
 
     def _has_arrived(self, inputs: UnitInput, record: UnitRecord) -> bool:
-        """Return whether a move to this device is final: it has succeeded, or cannot be undone.
+        """Return whether a move of the data to this device can now be marked as complete.
 
-        A move is undone by sending the data back. That is not allowed if the source has since been
-        drained with ``--leave-data``, because the data would stay there without its replicas.
+        It can once the replicas are healthy here, or if the data may not be sent back to the source
+        anyway. Sending it back is ruled out if the source has since been drained with
+        ``--leave-data``, because the data would stay there without its replicas.
         """
         may_return = record.may_return and record.peer not in inputs.leaving_data
         return bool(record.peer) and not self.move and (inputs.local.is_healthy or not may_return)
@@ -469,7 +477,11 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     def _next_sync(
         self, inputs: UnitInput, record: UnitRecord, settings: Replicate, plan: LocalCopyPlan
     ) -> tuple[SendOrder | None, float | None]:
-        """Return a sync to start now, or else None and the time when the next one is due."""
+        """Choose the next sync, to a standby or to the local copy that ``plan`` schedules.
+
+        Return (sync, None) if one is to start now. Otherwise return (None, the time when the next
+        one is due), or (None, None) if none is planned.
+        """
         if inputs.is_store_failing:
             return None, None
         can_sync = not (inputs.is_busy or record.peer)
@@ -509,9 +521,11 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     def _forget_if_unneeded(
         self, inputs: UnitInput, record: UnitRecord
     ) -> RecordChange | UnitDecision | None:
-        """Delete an unreplicated unit's record once no device needs it.
+        """Decide whether to stop tracking a unit that is not replicated, as after a finished move.
 
-        A deleted deployment's record stays, in case it is deployed again.
+        Return None while this device or a neighbour still needs the unit's stored record. Otherwise
+        first return a decision to clean up, and then the change that deletes the record. A deleted
+        deployment's record stays, in case it is deployed again.
         """
         local = inputs.local
         has_history = record.standbys or record.history.marks.history
@@ -604,7 +618,11 @@ def _start_condition(inputs: UnitInput, record: UnitRecord) -> UnitDecision | No
 
 
 def _is_outranked(inputs: UnitInput, record: UnitRecord) -> bool:
-    """Return whether a neighbour is a primary too, and its data takes precedence."""
+    """Return whether a neighbour is a primary too, and its data takes precedence over this data.
+
+    It does if it has a higher generation or epoch. It also does if the neighbour's replicas run,
+    while those here are stopped on data that is outdated or has lost files.
+    """
     rival = inputs.primary
     lineage = record.lineage
     history = record.history
@@ -649,10 +667,11 @@ def _describe_new_hold(old: UnitRecord, new: UnitRecord, condition: UnitDecision
 
 
 def _answering(inputs: UnitInput, record: UnitRecord) -> tuple[str, ...]:
-    """Return the standbys that may get a sync now.
+    """Return the standbys that may get a sync now, which is normally all of them.
 
-    After a reboot, or with volumes that no replica mounts, what may be sent depends on the
-    standby's release. A standby is then left out until its gossip has had time to arrive.
+    In two cases, what may be sent depends on the standby's Tutti release: the replicas have not
+    been healthy since a reboot, or the unit has volumes that no replica mounts. A standby is then
+    left out until its gossip, which shows its release, has had time to arrive.
     """
     if not (record.history.marks.is_unverified or record.unit.unmounted):
         return record.standbys
@@ -675,10 +694,11 @@ def record_failure(
 
 
 def _is_needed_by_neighbour(inputs: UnitInput, record: UnitRecord) -> bool:
-    """Return whether the other device of a move still needs this device's gossip about the data.
+    """Return whether this device must keep gossiping its role, for the other device of a move.
 
-    The target of a failed move needs it while it has a copy, because the hub may still assign it
-    the replicas. The source of a move needs it until it has seen that this device took the data.
+    After a failed move away from here, the target needs that gossip while it has a copy, because
+    the hub may still assign it the replicas. After a move to here, the source needs it until it has
+    seen that this device took the data.
     """
     target = inputs.notice_of(record.failure.target) if record.failure else None
     has_source = any(each.notice.role == "released" for each in inputs.peers)

@@ -106,9 +106,10 @@ def choose_version(
 
 
 def _as_replacement(inputs: UnitInput, new: UnitRecord) -> UnitRecord:
-    """Return the record with a note of which primary's data the operator is replacing.
+    """Return the ``new`` primary's record, noting which data an operator's promotion replaces.
 
-    Standbys with copies of that data then set them aside as *replaced*, and report no fork.
+    That is the present primary's data, on a neighbour or on this device. Standbys with copies of it
+    then set them aside as replaced by an operator, and do not report a fork.
     """
     takeovers = new.history.divergence.takeovers
     if rival := inputs.primary:

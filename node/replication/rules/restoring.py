@@ -25,10 +25,12 @@ def _needs_restore(inputs: UnitInput) -> bool:
 
 
 def step_restore(inputs: UnitInput, new: UnitRecord) -> RecordChange | UnitDecision:
-    """Return the decision to wait for a backup's restore, or the record change once it is done.
+    """Decide the next step for a unit that has no data and may restore a backup. This does no I/O.
 
-    The change promotes the restored data. If no backup exists, it starts empty volumes with the
-    record ``new``.
+    While the backup is being looked for or downloaded, return a decision that makes the replicas
+    wait and keeps the restore going. Once the download is complete, return a record change that
+    makes the restored data the original. If no backup exists, return a change that saves the fresh
+    record ``new``, so that the replicas start on empty volumes.
     """
     progress = inputs.backup.restore
     # A neighbour that has just come back may be about to announce newer data.
@@ -69,10 +71,11 @@ def usable_volumes(unit: Unit, backup: Snapshot) -> tuple[VolumeSpec, ...]:
 def with_excluded_volumes(
     inputs: UnitInput, staged: tuple[VolumeSpec, ...]
 ) -> tuple[VolumeSpec, ...]:
-    """Return the volumes restored from a backup, plus those that ``exclude`` kept out of it.
+    """Return the volumes to promote after a restore: the restored ones, and the excluded ones.
 
-    Listing the excluded volumes makes the promotion keep this device's present ones. They are not
-    listed if another device is the primary, because the ones here are then outdated.
+    ``staged`` are the restored volumes. Those that ``exclude`` kept out of the backup are added, so
+    that the promotion keeps their present contents on this device. They are not added if another
+    device is the primary, because the contents here are then outdated.
     """
     if inputs.primary:
         return staged

@@ -45,10 +45,11 @@ class SideTracker(Struct):
         return max(self._seconds, key=self._seconds.__getitem__, default=Side.NOT_SERVING)
 
     def observe(self, inputs: UnitInput, synced_at: float) -> None:
-        """Add the time since the last step to the total of the current level of connectivity.
+        """Add the time since the last call to the total for this device's level of connectivity.
 
-        The totals are reset once a split is over. ``synced_at``, the time of the last successful
-        sync, can show that early.
+        The totals are reset once the device reaches a majority of the site again. That happens
+        after `SETTLE_TIME`, or earlier if a sync has succeeded since; ``synced_at`` is the time of
+        the last successful sync.
         """
         now = inputs.now
         if self._observed_at is None:
@@ -87,7 +88,11 @@ class SideTracker(Struct):
 
 
 class SplitOutcome(Struct):
-    """Remembers whether this primary's data won after a split, even once its replicas stop."""
+    """Remembers that this primary's data is the one to keep after a split with two primaries.
+
+    The failover rules decide that only while the replicas run. This preserves the result if they
+    then stop or restart.
+    """
 
     stopped_side: Side = Side.UNKNOWN
     """The side of a split on which the replicas ran before they stopped."""
@@ -118,17 +123,25 @@ class SplitOutcome(Struct):
         self._loser = ""
 
     def has_won(self, rival: PeerData) -> bool:
-        """Return whether this primary's data beats a rival's, though its replicas are stopped."""
+        """Return whether to keep this primary's data instead of that of ``rival``, another primary.
+
+        This is for use while the replicas here are stopped. The data is kept if the failover rules
+        had already chosen this device, or if it was better connected than the rival during the
+        split.
+        """
         return rival.device == self._loser or self.stopped_side > rival.side > Side.NOT_SERVING
 
 
 def superseding_device(inputs: UnitInput, side: Side, generation: int, *, is_boot: bool) -> str:
-    """Return a neighbour with newer data, because of which this primary must stop, or "".
+    """Return a neighbour whose newer data means that this primary must stop its replicas, or "".
 
     The failover rules resolve a conflict only if the replicas run on both devices. This covers the
     other cases: the device that took over may have failed or rebooted since, or this former primary
-    may have booted first after a power cut. ``is_boot`` means that this device's replicas were not
-    running when the daemon started, and nothing has confirmed its data since.
+    may have booted first after a power cut.
+
+    ``side`` is how well this device was connected, and ``generation`` is that of its data.
+    ``is_boot`` means that its replicas were not running when the daemon started, and nothing has
+    confirmed its data since.
     """
     if side in {Side.UNKNOWN, Side.MAJORITY}:
         return ""

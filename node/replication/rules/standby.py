@@ -187,11 +187,12 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
     def _takeover_view(
         self, inputs: UnitInput, record: UnitRecord, original: OriginalTracker
     ) -> tuple[UnitInput, UnitRecord]:
-        """Return the input and the record from which to decide whether the copy is outdated.
+        """Return the input and the record with which to check whether the copy is outdated.
 
-        They are normally unchanged. If the data had just moved to a device that then died, that
-        device's newer data is left out, provided that the copy is within ``max_lag``
-        (`lost_target`).
+        Normally these are ``inputs`` and ``record`` unchanged. The exception is data that had just
+        moved to a device that then died. If this copy lacks at most ``max_lag`` seconds of that
+        device's writes, the evidence of its newer data is removed, so that the copy may be
+        promoted.
         """
         if original.writes_ended_at is None or not lost_target.has_lost_peer(inputs, record):
             return inputs, record
@@ -274,10 +275,11 @@ def step_without_data(inputs: UnitInput, original: OriginalTracker) -> RecordCha
 
 
 def _more_complete_original(inputs: UnitInput) -> PeerData | None:
-    """Return a reachable primary with all of a unit's volumes, if this device has only some.
+    """Return the primary if it has all of a unit's volumes while this device has only some.
 
-    This happens if an update forms a ``together`` group, and one member that still runs here wins a
-    conflict. The whole group then moves here, and its other members would start without data.
+    Otherwise return None. This happens if an update forms a ``together`` group, and the failover
+    rules give the whole group to this device because one member still runs here. The other members
+    would then start without their data.
     """
     source = inputs.primary
     unit = inputs.unit

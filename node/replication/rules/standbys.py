@@ -112,7 +112,7 @@ class StandbySchedule(Struct):
         return 0.0 if newest >= since else round(inputs.now - newest, 1)
 
     def newest_sync_at(self, standbys: Collection[str]) -> float:
-        """Return when the most recently synced copy was current; minus infinity if unknown."""
+        """Return the time of the newest snapshot on any of these standbys; -inf if unknown."""
         times = (self._state(each).taken_at for each in standbys)
         return max((each for each in times if each is not None), default=float("-inf"))
 
@@ -160,7 +160,10 @@ class StandbySchedule(Struct):
         return {device: state.due_at(every, self._fresh_after) for device, state in states.items()}
 
     def local_due_at(self, inputs: UnitInput) -> float:
-        """Return when the local copy is next due for a sync, if it keeps the restore points."""
+        """Return when the next sync to the local copy is due, for the sake of its restore points.
+
+        Return infinity if standbys take the restore points instead, or if there are no volumes yet.
+        """
         if inputs.local_interval is None or not inputs.local.has_volumes:
             return float("inf")
         return self.local.due_at(inputs.local_interval, self._fresh_after)

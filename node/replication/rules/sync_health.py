@@ -71,8 +71,9 @@ class SyncHealth(Struct):
     def is_working(self, inputs: UnitInput, now: float, *, can_wait: bool) -> bool:
         """Return whether a unit's syncs work, for the health gate of an upgrade.
 
-        They work if one has succeeded recently, or if a long one is still making progress. With
-        ``can_wait``, the gate has time left, and progress counts only after one sync has succeeded.
+        They work if one has succeeded recently, or if a long one is still making progress.
+        ``can_wait`` means that the gate has time left to wait for a sync to finish. Progress alone
+        is then not enough, unless an earlier sync has succeeded.
         """
         unit_id = inputs.unit.id
         limit = inputs.settings.lag_limit if inputs.settings else 0.0
@@ -92,8 +93,10 @@ class SyncHealth(Struct):
 def expects_sync(inputs: UnitInput, *, may_have_old_primary: bool) -> bool:
     """Return whether an upgrade's health gate should require a working sync of this unit.
 
-    It should if the unit's primary, or one of its standbys, is a reachable neighbour. A primary
-    with an older release may sync too rarely for the gate, so a standby then requires none.
+    On the primary, it should if a standby is reachable. On a standby, it should if the primary is
+    reachable. ``may_have_old_primary`` means that the primary may run an older release, which does
+    not sync more often during an upgrade. No sync is then required if the configured interval is
+    too long for the gate.
     """
     record = inputs.record
     primary = inputs.primary

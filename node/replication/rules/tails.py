@@ -58,7 +58,11 @@ class TailLog(Struct, frozen=True):
         return replace(self, entries=tuple(entries), removing=tail_id)
 
     def statuses(self, stored: Collection[StoredVolume] | None) -> tuple[TailStatus, ...]:
-        """Return the tails to report: all except those that an operator has removed or promoted."""
+        """Return the tails to report: all except those that an operator has removed or promoted.
+
+        ``stored`` are the volumes that exist on this device, or None if they are unknown. A tail
+        that the device itself has removed to free space is still reported.
+        """
         existing = {(each.tail.id, each.volume) for each in stored or () if each.tail}
         return tuple(
             each
@@ -67,9 +71,9 @@ class TailLog(Struct, frozen=True):
         )
 
     def removed_numbers(self, deployment: str) -> frozenset[int]:
-        """Return the numbers in the volume names of the tails that were removed.
+        """Return the numbers in the volume names of a deployment's automatically removed tails.
 
-        They are not reused, because notifications mention those names.
+        New tails do not reuse these numbers, because notifications may still mention the old names.
         """
         removed = (e for e in self.statuses(()) if e.deployment == deployment)
         return frozenset(int(each.volume.rpartition("-")[2]) for each in removed)

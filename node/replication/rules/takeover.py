@@ -49,11 +49,12 @@ def takeover_candidates(
 def with_receivers(
     inputs: UnitInput, holders: tuple[str, ...], nodes: Mapping[str, NodeView]
 ) -> tuple[str, ...]:
-    """Return the devices that may take a unit's replicas over: normally the ``holders`` of a copy.
+    """Return the devices that may take a unit's replicas over, the best first.
 
-    If all holders are drained or cordoned and the owner is lost, the other devices that may receive
-    the data are added. One of them then takes the replicas, and the holder with the best copy
-    promotes it and moves the data there.
+    Normally these are the ``holders``, the standbys that have a copy. If the owner is lost and all
+    holders are drained or cordoned, the other devices that may receive the data are added. One of
+    those then takes the replicas, and the holder with the best copy promotes that copy and moves it
+    there.
     """
     is_schedulable = any(nodes[each].scheduling == "active" for each in holders if each in nodes)
     has_resigned = any(e.device == inputs.owner and not e.is_present for e in inputs.peers)

@@ -131,10 +131,11 @@ class UpdateGate(Struct):
         return not (marks.is_updating or self._has_failed)
 
     def _series(self, marks: Marks, new: RevisionInfo) -> int:
-        """Return the ID of the series of updates that a new revision belongs to.
+        """Return the ID that groups the update to revision ``new`` with earlier attempts at it.
 
-        A series is all the attempts to update from one good revision, and its ID is a hash of that
-        revision. A retry after a failure, or a return to that revision, stays in the same series.
+        All attempts to update from one good revision form a *series*, whose ID is a hash of that
+        revision. A retry after a failure, or a return to the good revision, keeps the ID in
+        ``marks``. Any other update begins a new series.
         """
         is_undo = new.spec ^ marks.salt == marks.update_series
         is_continued = not self._has_succeeded(marks) or is_undo or new.spec == marks.spec

@@ -91,7 +91,11 @@ class OriginalTracker(Struct, kw_only=True):
         return self._handover_due_at is not None and now < self._handover_due_at
 
     def _observe_role(self, inputs: UnitInput) -> bool:
-        """Note when this device was last the primary; return whether it still has the original."""
+        """Return whether this device has the unit's original; note when it was last the primary.
+
+        An original that this device was handing over to a neighbour that is now lost counts as
+        being on that neighbour.
+        """
         record = inputs.record
         if record is None or record.role in {"copy", "diverging"}:
             return False
@@ -107,10 +111,11 @@ class OriginalTracker(Struct, kw_only=True):
         return True
 
     def can_replace_target(self, inputs: UnitInput) -> bool:
-        """Return whether this device may run the data again that it moved to a device now lost.
+        """Return whether this device may take back data that it has moved to a device now lost.
 
-        It may if the lost device had the data for at most ``max_lag`` seconds. It also may if the
-        data is one part of a ``together`` group's volumes that were still being brought together.
+        It would continue from the data that it still has. That is allowed if the lost device can
+        have written for at most ``max_lag`` seconds. It is also allowed if the move was still
+        bringing the volumes of a ``together`` group onto one device.
         """
         if inputs.record is None or not lost_target.has_lost_peer(inputs, inputs.record):
             return False
@@ -179,7 +184,11 @@ def wait_for_promotion(summary: str, remedy: str, promotion: Promotion) -> UnitD
 
 
 def wait_while_outdated(inputs: UnitInput, device: str, *, is_proven: bool) -> UnitDecision:
-    """Return the decision to wait, with its reason, because ``device`` may have newer data."""
+    """Return a decision that keeps the replicas waiting, because ``device`` may have newer data.
+
+    Its message tells the operator how to start anyway. ``is_proven`` means that the device has
+    gossiped newer data, and has not merely owned the replicas after this device.
+    """
     notice = inputs.notice_of(device)
     if notice and notice.role == "copy" and (best := better_copy(inputs, None)):
         summary = f"the data here is older than the copy on {best}"

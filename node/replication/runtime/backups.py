@@ -72,7 +72,10 @@ class _UnitWork(Struct):
     """Whether the local copy is being updated."""
 
     def end_requests(self, until: float, *, snapshot: str = "", problem: str = "") -> None:
-        """Answer the backup requests made up to ``until``, with a snapshot's ID or an error."""
+        """Finish the operators' backup requests that were made up to the time ``until``.
+
+        Each gets either ``snapshot``, the ID of the restic snapshot, or the error text ``problem``.
+        """
         for request in (each for each in self.requests if each.at <= until):
             request.snapshot = snapshot
             request.problem = problem
@@ -103,7 +106,11 @@ class BackupRunner(Struct):
         return {v.activity for k, v in self._work.items() if v.task and k.overlaps(unit)}
 
     def observe(self, inputs: UnitInput, *, is_reserved: bool) -> BackupInput:
-        """Return a unit's `BackupInput` with its due time and its upload or restore progress."""
+        """Return the state of a unit's backups: when the next is due, and any upload or restore.
+
+        ``is_reserved`` means that an operator's command is working on the unit. The result then
+        only says whether an upload is running.
+        """
         backup = inputs.backup
         record = inputs.record
         activities = self.activities(inputs.unit)

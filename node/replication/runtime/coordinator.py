@@ -309,8 +309,10 @@ class DataCoordinator(Struct, kw_only=True):
     def check_syncs(self, *, may_have_old_primary: bool, can_wait: bool) -> dict[str, bool]:
         """Return, for an upgrade's health gate, whether each unit's syncs work.
 
-        Only units that should be syncing are included. Each key is the name of one of the unit's
-        volumes. The arguments are explained in `node.replication.rules.sync_health`.
+        Only units that should be syncing are included, each under the name of one of its volumes.
+        With ``may_have_old_primary``, a standby leaves out units that a primary with an older
+        release may sync too rarely. With ``can_wait``, the gate has time left, so a first sync must
+        finish and not just make progress.
         """
         return {
             inputs.volume_name: self._syncs.is_working(inputs, self.loop.clock(), can_wait=can_wait)
@@ -319,7 +321,10 @@ class DataCoordinator(Struct, kw_only=True):
         }
 
     def lacks_data(self, deployment: str) -> bool:
-        """Return whether a deployment has a unit whose primary is lost, and no copy is here."""
+        """Return whether some of a deployment's replicated data is out of this device's reach.
+
+        That is so if a unit's primary is lost and this device has no copy of that unit.
+        """
         machines = (
             self.machines[name]
             for name, inputs in self.inputs.items()

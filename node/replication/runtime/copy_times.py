@@ -37,7 +37,10 @@ class CopyTimes:
             self._run.save(_boot_time_file(key), (copy.position, taken_at))
 
     def boot_time(self, key: str, copy: Snapshot) -> float | None:
-        """Return when a copy was current, in seconds since boot; None if not in this boot."""
+        """Return when a copy last matched the primary's data, in seconds since boot.
+
+        ``key`` identifies the unit. Return None if no such time was recorded since this boot.
+        """
         saved = self._run.load(_boot_time_file(key))
         return saved[1] if saved and saved[0] == copy.position else None
 
@@ -49,7 +52,10 @@ class CopyTimes:
                 self._disk.save(IDLE_TIMES_FILE, self._idle)
 
     def wall_time(self, key: str, copy: Snapshot) -> float:
-        """Return a wall time at which a copy was current; 0 if none is known."""
+        """Return the last known wall-clock time at which a copy matched the primary's data, or 0.
+
+        ``key`` identifies the unit. If no time is stored for this copy, its own timestamp is used.
+        """
         saved = self._idle.get(key)
         return saved[1] if saved and saved[0] == copy.position else copy.taken_at
 

@@ -42,7 +42,11 @@ class LinkReader(Protocol):
 
 
 def current_side(view: MeshView, link: LinkState, *, had_gateway: bool) -> Side:
-    """Return how well this device is connected now, from its link and its reachable neighbours."""
+    """Return how well this device is connected now, from its link and its reachable neighbours.
+
+    ``had_gateway`` is whether the link used to lead to a default gateway. If not, a lost carrier
+    may mean that a directly cabled neighbour has failed, and not that this device is unplugged.
+    """
     partition = network_partition_state(view)
     if partition == "free":
         return Side.MAJORITY

@@ -45,8 +45,10 @@ class ReplicationProcess:
     ) -> JobResult:
         """Run a job in the replication process, and return its result.
 
-        ``on_start`` is called with the job's socket. To cancel the job, shut that socket down for
-        writing.
+        ``connection`` is the socket to the other end of a sync, if the job needs one. ``on_pause``
+        is called when the job pauses or resumes containers, and ``on_progress`` while it reads or
+        writes files. ``on_start`` is called with the job's control socket. To cancel the job, shut
+        that socket down for writing.
         """
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         ours.setblocking(False)  # noqa: FBT003 - the socket API

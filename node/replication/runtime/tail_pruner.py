@@ -111,7 +111,12 @@ class TailPruner(Struct):
         await self.volumes.listing()
 
     def _is_needed(self, tail: StoredTail) -> bool:
-        """Return whether to keep a tail: it is being created, may be promoted, or was mounted."""
+        """Return whether a tail must be kept even though disk space is short.
+
+        It must while it is still being set aside, or while an operator's command works on its
+        deployment. It must also be kept if a workload mounts or has mounted it, or if it may be the
+        only data left because the primary is lost.
+        """
         coordinator = self.coordinator
         agent = coordinator.loop.agent
         name = tail.status.deployment

@@ -193,10 +193,11 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         return spec.settings.every if is_explicit else MAX_SYNC_INTERVAL
 
     def _restore_permit(self, slot: str) -> RestorePermit | None:
-        """Return the permission to restore a replica's volumes or create them empty, or None.
+        """Return the permission to restore a replica's volumes from a backup or create them empty.
 
-        The hub gives it if it knows of no device with the data. A new replica from an offline
-        bundle has it automatically.
+        Return None if there is none, because the data may exist on another device. The hub puts the
+        permission into the assignment if it knows of no device with the data. A new replica from an
+        offline bundle has it automatically.
         """
         assignment = self.agent.ledger.assignment
         if (place := self.agent.assigned.get(slot)) is None:
@@ -289,7 +290,11 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         return self.failover.planned.get(slot, ("", 0))
 
     def _owners(self, spec: UnitSpec, announced: Collection[Announcement]) -> Iterator[str]:
-        """Yield a unit's owner, then any later owners that the hub, voters or neighbours name."""
+        """Yield the ID of a unit's owner, then of each device said to own it in a higher term.
+
+        Such devices may have newer data. They are named by the failover plan, by a voter's denial
+        of the lease, or by the neighbours' gossip (``announced``).
+        """
         if spec.unit.is_per_device:
             return
         slot = Slot(spec.anchors[0])
@@ -347,9 +352,10 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         return bool(spec.backup_slot) or self._restore_permit(slot) is None
 
     def _writer(self, spec: UnitSpec) -> int:
-        """Return the newest revision that can write to a unit's volumes on this device.
+        """Return the newest revision among the local replicas that can write to a unit's volumes.
 
-        A newly added replica counts too, although it may not be in the unit yet.
+        Return 0 if there are none. A replica that an update has added counts too, although it may
+        not be in the unit yet.
         """
         unit = spec.unit
         revisions = {
@@ -381,7 +387,10 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         return False
 
     def _with_revision(self, local: LocalReplicas, deployment: str) -> LocalReplicas:
-        """Add the revision and the health of the deployment's replicas on this device."""
+        """Return ``local`` with the deployment's newest revision on this device, and its health.
+
+        All of the deployment's local replicas count, including those of other units.
+        """
         places = [each for each in self.agent.assigned.values() if each.deployment == deployment]
         revision = max((each.version for each in places), default=0)
         current = {e.slot: e for e in self.agent.observed.statuses if e.version == revision}
@@ -395,9 +404,10 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
 
 
 def _finished_jobs(spec: UnitSpec, statuses: Mapping[str, ReplicaStatus]) -> dict[str, int]:
-    """Return the revision at which each of a unit's run-once jobs has finished.
+    """Map each of a unit's finished run-once jobs to the revision at which it ran.
 
-    The result is empty if a job uses a host folder, because that output stays behind in a move.
+    This travels with the data, so that the jobs do not run again after a move. The result is empty
+    if any of the jobs uses a host folder, because that output does not move.
     """
     jobs = {slot: each for slot, each in spec.workloads.items() if each.run and each.run.is_once}
     if data_moves.host_folders(jobs.values()):

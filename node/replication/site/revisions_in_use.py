@@ -63,9 +63,12 @@ def _deployments_in_use(
 
 
 def combine_revisions(newest: Deployment, running: list[tuple[Deployment, Workload]]) -> Deployment:
-    """Return one deployment with each workload at the revision that its replicas run.
+    """Return one deployment that has each workload as its replicas currently run it.
 
-    ``running`` has the revision and the workload of each replica, sorted from the oldest revision.
+    During a rollout, workloads can be at different revisions, and replication must follow what
+    actually runs. ``running`` has the revision and the workload of each replica, oldest revision
+    first. ``newest`` is the latest revision, which normally applies at once if it has no rollback
+    target.
     """
     replicated = [each for each in running if each[1].replication]
     with_data = [each for each in running if volumes.named_volumes(each[1])]
@@ -83,10 +86,11 @@ def combine_revisions(newest: Deployment, running: list[tuple[Deployment, Worklo
 
 
 def _with_dropped_members_stopped(group: Deployment, updated: Deployment) -> Deployment:
-    """Return a ``together`` group's revision, with the workloads that ``updated`` removes stopped.
+    """Return the revision ``group`` with zero replicas for the workloads that ``updated`` removes.
 
-    Those workloads run until the rollout ends, but do not fail over. Marking them as stopped makes
-    the group's data follow the remaining members in a failover.
+    This applies only if both revisions are a ``together`` group. The removed workloads run until
+    the rollout ends, but do not fail over. Treating them as stopped makes the group's data follow
+    the remaining members in a failover.
     """
     if updated.version == group.version or not updated.together:
         return group

@@ -99,9 +99,11 @@ def _per_device_groupings(
     records: Collection[UnitRecord],
     joinable: Collection[str],
 ) -> Iterator[Grouping]:
-    """Yield a `Grouping` for each deployment that has units which run on every device.
+    """Yield the input for renaming, splitting or joining the units that exist on every device.
 
-    Such a unit's data belongs to this device alone, so the neighbours' gossip is left out.
+    There is one `Grouping` for each deployment with such units. Their data belongs to this device
+    alone, so the neighbours' gossip is left out. ``joinable`` has the IDs of the units whose
+    originals have passed their checks and may be joined.
     """
     running = list(units.replicated_units(deployments, site.agent.assigned, is_per_device=True))
     for name in sorted({each.unit.deployment for each in running}):

@@ -39,9 +39,10 @@ class UnitSpec(Struct, frozen=True, kw_only=True):
 
     @property
     def anchors(self) -> tuple[str, ...]:
-        """Return the replicas whose device must have the unit's data: its services, or else jobs.
+        """Return the replicas whose placement decides which device must have the unit's data.
 
-        Stopped services are left out if others run, because a stopped service has no device.
+        These are the unit's services, or its jobs if it has no service. Stopped services are left
+        out if others run, because a stopped service has no device.
         """
         services = tuple(slot for slot, each in self.workloads.items() if each.run is None)
         active = tuple(slot for slot in services if slot_kinds.is_active(self.workloads[slot]))
@@ -100,10 +101,11 @@ def replicated_units(
 def leader_units_elsewhere(
     deployment: Deployment, node: str, assigned: Collection[str]
 ) -> Iterator[UnitSpec]:
-    """Yield a placeholder unit for each ``leader`` workload that has no replica on this device.
+    """Yield a placeholder unit for each replicated ``leader`` workload without a replica here.
 
-    The placeholder has no volumes. Through it, this device's other replicas, such as a migration
-    job, wait with an update until the leader has taken its restore point.
+    The placeholder has no volumes. It makes the deployment's other replicas on this device, such as
+    a migration job, wait with an update until the leader has taken its restore point. ``node`` is
+    this device's name, and ``assigned`` has its replicas.
     """
     for workload in (each for each in deployment.workloads if each.leader and each.replication):
         slot = f"{deployment.name}/{workload.name}@{node}"
@@ -173,9 +175,10 @@ def describe_revision(deployment: Deployment, site: str) -> RevisionInfo:
 
 
 def _values_for_site(workload: Workload, site: str) -> dict[str, ValueTable]:
-    """Return a workload's value tables without other sites' entries.
+    """Return a workload's tables of per-site and per-device values, without other sites' entries.
 
-    Per-device values stay, because a device's name does not show its site.
+    This keeps a change for another site from counting as an update here. Per-device entries all
+    stay, because a device's name does not show its site.
     """
     return {key: table.only_for_sites([site]) for key, table in workload.value_tables.items()}
 

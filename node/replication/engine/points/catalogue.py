@@ -161,7 +161,11 @@ class Catalogue(Struct, frozen=True, kw_only=True):
         )
 
     def drop_layers(self, layers: Iterable[Layer], reason: str) -> "Catalogue":
-        """Drop each restore point that has one of these layers, including its other volumes."""
+        """Return the catalogue without the restore points that these ``layers`` belong to.
+
+        A layer is one volume's part of a point. A point is useful only if it is complete, so its
+        other volumes are dropped too.
+        """
         lost = {each.delta.name for each in layers if each.is_kept}
         points = {
             (c.copy, e.point.id) for c in self.chains for e in c.layers if e.delta.name in lost
@@ -190,7 +194,8 @@ class Catalogue(Struct, frozen=True, kw_only=True):
     def listing(self) -> list[PointInfo]:
         """Return one row for each volume of each restore point, oldest first.
 
-        The disk space of a frozen base is counted in the row of the newest point that uses it.
+        If several points share a base that is separate from the copy, its disk space is counted
+        only in the newest point's row.
         """
         rows = [(each.layer, 0, each.reason) for each in self.dropped]
         bases = {each.volume.name: each.base_size for each in self.chains if each.base}

@@ -49,7 +49,11 @@ class DeltaIndex:
         self._db.close()
 
     def missing_records(self, records: Iterable[Record]) -> Iterator[Record]:
-        """Yield the ``records`` of a newer delta that this one lacks, so the two can be merged."""
+        """Yield the entries that this delta must take from a newer delta, so the two can be merged.
+
+        ``records`` are the newer delta's entries. Those for files and blocks that this delta has
+        already saved are skipped, because the older state counts.
+        """
         added = None
         for record in records:
             if isinstance(record, SetAttributes):
@@ -163,10 +167,10 @@ class DeltaIndex:
         self._db.execute("INSERT INTO entries VALUES (?, ?)", (path, shared))
 
     def _is_reachable(self, path: bytes) -> bool:
-        """Return whether the restore point still reads the folder of ``path`` from the base.
+        """Return whether a change to ``path`` in the base could still affect the restore point.
 
-        If not, a change to ``path`` cannot affect the point. Folders further up need no check,
-        because a folder stops depending on the base only after all its subfolders have.
+        It cannot once the delta has saved the whole parent folder. Folders further up need no
+        check, because a folder stops depending on the base only after all its subfolders have.
         """
         folder = path.rpartition(b"/")[0]
         return not folder or bool(self._shared(folder))

@@ -19,7 +19,11 @@ from node.replication.model.models import VolumeSpec
 def export(
     job: ExportJob, folder: PointFolder, target: CopyStore, check: Callable[[], None]
 ) -> JobResult:
-    """Write a restore point or a copy into ``target``. Syncs wait to commit until that is done."""
+    """Write the files of a restore point, or of a copy, into the folder of ``target``.
+
+    ``job`` says which one. Syncs wait to commit until that is done. ``check`` is called regularly,
+    and cancels the export by raising.
+    """
     if target.folder.parent not in {folder.store / BACKUPS_FOLDER, folder.store / STAGED_FOLDER}:
         raise StoreError(f"cannot export to {target.folder}: it may be a copy")
     try:
@@ -63,7 +67,10 @@ def _export_point(job: ExportJob, folder: PointFolder, writer: TreeWriter) -> li
 
 
 def _restore(folder: PointFolder, chain: Chain, layer: Layer, writer: TreeWriter) -> None:
-    """Write one volume of a restore point. If its digest is wrong, drop the point and raise."""
+    """Rebuild one volume of a restore point (``layer``) from its base and deltas, using ``writer``.
+
+    If a delta is damaged or the result has the wrong digest, drop the point and raise.
+    """
     if not chain.base:
         _require_finished(CopyStore(folder.store / chain.copy))
     writer.clone(folder.base_of(chain), chain.volume.name)

@@ -102,10 +102,11 @@ class PointFolder:
         return list(self._spares.values())
 
     def spare_purpose(self, copy: str, volume: str) -> Purpose | None:
-        """Return what a spare base of this volume must be prepared for, or None if none is needed.
+        """Return what a volume's spare base must be prepared for, or None if it needs none.
 
-        That is the newest restore point that depends on ``copy``. If the volume's points depend on
-        several copies, only the last of those copies gets a spare base.
+        The result names the folder ``copy``, and the newest restore point that is stored as a
+        difference from that copy. If the volume has such points for several copies, only the last
+        of those copies gets a spare base.
         """
         saved = self.saved
         attached = [each for each in saved.chains_of({volume}) if not each.base]
@@ -123,7 +124,7 @@ class PointFolder:
         return replace(chain, layers=(*chain.layers[:-1], replace(chain.layers[-1], delta=delta)))
 
     def trim(self, draft: Catalogue, volumes: Collection[str]) -> Catalogue:
-        """Return the catalogue without these volumes' surplus restore points.
+        """Return the unsaved catalogue ``draft`` without these volumes' surplus restore points.
 
         Points are dropped if the retention rules no longer keep them. The least valuable ones are
         also dropped while the deltas take more space than the volumes, but one point always stays.

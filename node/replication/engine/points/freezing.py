@@ -80,9 +80,11 @@ def describe_base(purpose: Purpose, base: Path, volume: str) -> PreparedBase:
 
 
 def apply_pending(folder: PointFolder, copy: CopyStore, spare: Spare) -> None:
-    """Update a volume's frozen base with the changes that `preparing` has collected for it.
+    """Bring the separate base of a volume's older restore points up to date with the copy.
 
-    The caller must hold the locks of both ``folder`` and ``spare``.
+    The changes were collected in the background, and are in ``spare.pending``. They are discarded
+    if the base or the points have changed since. The caller must hold the locks of both ``folder``
+    and ``spare``.
     """
     if (pending := spare.pending) is None:
         return
@@ -184,9 +186,10 @@ def _update_base(folder: PointFolder, copy: CopyStore, volume: str) -> None:
 def _change_base(
     folder: PointFolder, volume: str, spool_folder: Path, spool: Delta, spared: Growth
 ) -> None:
-    """Apply the changes in ``spool`` to the base files of a volume's restore points.
+    """Apply a file of changes to the separate base of a volume's restore points.
 
-    The points first save the data that is overwritten, so they stay valid even after a power cut.
+    ``spool`` is that file, in ``spool_folder``. The points first save the data that is overwritten,
+    so they stay valid even after a power cut. ``spared`` is the disk space that must remain free.
     """
     draft = folder.draft()
     chains = draft.frozen_chains(volume)
@@ -204,10 +207,11 @@ def _change_base(
 def _rebase(
     draft: Catalogue, copy: CopyStore, volume: str, base: str, prepared: PreparedBase | None = None
 ) -> Catalogue:
-    """Return a catalogue in which a volume's restore points use the folder ``base`` as their base.
+    """Return the catalogue ``draft`` with a volume's restore points switched to a new base.
 
-    The change takes effect once that folder exists. The base's size and checksum come from
-    ``prepared``. If that is None, they are measured on the copy, which the base must then equal.
+    ``base`` names the new base's folder, and the switch takes effect once that folder exists. Its
+    size and checksum come from ``prepared``. If that is None, they are measured on ``copy``, so the
+    new base must have the same files as the copy.
     """
     size = prepared.size if prepared else trees.volume_size(copy.data, volume)
     checksum = prepared.checksum if prepared else trees.volume_checksum(copy.data, volume)

@@ -45,10 +45,11 @@ def prepare(folder: PointFolder, copy: CopyStore) -> None:
 
 
 def clone_size(folder: PointFolder, copy: CopyStore) -> int:
-    """Return the disk space that promoting a copy needs, to give its restore points a base.
+    """Return the bytes needed to duplicate a copy for its restore points when it is promoted.
 
-    Return 0 if every volume has a spare base already. Otherwise return the size of all the volumes,
-    because freeing disk space begins by deleting the existing spare bases.
+    Return 0 if every volume already has such a duplicate (a spare base), or is getting one.
+    Otherwise return the size of all the volumes, because freeing disk space begins by deleting the
+    existing spare bases.
     """
     volumes = [each.volume.name for each in folder.saved.attached_to(copy.folder.name)]
     for spare in map(folder.spare, volumes):
@@ -100,9 +101,11 @@ def _is_wanted(folder: PointFolder, copy: CopyStore, spare: Spare, purpose: Purp
 
 
 def _read_copy(folder: PointFolder, copy: CopyStore, spare: Spare, purpose: Purpose) -> None:
-    """Read the copy to build a spare base. This is slow, but it blocks no sync.
+    """Build one volume's spare base from the standby's copy. This is slow, but blocks no sync.
 
-    It changes only the spare's folder.
+    If the volume's older restore points already have a separate base, only the differences from it
+    are collected, in ``spare.pending``. Nothing outside the spare's folder is changed. Raise
+    `OutdatedError` if the spare base is no longer wanted for ``purpose``.
     """
 
     def check() -> None:

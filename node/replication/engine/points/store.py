@@ -95,9 +95,10 @@ class PointStore:
         return write()
 
     def make_room(self, growth: Growth, spared: Collection[str] = ()) -> None:
-        """Drop restore points, except the IDs in ``spared``, until a copy has room to grow.
+        """Drop restore points until the disk has room for a copy to grow by ``growth``.
 
-        No point is dropped if that could not free enough space.
+        The points whose IDs are in ``spared`` are kept. No point is dropped if that could not free
+        enough space.
         """
         while not copy_store.has_space(self._store, growth):
             if not (self._can_free(growth, spared) and self.drop_least_valuable(spared=spared)):
@@ -106,11 +107,13 @@ class PointStore:
     def drop_least_valuable(
         self, own: PointFolder | None = None, spared: Collection[str] = ()
     ) -> bool:
-        """Delete the spare bases, or else one restore point; return whether anything was deleted.
+        """Free some disk space; return whether anything was deleted.
 
-        The points whose IDs are in ``spared`` are kept. So are those of a deployment whose points
-        take no disk space, unless it is ``own``, the deployment whose points a sync is about to
-        enlarge.
+        The spare bases go first. If there are none, the least valuable restore point is dropped,
+        but never one whose ID is in ``spared``.
+
+        A deployment whose points take no disk space is skipped. The exception is ``own``, the
+        deployment that is receiving a sync, because its points are about to grow.
         """
         if self.give_up_spares():
             return True

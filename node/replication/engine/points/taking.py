@@ -29,10 +29,10 @@ from node.replication.model.restore_points import RestorePoint
 
 
 class NoPointError(CodedError, StoreError):
-    """A sync is refused, because it would destroy the last good data from before a reboot.
+    """A standby refuses a sync, because it cannot first keep its copy as a restore point.
 
-    The primary's data has not been healthy since that reboot, and the standby cannot keep its
-    present copy as a restore point.
+    The primary has rebooted, and its replicas have not been healthy since. Its data may be damaged,
+    so the sync could overwrite the last good copy.
     """
 
     def __init__(self, reason: str, *, is_disk_full: bool) -> None:

@@ -107,11 +107,11 @@ class Grouping(Struct, frozen=True, kw_only=True):
         yield from parts
 
     def _taken_over_part(self, record: UnitRecord) -> frozenset[str]:
-        """Return the volumes that a neighbour has taken over, if they are only part of a unit.
+        """Return the volumes that a neighbour has taken over, if they are only part of this unit.
 
-        Some device must also gossip about the unit's other volumes as a separate part. If none
-        does, the neighbour took over the whole unit, from a copy made before those volumes were
-        added.
+        Otherwise the result is empty. They count as only a part if some device gossips about the
+        unit's other volumes separately. If none does, the neighbour has taken over the whole unit,
+        from a copy made before those other volumes were added.
         """
         if record.role != "primary":
             return frozenset()
@@ -128,10 +128,11 @@ class Grouping(Struct, frozen=True, kw_only=True):
         return frozenset()
 
     def _without_unrelated_news(self, part: UnitRecord, whole: Unit) -> UnitRecord:
-        """Return the record of one part of a divided unit, without a false mark of being outdated.
+        """Return the record of a split-off ``part``, without a false mark that it is outdated.
 
-        Each part inherits the unit's note that a neighbour has newer data. The note is dropped if
-        that newer data concerns only other parts.
+        When the unit ``whole`` is split, each part inherits the mark that a neighbour has newer
+        data. The mark is removed if the neighbour's gossip shows that its newer data concerns only
+        the other parts.
         """
         history = part.history
         newer = [
@@ -189,9 +190,10 @@ class Grouping(Struct, frozen=True, kw_only=True):
         return replace(change, is_ready=record.history.is_linked or self.has_met_peers)
 
     def _make_way(self, record: UnitRecord, unit: Unit) -> Regroup | None:
-        """Return the change that moves a record to an unused ID, if its unit now has other data.
+        """Return a change that frees a unit's ID by renaming the old ``record`` under it, or None.
 
-        That is so if the unit's replicas now mount different volumes, whose data a neighbour has.
+        That is needed if an update has made the unit's replicas mount other volumes, and a
+        neighbour has the data of those. The old record keeps its own volumes, under an unused ID.
         """
         for each in self.announcements:
             if each.notice.has_data and each.is_about(unit) and not each.is_about(record.unit):
@@ -233,7 +235,11 @@ class Grouping(Struct, frozen=True, kw_only=True):
 def paused_units(
     specs: Mapping[str, UnitSpec], records: Mapping[str, UnitRecord], changes: Sequence[Regroup]
 ) -> frozenset[str]:
-    """Return the IDs of the units that must wait until a layout edit has renamed their data."""
+    """Return the IDs of the units that must wait until a rename, split or join is complete.
+
+    A unit waits if one of the pending ``changes`` affects its volumes, or if its copy's folder is
+    still being moved. A unit that is in the middle of a role change does not wait.
+    """
     moving = {e.history.regrouping.source for e in records.values() if e.history.regrouping}
     pending = [records[name] for each in changes for name in each.old]
     pending += [record for each in changes for record in each.new]
@@ -246,10 +252,11 @@ def paused_units(
 
 
 def with_former_owner(record: UnitRecord, device: str) -> UnitRecord:
-    """Return a renamed primary's record, with ``device``, the previous primary, as a former owner.
+    """Return a primary's record after a rename, with ``device`` listed as a former owner.
 
-    A hub that has missed the takeover assigns the renamed replicas to that device. Without this
-    entry, it would look like a later owner that may have newer data, and the replicas would wait.
+    ``device`` is the primary from which this device took over. A hub that has missed that takeover
+    assigns the renamed replicas to it. Without the entry, it would look like a later owner that may
+    have newer data, and the replicas here would wait.
     """
     history = record.history
     if record.role != "primary" or not device or device in history.later_owners:

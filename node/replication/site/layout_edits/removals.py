@@ -29,10 +29,11 @@ def removed_without_data(in_use: RevisionsInUse) -> Iterator[str]:
 
 
 def removed_units(in_use: RevisionsInUse, running: list[UnitSpec]) -> list[UnitSpec]:
-    """Return the replicated units of the workloads that a rollout is removing but still runs.
+    """Return the replicated units of workloads that a rollout is removing but that still run.
 
-    Only workloads with replication settings of their own count. One that was replicated only
-    through its group or a shared volume would compete for the record of the workloads that stay.
+    Their data keeps being replicated until they stop. A unit that shares volumes with one of the
+    ``running`` units, which stay, is left out. So is one that was replicated only through its group
+    or a shared volume, because it would compete with the remaining workloads for one stored record.
     """
     removed: dict[tuple[str, int], list[str]] = {}
     for slot, (revision, workload) in in_use.outgoing.items():
