@@ -62,7 +62,11 @@ def waiting_replicas(
 
 
 def has_data(replica: MovableReplica, with_image_volumes: Container[Slot]) -> bool:
-    """Return whether a replica, or a member of its ``together`` group, has data on the device."""
+    """Return whether a replica, or a member of its ``together`` group, stores data on its device.
+
+    That is so if it has a named volume or a writable host folder, or is in ``with_image_volumes``,
+    the replicas that keep data at their image's ``VOLUME`` paths.
+    """
     return any(
         slot in with_image_volumes
         or volumes.named_volumes(ask.workload)

@@ -185,7 +185,8 @@ class ConflictResolver(Struct, kw_only=True):
         """Lower a ``strict`` replica's recorded term to the term that its owner claims.
 
         The higher term is from a takeover that never got the lease. The term never falls below the
-        one in the hub's documents.
+        one in the hub's documents. ``holding`` has the claims of the devices that run or start the
+        replica.
         """
         claim = next((each for each in holding if each.device == owner), None)
         if claim and self.snapshot.movable[slot].is_strict and self._is_reachable(owner):
@@ -194,10 +195,11 @@ class ConflictResolver(Struct, kw_only=True):
                 self.ownership.follow_lease(slot, owner, term)
 
     def _follow_replacement(self, slot: Slot, owner: str, holding: list[OwnershipClaim]) -> None:
-        """Record the device in the hub's plan as a replica's owner, if the old owner was revoked.
+        """If a replica's owner was revoked, record the device in the failover plan as its owner.
 
-        The new device must already run the replica. Terms cannot decide this case, because the hub
-        gives no higher term to a replacement device that has the old device's name.
+        That device must have one of the claims in ``holding``, which show who runs or starts the
+        replica. Terms cannot decide this case, because the hub gives no higher term to a
+        replacement device that has the old device's name.
         """
         inputs = self.snapshot
         if not owner or owner in inputs.nodes or owner in inputs.listed:
@@ -209,12 +211,14 @@ class ConflictResolver(Struct, kw_only=True):
     def _follow_lease_holder(
         self, slot: Slot, holding: list[OwnershipClaim]
     ) -> list[FailoverEvent]:
-        """Record the only reachable device that claims a ``strict`` replica as its owner.
+        """Correct a ``strict`` replica's owner if exactly one reachable device claims to run it.
 
-        Only the lease holder claims to run the replica, so a different recorded owner is outdated.
-        A claim in the recorded term is always accepted. A claim in a lower term may be stale, so it
-        is accepted only if this device has an unexpired vote for the claimant, and the failover
-        plan does not confirm the recorded owner.
+        Only the lease holder makes such a claim, so a different recorded owner is outdated.
+        ``holding`` has the claims to run or start the replica.
+
+        A claim in the recorded term is always accepted. A claim in another term may be stale. It is
+        accepted only if this device has an unexpired vote for the claimant, and the failover plan
+        does not confirm the recorded owner.
         """
         owner = self.ownership.owners.get(slot)
         reachable = [each for each in holding if self._is_reachable(each.device)]
@@ -306,10 +310,11 @@ class ConflictResolver(Struct, kw_only=True):
         return self._yield(slot, other, why)
 
     def _yield_to_lease_holder(self, slot: Slot, claim: OwnershipClaim) -> list[FailoverEvent]:
-        """Give up a ``strict`` replica that has no lease here, because a neighbour runs it.
+        """Give up a ``strict`` replica that has no lease here to the neighbour that made ``claim``.
 
-        The neighbour's term must be higher than this device's. If the replica neither runs here nor
-        waits for a predecessor, terms in which this device never got the lease are ignored.
+        The claim normally needs a higher term than this device's. But this device may have raised
+        its own term in attempts that never got the lease. Those increases are ignored, unless the
+        replica runs here, or only waits for the lease of its name from before a rename.
         """
         is_excluded = not self.excluded.isdisjoint(self.snapshot.lease_group(slot).members)
         is_claimed = is_excluded or self.snapshot.local_state(slot).is_running

@@ -51,7 +51,13 @@ class FailoverDecisionBuilder(Struct, kw_only=True):
         *,
         is_saved: bool,
     ) -> FailoverDecision:
-        """Return which replicas this device owns, and which of them must wait or stop."""
+        """Return which replicas this device owns, and which of them must wait or stop.
+
+        This combines the failover state machine's ``outcome``, volume replication's decision
+        (``data``) and any planned ``downtime``. ``is_saved`` is whether the failover state is on
+        the disk. If it is not, replicas that a neighbour now owns are stopped even though they are
+        still assigned here.
+        """
         ownership = self._ownership(outcome, data)
         standby = sorted({*outcome.standby, *map(Slot, data.standby - self.agent.assigned.keys())})
         waits = {str(slot): why for slot, why in outcome.waits.items()}

@@ -72,10 +72,11 @@ class DowntimeExchange:
         self._gossip.publish({DOWNTIME_GOSSIP_KEY: self.tracker.gossip})
 
     def stopping(self, owned: Collection[Slot]) -> frozenset[str]:
-        """Return the replicas that this device must stop before it reboots.
+        """Return the replicas to stop before a planned reboot; none until that step has begun.
 
-        Replicas that could fail over are left running. A neighbour with an older release accepts no
-        handover, and takes them over only when this device shuts down.
+        These are the replicas that stay on this device. Those of the ``owned`` replicas that may
+        fail over keep running, because a neighbour with an older release accepts no handover, and
+        takes them over only when this device shuts down.
         """
         if not self.tracker.is_stopping:
             return frozenset()

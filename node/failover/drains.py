@@ -81,8 +81,9 @@ class DrainedReplicas:
     def superseded(self, view: MeshView) -> Iterator[str]:
         """Yield the local replicas that may stop, because a drain has moved them elsewhere.
 
-        The drained device is this one, or a neighbour that owned the replica later. A replica that
-        fails over within the site is left out, because the new owner's claim stops it.
+        Either this device was drained, or a neighbour took the replica over from this device and
+        was then drained. A replica that can fail over within the site is left out, because it stops
+        when its new owner claims it.
         """
         agent = self.agent
         places = agent.assigned.values()

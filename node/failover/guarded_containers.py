@@ -46,7 +46,8 @@ class GuardedContainers(Struct):
     async def add(self, slot: Slot, container: str, inspect: InspectContainerCallback) -> None:
         """Register a container with the lease guard, and wait until the guard confirms it.
 
-        Raise `RuntimeFailure` if the guard does not run, or the lease has expired.
+        ``inspect`` returns the container's ID and PID file, which the guard needs to kill it. Raise
+        `RuntimeFailure` if the guard does not run, or the lease has expired.
         """
         self.require_lease(slot)
         self.guard.ensure_running(self.clock())

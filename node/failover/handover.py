@@ -42,9 +42,11 @@ def held_replicas(
 def find_takers(
     inputs: FailoverInput, ownership: OwnershipTable, me: str, candidates: Iterable[str]
 ) -> dict[Slot, str]:
-    """Return the neighbour that would take each of this device's replicas, if any would.
+    """Map each replica that this device could hand over to the neighbour that would take it.
 
-    A group of co-located replicas is represented by its first replica.
+    Only the devices in ``candidates`` are considered, unless they are in a planned downtime.
+    Replicas that must stay here or that no candidate can run are left out. A group of co-located
+    replicas is represented by its first replica.
     """
     owners = ownership.owner_device_ids()
     loads = takeover_order.loads_by_device(owners, inputs.movable)

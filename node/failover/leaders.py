@@ -66,7 +66,7 @@ class LoopParts(Protocol):
 
 
 class Process(Struct, frozen=True, kw_only=True):
-    """One start of a replica's container, and what its program has reported."""
+    """One run of a ``leader`` replica's container, with its last report on the leader socket."""
 
     container: str
     pidfile: str
@@ -205,7 +205,11 @@ class LeaderCoordinator:
         self._gossip.publish(entries)
 
     def maintain(self, now: float) -> bool:
-        """Pass renewed leases to the lease guard; return False if `decide` must run instead."""
+        """Pass renewed leader leases to the lease guard, without running the elections.
+
+        Return False if that is not enough, and the caller must run `decide`: an election is still
+        in progress, or the guard could not be updated.
+        """
         is_settled = all(each.election.is_settled for each in self._candidates.values())
         return is_settled and self.update_guard(now)
 
@@ -214,9 +218,10 @@ class LeaderCoordinator:
         return all([self._guard(slot, each, now) for slot, each in self._candidates.items()])  # noqa: C419 - for every replica
 
     def record_start(self, slot: Slot, container: str, pidfile: Path) -> None:
-        """Record that a replica's container starts, in the role of a standby.
+        """Record that a ``leader`` workload's container starts, and reset its election state.
 
-        Raise `StoreError` if the record cannot be saved.
+        Every container starts as a standby, even if the previous one led. Raise `StoreError` if the
+        new state cannot be saved.
         """
         now = self._loop.clock()
         candidate = self._candidate(slot)
@@ -239,7 +244,11 @@ class LeaderCoordinator:
         return candidate is not None and candidate.election.role == "stopping"
 
     def report(self, slot: Slot, report: Report) -> None:
-        """Record the report that a replica's program has sent about its readiness and its data."""
+        """Store what a replica's application has posted to the leader socket.
+
+        The report says whether the application is ready, and which data it has. A leader that
+        reports other data than it was elected with is stopped.
+        """
         candidate = self._candidates.get(slot)
         if candidate is None or candidate.process is None:
             return
@@ -263,10 +272,10 @@ class LeaderCoordinator:
             self._loop.wakeup.set()
 
     def answer(self, slot: Slot, *, is_for_report: bool = True) -> RoleAnswer:
-        """Return the role that the leader socket reports to a replica's program.
+        """Return the leader socket's response, which tells a replica's application its role.
 
         Pass ``is_for_report=False`` for a plain ``GET``. That may come from a health check, so the
-        answer does not count as having told the program that it leads.
+        response does not count as having told the application that it leads.
         """
         candidate = self._candidates.get(slot)
         if candidate is None:
@@ -491,10 +500,11 @@ def _lasting_part(report: Report) -> Report:
 def _effective_report(
     process: Process | None, site: Site, now: float, *, is_healthy: bool
 ) -> Report | None:
-    """Return the report that the election uses for a program, or None if there is none yet.
+    """Return the application's report on its readiness and data, with defaults filled in.
 
-    For a workload without volumes, only the field ``ready`` is used, and it defaults to True. A
-    healthy program that has never reported gets a default report after `SILENT_PROGRAM_DELAY`.
+    Return None if there is no report yet. For a workload without volumes, only the field ``ready``
+    is used, and it defaults to True. A healthy container that has never posted to the leader socket
+    gets a default report after `SILENT_PROGRAM_DELAY`.
     """
     if process is None:
         return None

@@ -380,7 +380,11 @@ class FailoverLoop:
             self.request_report()
 
     def _release_replicas(self, view: MeshView) -> None:
-        """Give up the replicas that the agent has dropped, and the takeovers that cannot start."""
+        """Give up ownership of the replicas that this device must not or cannot run.
+
+        These are replicas that an operator has removed, and takeovers that cannot start here or
+        whose failover an update has switched off.
+        """
         obsolete = self._edits.obsolete_takeovers(view, self.outcome, self._inputs.local_replica)
         blocked = unstartable.find_takeovers(self.agent, self.site_config, self.outcome.owned, view)
         for slot in (*self.agent.given_up, *obsolete, *blocked):
@@ -432,9 +436,11 @@ class FailoverLoop:
     def _save_outcome(
         self, outcome: FailoverOutcome, replies: list[OutgoingLeaseMessage], before: OwnershipTable
     ) -> None:
-        """Save the owners and votes, and store the state machine's result in `outcome`.
+        """Save the owners and lease votes, and store the state machine's result in `self.outcome`.
 
-        If saving fails, `outcome` gets only what is safe without a record on the disk.
+        ``replies`` to the neighbours' lease messages are added to the messages to send. If saving
+        fails, this device's new takeovers and votes are left out. ``before`` is the table of owners
+        from before this iteration, to which those takeovers revert.
         """
         outcome = replace(outcome, messages=(*replies, *outcome.messages))
         outcome = self._saver.save_decision(outcome, self.outcome, before)

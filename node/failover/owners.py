@@ -104,7 +104,11 @@ class OwnershipTable(Struct):
         return unowned | self.owners
 
     def keep_dormant_terms(self, movable: Container[Slot], exists: Callable[[Slot], bool]) -> None:
-        """Save in `dormant` the terms (takeover counts) of replicas that no longer fail over."""
+        """Save in `dormant` the terms (takeover counts) of replicas that no longer fail over.
+
+        They are needed if failover is switched on again. ``movable`` has the replicas that still
+        fail over. A saved term is dropped once ``exists`` returns False for its replica.
+        """
         ended = {slot: each.term for slot, each in self.owners.items() if slot not in movable}
         self.dormant = {slot: term for slot, term in (self.dormant | ended).items() if exists(slot)}
 

@@ -160,10 +160,11 @@ class ReadinessExchange:
         )
 
     def _may_delay_rollback(self, key: str, need: _SiteNeed, now: float) -> bool:
-        """Return whether a needed service may roll back only after its dependants have done so.
+        """Return whether a service's rollback may wait until its dependants have rolled back.
 
-        This applies only in a rollout from an offline bundle. The wait ends when the rollout's
-        ``progress_deadline`` has passed since the failure.
+        This applies only in a rollout from an offline bundle, and for at most the rollout's
+        ``progress_deadline`` after the failure. ``need`` describes the service, and ``key``
+        identifies it.
         """
         rollouts = self._agent.rollouts
         rollout = need.deployment.rollout
@@ -214,10 +215,11 @@ class ReadinessExchange:
         return is_leading and not leader_updates.is_catching_up(slot, states)
 
     def _is_frozen_in_move(self, version: int, newest: Deployment) -> bool:
-        """Return whether a replica counts as updated although a broken Podman prevents its update.
+        """Return whether to treat a replica at revision ``version`` as updated, though it is not.
 
-        It does if the newest revision only moves replicas, and changes no program. A dependent
-        replica that has moved can then start without waiting for this replica's update.
+        That is so if a broken Podman prevents its update, and ``newest`` differs from its revision
+        only in requests to move replicas. A dependent replica that has moved can then start without
+        waiting for this replica's update.
         """
         running = self._agent.revisions.get((newest.name, version))
         if running is None or self._agent.sickness.verdict.cause != Cause.PODMAN:
@@ -304,9 +306,10 @@ def _peer_entries(view: MeshView, key: str) -> Iterator[ReadinessEntry]:
 
 
 def _wait_key(need: str, stopped: str) -> str:
-    """Return the key for the time at which the workload ``stopped`` was last stopped.
+    """Return the key under which the time of an operator's stop of a workload is stored.
 
-    After such a stop, replicas wait until the dependency ``need`` has become ready again.
+    ``stopped`` names that workload, which is the dependency ``need`` or a workload that depends on
+    it. After such a stop, replicas wait until the dependency has become ready again.
     """
     return f"{need} {stopped}"
 

@@ -98,7 +98,8 @@ class RevisionExchange(Struct):
     def admitted(self) -> dict[str, int]:
         """Return the revision at which each new replica may start if it is taken over.
 
-        This covers only the replicas whose owner has not yet announced a revision.
+        This covers only the replicas whose owner has not yet gossiped a revision. The result is the
+        revision that this device saw the rollout send to that owner.
         """
         return {slot: each.revision for slot, each in self.records.items() if not each.term}
 
@@ -111,7 +112,10 @@ class RevisionExchange(Struct):
         return {slot: each.previous for slot, each in self.records.items() if each.previous}
 
     def passed(self) -> dict[str, int]:
-        """Return the revision with which each replica has passed the ``fail_on`` alert rules."""
+        """Map replicas to the revision at which they have passed the rollout's ``fail_on`` checks.
+
+        Those alert rules are not applied to that revision again, for example after a takeover.
+        """
         return {slot: each.passed for slot, each in self.records.items() if each.passed}
 
     def rolled_back(self) -> frozenset[tuple[str, int]]:
@@ -183,10 +187,11 @@ class RevisionExchange(Struct):
         self.gossip.publish(revision_records.encode_gossip(own | relayed))
 
     def _is_kept(self, slot: str, planned: Mapping[str, PlanSlot]) -> bool:
-        """Return whether to keep a replica's revision record although the plan omits the replica.
+        """Return whether to keep the revision record of a replica that the failover plan omits.
 
-        The record is kept if it shows an update past the rollback target. The replica may be
-        missing from the failover plan only because it is moving to another device.
+        The replica may be missing only because it is moving to another device. So the record is
+        kept if its revision is newer than the rollback target, which preserves the replica's
+        update.
         """
         newest = self.agent.ledger.deployments.get(deployment_of(slot))
         is_updated = newest is not None and 0 < newest.fallback < self.records[slot].revision
@@ -226,9 +231,10 @@ class RevisionExchange(Struct):
     def _owners_record(
         self, view: MeshView, heard: Mapping[str, RecordsByHash], entry: PlanSlot
     ) -> RevisionRecord | None:
-        """Return the revision record that a replica's owner has announced, or None.
+        """Return the revision record that the owner of the replica in ``entry`` gossips, or None.
 
-        If the record is late or did not fit into the gossip, derive it from the owner's claim.
+        ``heard`` has the gossiped records, by device. If the owner's record is late or did not fit
+        into the gossip, one is derived from its claim to run the replica.
         """
         owner = self.failover.ownership.owner_device_id(Slot(entry.slot)) or entry.device
         record = heard.get(owner, {}).get(replica_hash(entry.slot))
@@ -240,7 +246,11 @@ class RevisionExchange(Struct):
         return None
 
     def _has_missed(self, place: ReplicaPlace, newest: RevisionRecord) -> bool:
-        """Return whether a stopped local replica has since run a newer revision elsewhere."""
+        """Return whether a local replica has missed an update that a later owner has made.
+
+        ``place`` is the replica's assignment here, and ``newest`` its newest known revision record.
+        The result is False while the replica has a live container here.
+        """
         stored = self.records.get(place.slot)
         is_alive = any(e.slot == place.slot and e.is_alive for e in self.agent.observed.containers)
         is_later = stored is not None and newest.term > stored.term

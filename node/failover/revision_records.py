@@ -66,7 +66,12 @@ class RevisionRecord(Struct, frozen=True, order=True, array_like=True):
     """The revision that a rollback returns to, if the site has skipped the rollback target."""
 
     def matches(self, entry: PlanSlot) -> bool:
-        """Return whether the record is still valid: the failover plan shows no later update."""
+        """Return whether this record is still valid, given the replica's failover plan ``entry``.
+
+        It is invalid if the plan now names a revision other than the recorded one and the one
+        planned at the time, because the replica may have been updated since. A record with a higher
+        term than the plan's is always valid.
+        """
         return self.term > entry.term or entry.version in {self.revision, self.planned}
 
 
@@ -100,9 +105,10 @@ def rolled_back_record(
 
 
 def confirmed(record: RevisionRecord, entry: PlanSlot) -> RevisionRecord:
-    """Return a copy of a record that also notes the replica's revision in the failover plan.
+    """Return ``record`` with ``planned`` set to the replica's revision in the failover plan.
 
-    `RevisionRecord.matches` uses that note to detect an update that this device has missed.
+    The field is 0 if that is the recorded revision. `RevisionRecord.matches` compares it with later
+    plans, to detect an update that this device has missed.
     """
     return replace(record, planned=0 if entry.version == record.revision else entry.version)
 

@@ -50,10 +50,10 @@ class VerdictExchange(Struct, kw_only=True):
     def constrain(
         self, inputs: FailoverInput, owners: Mapping[Slot, str], image_volumes: Container[Slot]
     ) -> FailoverInput:
-        """Return the failover input, limited so that no replica leaves a sick device in vain.
+        """Return the failover input with limits on taking working replicas from sick devices.
 
-        A replica with unreplicated data is marked, so that it stays there while it works. This
-        device also refuses to take over a working replica that it could not start.
+        Replicas with unreplicated data are marked, so that they stay on a sick device while they
+        work. This device also refuses to take over a working replica that it could not start.
         ``image_volumes`` are the replicas that keep data at their image's ``VOLUME`` paths.
         """
         if not (self.verdicts or inputs.own_verdict.cause):

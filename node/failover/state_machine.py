@@ -195,10 +195,11 @@ class FailoverStateMachine:
                 del timers[slot]
 
     def _accept_arrivals(self, inputs: FailoverInput, claimed: ClaimsByReplica, now: float) -> None:
-        """Take over each replica that the hub moved here, once its owner stops claiming it.
+        """Take over each replica that the hub has moved here, once no other device claims it.
 
-        The assignment alone makes this device the owner only if its term is above the recorded one.
-        The recorded term can be higher after a brief or failed takeover that the hub never saw.
+        Normally the hub's assignment makes this device the owner, through a higher term. That fails
+        if the recorded term is already as high, after a brief or failed takeover that the hub never
+        saw. This handles that case.
         """
         before = inputs.assigned if self._assigned is None else self._assigned
         self._assigned = inputs.assigned
@@ -300,12 +301,12 @@ class FailoverStateMachine:
     def _runs_rest_of_group(
         self, inputs: FailoverInput, slot: Slot, missing: list[Slot], device: str
     ) -> bool:
-        """Return whether to give a ``together`` group to ``device``, which runs part of it.
+        """Return whether this device must give a ``together`` group to the neighbour ``device``.
 
         After an update has formed the group, two devices can each hold some of its leases, and
-        would wait for each other for ever. The owner in the failover plan wins, if it runs one of
-        the ``missing`` members, whose leases this device lacks. It does not win if this device has
-        since taken the group over from it.
+        would wait for each other for ever. ``missing`` are the members whose leases this device
+        lacks. The neighbour gets the group if it runs one of them and is the owner in the failover
+        plan, unless this device has since taken the group over from it.
         """
         peer_claims = (self._claim_of(inputs, each, device) for each in missing)
         planned, term = inputs.planned.get(slot, ("", 0))
@@ -314,10 +315,11 @@ class FailoverStateMachine:
         return is_planned and any(each and each.state == "running" for each in peer_claims)
 
     def _is_reclaimed(self, inputs: FailoverInput, slot: Slot, device: str, now: float) -> bool:
-        """Return whether a neighbour has claimed a local ``strict`` replica long enough to get it.
+        """Return whether to give up a ``strict`` replica because the neighbour ``device`` runs it.
 
-        The claim must last `REPLICA_RECLAIM_DELAY`. It does not count if the neighbour is drained
-        or has given the replica up, or if the hub has assigned the replica to this device.
+        The neighbour must have claimed the replica for `REPLICA_RECLAIM_DELAY`, in any term. Its
+        claim does not count if it is drained or has given the replica up, or if the hub has
+        assigned the replica to this device.
         """
         if not self._claims_ownership(inputs, slot, device):
             self._reclaimed_since.pop(slot, None)

@@ -50,11 +50,11 @@ class FailoverStateSaver:
         return self._unsaved is None
 
     def prune_votes(self, inputs: FailoverInput, site_config: SiteConfig, now: float) -> None:
-        """Forget the lease votes of deleted replicas, and the copy notes that are outdated.
+        """Remove what this voter no longer needs to store about leases.
 
-        A copy note is outdated once its replica is no longer ``strict``, because no lease holder
-        updates it. The in-sync list of a deleted workload with ``leader`` is only marked as
-        deleted.
+        The votes of deleted replicas are dropped. So is the copy note (the list of current copies)
+        of a replica that is no longer ``strict``, because no lease holder updates it. The in-sync
+        list of a deleted ``leader`` workload is kept, but marked as deleted.
         """
         voter = self.failover.voter
         voter.prune_deleted_replicas(self.agent.ledger.deleted_at, now)

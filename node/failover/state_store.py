@@ -119,7 +119,10 @@ class FailoverStore:
             self.leader_notes = lists
 
     def unsaved_lists(self, notes: Mapping[str, CopyNote]) -> list[str]:
-        """Return the leases whose in-sync list is not saved. A new log position does not count."""
+        """Return the names of the leases whose in-sync list in ``notes`` is not yet on the disk.
+
+        A list that differs from the saved one only in its log position counts as saved.
+        """
         return [
             slot
             for slot, each in notes.items()

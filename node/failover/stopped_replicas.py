@@ -23,7 +23,12 @@ def held_replicas(
     stops: Collection[SiteStop],
     with_image_volumes: Container[Slot],
 ) -> frozenset[Slot]:
-    """Return the stopped replicas that must not fail over. A drain still moves them."""
+    """Return the replicas that must not fail over, as they are stopped and would lose data.
+
+    An operator has stopped them (``stops``), and their data is not replicated. Replicas on a
+    drained device are left out. ``with_image_volumes`` are the replicas that keep data at their
+    image's ``VOLUME`` paths.
+    """
     return frozenset(
         slot
         for slot, replica in inputs.movable.items()

@@ -36,7 +36,7 @@ READ_REQUEST = CopyNote(in_sync=NO_LIST)
 
 
 class Local(Struct, frozen=True, kw_only=True):
-    """The input of an election from this device: the state of its replica and its program."""
+    """What a leader election must know about the local replica and the application in it."""
 
     process: str | None = ""
     """Identifies the container's process; "" if there is none, and None while that is unknown."""
@@ -144,7 +144,10 @@ class LeaderElection(Struct, kw_only=True):
 
     @property
     def wait_for(self) -> tuple[str, ...]:
-        """Return the IDs of the other copies that must have a write before the leader commits."""
+        """Return the IDs of the standbys' copies that must have a write before it is acknowledged.
+
+        The leader's application enforces this. The result is empty unless this replica leads.
+        """
         if self.leadership is None:
             return ()
         awaited = in_sync.awaited_copies(self.leadership.recorded, in_sync.list_of(self.note))
@@ -152,7 +155,11 @@ class LeaderElection(Struct, kw_only=True):
 
     @property
     def is_settled(self) -> bool:
-        """Return whether the election is stable: no voter's reply can change the decision."""
+        """Return whether nothing is pending in this election, so that it needs only lease renewals.
+
+        For a standby, that means it is not requesting the lease. For a leader, a majority of the
+        voters has saved its in-sync list, and no voter has refused its term.
+        """
         if self.leadership is None:
             return not self._is_bidding
         is_recorded = self.leadership.recorded.copies == in_sync.list_of(self.note).copies
@@ -217,7 +224,11 @@ class LeaderElection(Struct, kw_only=True):
         return lease.container_kill_time if lease and (self.leadership or is_next) else None
 
     def record_position(self, committed: int) -> None:
-        """Have the next lease renewal record a log position that all in-sync copies have."""
+        """Raise the log position on the in-sync list, which the next lease renewal sends to voters.
+
+        ``committed`` is a position in the application's write log that all in-sync copies have
+        reached. A copy that is later found behind it, as on a restored disk, may not lead.
+        """
         current = in_sync.list_of(self.note)
         if self.role == "leader" and self.note and current.copies and committed > current.position:
             self.note = replace(self.note, in_sync=replace(current, position=committed))
@@ -240,7 +251,7 @@ class LeaderElection(Struct, kw_only=True):
         ]
 
     def claim(self, now: float) -> LeaderClaim:
-        """Return the local replica's claim in the election, which is gossiped to the others."""
+        """Return the local replica's election gossip: its role, readiness, data and priority."""
         local = self.local
         report = local.report or Report(ready=False)
         claim = LeaderClaim(
@@ -299,10 +310,10 @@ class LeaderElection(Struct, kw_only=True):
         return report.position if report and report.copy and report.position is not None else -1
 
     def _former_list(self, *copies: ListedCopy) -> tuple[int, int]:
-        """Return the version of a deleted workload's newest in-sync list with any of these copies.
+        """Find out whether any of these copies was in sync before the workload was renamed.
 
-        The version is (term, serial), or (0, 0) if there is no such list. After a rename, it shows
-        which copies were in sync under the workload's old name.
+        A rename leaves an in-sync list that is marked as deleted, under the old name. Return the
+        (term, serial) of the newest such list that has one of the copies, or (0, 0) if none has.
         """
         orders = (
             note.order
@@ -314,19 +325,22 @@ class LeaderElection(Struct, kw_only=True):
 
     @property
     def _own_former_list(self) -> tuple[int, int]:
-        """Return the version of the last in-sync list with this copy, from before a rename.
+        """Return how recently this replica's copy was in sync under the workload's former name.
 
-        The version is (term, serial). It is (0, 0) once the workload has a newer list of its own.
+        The result is the (term, serial) of that in-sync list, and ranks this replica as a
+        candidate. It is (0, 0) if there is no such list, or once the workload has a newer one under
+        its present name.
         """
         former = self._former_list(self._own_copy)
         known = in_sync.newest_note((self.leasing.voter.copy_notes.get(self.name), self._read))
         return (0, 0) if in_sync.list_of(known).copies and known.order >= former else former
 
     def _is_obsolete(self, note: CopyNote) -> bool:
-        """Return whether to discard an in-sync list from before the workload was deleted.
+        """Return whether to discard the in-sync list in ``note``, left by a deleted workload.
 
-        The list is discarded if this replica has no data, because the volumes may have been removed
-        on purpose. It is also discarded if the copies have since been used under another name.
+        This matters when the workload is deployed again. The list is discarded if this replica has
+        no data, because the volumes may have been removed on purpose. It is also discarded if the
+        copies have a newer list under another workload name.
         """
         current = in_sync.list_of(note)
         heard = (each.former_list for each in self.site.claims.values() if each.former_list)
@@ -334,9 +348,10 @@ class LeaderElection(Struct, kw_only=True):
         return current.is_deleted and (self.local.copy == "" or newest > note.order)
 
     def _is_chosen(self, current: InSyncList) -> bool:
-        """Return whether an operator has promoted or restored this copy, so that it may lead.
+        """Return whether an operator has promoted or restored this replica's data, so it may lead.
 
-        Such a copy need not be on the in-sync list, unless the list has moved on since that choice.
+        Such data need not be on the ``current`` in-sync list. The operator's choice ends once a
+        list made after it includes another copy, or a later promotion or restore supersedes it.
         """
         history = self.local.history
         is_begun = history == current.history and set(current.copies) <= {self._own_copy}
@@ -396,11 +411,12 @@ class LeaderElection(Struct, kw_only=True):
         return any(e != self._lapsed and e[0] not in self.site.resigned for e in leaders.items())
 
     def _needs_starting_rival(self, now: float) -> bool:
-        """Return whether to delay the election until another replica's program has started.
+        """Return whether to delay the election until another replica's application has started.
 
-        The election waits if fewer than ``min_copies`` replicas are up, because no write could be
-        committed yet anyway. The starting replica may have the newest data. If another one were
-        elected, it would have to rewind its data, which would delay the writes further.
+        That replica may have the newest data. If another one were elected, the starting replica
+        would have to discard its extra writes first, which takes time. The election waits only
+        while fewer than ``min_copies`` replicas are up, because no write could be committed yet
+        anyway.
         """
         if not self.local.copy or self._priority(now) != Priority.LISTED:
             return False
@@ -513,7 +529,11 @@ class LeaderElection(Struct, kw_only=True):
             self._begin_list(replace(current, is_deleted=False))
 
     def _begin_list(self, empty: InSyncList) -> None:
-        """Write the workload's first in-sync list, unless another replica may have better data."""
+        """Send the voters ``empty``, an in-sync list without copies, so that this replica can lead.
+
+        If another replica may have better data, send nothing, and record that the election waits
+        for that replica.
+        """
         if awaited := self._replicas_with_more_data():
             self.obstacle = ElectionWait("replicas", (*map(in_sync.short_hash, awaited),))
         else:
@@ -564,7 +584,7 @@ class LeaderElection(Struct, kw_only=True):
         return in_sync.is_recorded(note, self._voter_notes(), voter.voters)
 
     def _list_first_copy(self) -> bool:
-        """Put this replica's copy on an empty in-sync list; return whether it was added."""
+        """Add this replica's copy to the in-sync list if that is empty; return whether it was."""
         current = in_sync.list_of(self.note)
         if current.copies or not self.local.copy:
             return False
@@ -600,7 +620,10 @@ class LeaderElection(Struct, kw_only=True):
         )
 
     def _accept_proposal(self, current: InSyncList) -> str:
-        """Write the in-sync list that the program proposes; return why it is refused, or ""."""
+        """Send the voters the in-sync list that the leader's application proposes, if it is valid.
+
+        Return why the proposal is refused. Return "" if it is accepted, or if there is none.
+        """
         proposal = self.local.report.in_sync if self.local.report else None
         if proposal is None or not current.copies:
             return ""

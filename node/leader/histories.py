@@ -12,9 +12,10 @@ LOSS_BIT = 1
 
 
 def successor(history: int, random: int, *, is_loss: bool) -> int:
-    """Return a new history ID that supersedes ``history``.
+    """Return a new history ID for promoted or restored data, which supersedes the ID ``history``.
 
-    With ``is_loss``, the ID also records that the new data may lack acknowledged writes.
+    ``random`` supplies the ID's random bits. With ``is_loss``, the ID also records that the new
+    data may lack acknowledged writes.
     """
     counter = (history >> HISTORY_COUNTER_SHIFT) + 1
     identity = random % (1 << HISTORY_COUNTER_SHIFT) & ~LOSS_BIT
@@ -26,9 +27,10 @@ def began_with_loss(history: int) -> bool:
 
 
 def is_replaced(own: int, led: int) -> bool:
-    """Return whether a copy's data (history ID ``own``) is superseded by the leader's (``led``).
+    """Return whether a promotion or a restore has made a replica's data obsolete.
 
-    It is if the IDs differ, unless the copy's ID is the later one. The leader's ID may then come
-    from the stale claim of a hung leader that has lost its lease.
+    ``own`` is the history ID of that data, and ``led`` the ID of the leader's data. The data is
+    obsolete if both are known and differ, unless ``own`` is the later one. In that case ``led`` may
+    come from the stale gossip of a hung leader that has lost its lease.
     """
     return bool(own and led) and own != led and not supersedes(own, led)

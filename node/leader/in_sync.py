@@ -53,11 +53,13 @@ def list_of(note: CopyNote | None) -> InSyncList:
 
 
 def is_proven(notes: VoterNotes, voters: AbstractSet[str], version: int) -> bool:
-    """Return whether the voters' answers are certain to include the newest in-sync list.
+    """Return whether the voters' answers (``notes``) must include the newest in-sync list.
 
-    They are if the voters that returned no list are too few to form a majority. If the voters have
-    changed more than once since the list was written, a majority of its original voters must have
-    answered too. ``version`` is the current version of the list of voters.
+    A majority has saved that list. So it cannot be missing if the voters that returned no list are
+    too few to form a majority.
+
+    ``version`` counts the changes of the set of voters. After more than one change since the list
+    was written, a majority of the voters of that time must have returned a list too.
     """
     informed = {voter for voter, note in notes.items() if note and note.in_sync}
     if notes.keys() >= voters and not any(list_of(each).copies for each in notes.values()):
@@ -98,7 +100,10 @@ def awaited_copies(recorded: InSyncList, proposed: InSyncList) -> frozenset[List
 def find_objection(
     current: InSyncList, proposed: AbstractSet[ListedCopy], leader: ListedCopy, min_copies: int
 ) -> str:
-    """Return why a leader must not change the list of in-sync copies to ``proposed``, or ""."""
+    """Return why a leader must not change the in-sync list to ``proposed``, or "" if it may.
+
+    The list must include the ``leader``'s own copy, and must not shrink below ``min_copies``.
+    """
     if leader not in proposed:
         return "the list must include the leader's copy"
     if len(proposed) < min_copies and not proposed >= set(current.copies):

@@ -19,7 +19,10 @@ CopyId = Annotated[str, Meta(pattern=r"\A[A-Za-z0-9_.-]*\Z", max_length=COPY_ID_
 
 
 class Report(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The body of ``POST /role``. The fields are in docs/reference/leader-socket.md."""
+    """What an application posts to the leader socket: its readiness and the state of its data.
+
+    This is the body of ``POST /role``. The fields are in docs/reference/leader-socket.md.
+    """
 
     copy: CopyId | None = None
     position: Position | None = None
@@ -87,7 +90,11 @@ class LeaderClaim(Struct, frozen=True, kw_only=True, array_like=True):
     """The `CopyNote.order` of the last list that had this copy, if it was a deleted workload's."""
 
     def rank(self, device: str) -> tuple[bool, tuple[int, int], bool, int, int, str]:
-        """Return a key by which the best candidate sorts highest."""
+        """Return a key by which the best candidate for leader sorts highest.
+
+        An operator's choice counts most. Then come being in sync before a rename, being willing to
+        lead, the priority, and the log position. ``device`` breaks ties.
+        """
         position = -1 if self.position is None else self.position
         is_chosen = self.priority == Priority.CHOSEN
         return (

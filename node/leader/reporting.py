@@ -25,7 +25,7 @@ PROBLEMS = {
 
 
 class SiteClaims(Struct, frozen=True):
-    """The claims of a workload's reachable replicas, including this device's."""
+    """The election gossip of one workload's reachable replicas, including this device's."""
 
     claims: Mapping[str, LeaderClaim]
     names: Mapping[str, str]

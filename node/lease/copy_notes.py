@@ -100,11 +100,14 @@ def note_to_keep(stored: CopyNote | None, received: CopyNote | None) -> CopyNote
 
 
 def next_note(own: CopyNote, wanted: CopyNote, returned: Collection[CopyNote]) -> CopyNote:
-    """Return the copy note to send to the voters with the next lease request.
+    """Return the copy note that a lease holder sends to the voters with its next lease request.
 
-    The holder's present note, ``own``, is reused if possible. A new note with a higher serial
-    number is needed if the content differs from ``wanted``. It is also needed if the voters have
-    ``returned`` a different note of this term whose serial number is at least as high.
+    ``own`` is the note that it sent last, ``wanted`` has the content to send now, and ``returned``
+    are the notes that came back with the votes.
+
+    The last note is reused, unless its content is outdated or a voter has a different note of this
+    term with a serial number at least as high. Then the result has a higher serial number than all
+    of these.
     """
     others = [each.serial for each in returned if each.term == wanted.term and each != own]
     is_current = (own.voters, own.copies) == (wanted.voters, wanted.copies)
@@ -114,10 +117,12 @@ def next_note(own: CopyNote, wanted: CopyNote, returned: Collection[CopyNote]) -
 
 
 def recorded_copies(returned: Collection[CopyNote], quorum: int, voters: int) -> CopyList | None:
-    """Return the list of current copies from the newest note that the voters ``returned``.
+    """Return which copies were current according to the voters, or None if that is uncertain.
 
-    Return None if the list cannot be trusted: fewer than ``quorum`` voters had a note, the newest
-    notes disagree, or the note was written to another version of the voter list than ``voters``.
+    ``returned`` are the copy notes that came back with the votes, and the newest one counts. The
+    result is uncertain if there are fewer than ``quorum`` notes, or if the newest ones disagree. It
+    also is if the voters have changed since the note was written; ``voters`` is the current version
+    number of the voter list.
     """
     if len(returned) < quorum:
         return None

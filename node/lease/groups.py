@@ -31,10 +31,11 @@ class LeaseGroup(Struct, frozen=True, kw_only=True):
         return (*self.required, *self.unplanned)
 
     def leases_to_request(self, held: AbstractSet[Slot]) -> tuple[Slot, ...]:
-        """Return the leases to acquire or renew.
+        """Return the group's members whose leases to acquire or renew now.
 
-        A stopped group requests only its first lease until it has that one. Otherwise competing
-        devices could each win some of the group's leases.
+        ``held`` has the leases that this device already holds. A group that is not running requests
+        only its first lease until it has that one. Otherwise competing devices could each win some
+        of the group's leases.
         """
         return self.members if self.running or self.required[0] in held else self.required[:1]
 

@@ -117,7 +117,10 @@ class LeaseManager(Struct, kw_only=True):
         return [*messages, *self.renew(now)]
 
     def excluded_replicas(self) -> set[Slot]:
-        """Return the renamed replicas that were denied a lease because their other name has one."""
+        """Return the replicas that wait for a lease because of a rename.
+
+        The voters deny it while the same replica still has a lease under its old or its new name.
+        """
         return {slot for slot, holder in self.holders.items() if holder.excluded_by}
 
     def _wake_successors(self, released: str, now: float) -> None:

@@ -254,7 +254,8 @@ class Voter(Struct, kw_only=True):
         """Restore the votes that were saved before a daemon restart.
 
         After a reboot the votes are lost, and ``promises`` is None. The voter then stops voting for
-        the length of one lease, and asks all devices how long their leases last.
+        the length of one lease, and asks all devices how long their leases last. ``survey_ends_at``
+        is the saved end time of such a survey, if there is one to continue.
         """
         if promises is None:
             self.suspend_voting(now)
@@ -280,8 +281,9 @@ class Voter(Struct, kw_only=True):
     def set_manifest_lease(self, length: float, now: float) -> None:
         """Record the longest lease length that the site's workloads are configured with.
 
-        `longest_lease` falls back to that length once all longer leases, such as those extended for
-        a restart, have ended.
+        `longest_lease`, the time for which this voter abstains after a reboot, is at least that
+        long. It drops back to that length once all longer leases, such as those extended for a
+        restart, have ended.
         """
         self.manifest_lease = max(self.manifest_lease, length)
         self.longest_lease = max(self.longest_lease, length)
@@ -303,8 +305,9 @@ class Voter(Struct, kw_only=True):
     def revert_lease_length(self, saved: float, now: float) -> bool:
         """Undo a change of `longest_lease` that could not be saved; return whether there was one.
 
-        If there was, the caller must drop its unsent votes, because they may be for a longer lease
-        than the disk records. Ordinary renewals then need no write, and continue on a full disk.
+        ``saved`` is the length on the disk. If the result is True, the caller must drop its unsent
+        votes, because they may be for a longer lease than the disk records. Ordinary renewals then
+        need no write, and continue on a full disk.
         """
         length = max(saved, self.manifest_lease)
         if length == self.longest_lease:
@@ -330,10 +333,10 @@ class Voter(Struct, kw_only=True):
         self.voters = members
 
     def _survey_after_joining(self, now: float) -> None:
-        """Start a lease survey at the first change of voters after this device became a voter.
+        """Ask all devices how long their leases last, if this device has recently become a voter.
 
-        Until that change, a device that still used the list without this voter could extend a lease
-        without asking it. The survey finds such leases.
+        This happens once, at the next change of voters. Until that change, a device with the older
+        voter list could extend a lease without asking this voter. The survey finds such leases.
         """
         if self._has_just_joined:
             self._has_just_joined = False
@@ -731,9 +734,10 @@ class LeaseHolder(Struct, kw_only=True):
                 self.round_to_release = current
 
     def _collect_notes(self, current: _Round, voters: frozenset[str]) -> None:
-        """Keep the newest record of a job's run that the voters returned with their grants.
+        """Store in `newest_note` the last started run of a ``strict`` job that the voters know of.
 
-        If the newest record is this device's own, it is kept only once a majority has returned it.
+        Each voter returns that information with its vote, in the ``current`` round of requests. A
+        run that this device has announced itself counts only once a majority has returned it.
         """
         notes = [note for voter, note in current.notes.items() if voter in voters]
         newest = max(notes, default=NO_JOB_RUN_RECORD)

@@ -57,7 +57,8 @@ class PinnedReplicas(Struct):
     def keep_terms(self, movable: Container[Slot]) -> None:
         """Remember the terms of the replicas for which an update has switched failover off.
 
-        Call this before the state machine runs, because the state machine forgets such replicas.
+        ``movable`` has the replicas that still fail over. Call this before the state machine runs,
+        because the state machine forgets all other replicas.
         """
         self.failover.ownership.keep_dormant_terms(movable, self._is_term_needed)
 
@@ -125,9 +126,11 @@ class PinnedReplicas(Struct):
                     yield slot, f"waiting for {peer.name}, which is taking it over"
 
     def stopping_claims(self, leased: Container[Slot]) -> dict[Slot, OwnershipClaim]:
-        """Return claims for the local ``strict`` containers that an update to ``none`` is stopping.
+        """Return claims to gossip for local ``strict`` containers that are still shutting down.
 
-        The claims keep the replica from starting on another device until these containers are gone.
+        This covers replicas that an update to ``failover = "none"`` has removed from this device,
+        while it still has their leases (``leased``). The claims keep each replica from starting on
+        another device until its container here is gone.
         """
         if not site_features.has_transitions(self.agent.ledger.plan):
             return {}
@@ -177,10 +180,11 @@ class PinnedReplicas(Struct):
         }
 
     def duplicates(self, view: MeshView, leased: Iterable[Slot]) -> Iterator[Slot]:
-        """Yield the local replicas that a neighbour owns since an update switched failover off.
+        """Yield the local replicas that also run on a neighbour, now that their failover is off.
 
-        The hub may remove them from this device. Nothing else would stop them, because conflicts
-        between owners are resolved only for replicas with failover.
+        The neighbour is the rightful owner, so the hub may remove them from this device. Nothing
+        else would stop them, because conflicts between owners are resolved only for replicas with
+        failover. ``leased`` has the replicas whose leases this device holds.
         """
         for slot, own in self.dormant_claims().items():
             claims = (read_claim(view, device, slot) for device in view.alive_devices)
@@ -194,7 +198,11 @@ class PinnedReplicas(Struct):
         yield from self._pinned_by_rollback(view)
 
     def _pinned_by_rollback(self, view: MeshView) -> Iterator[Slot]:
-        """Yield the local replicas that a neighbour owns since a rollback switched failover off."""
+        """Yield the taken-over replicas to give back, because a rollback has switched failover off.
+
+        The hub does not assign these replicas here, and a neighbour's claim to them takes
+        precedence.
+        """
         unassigned = self.agent.assigned.keys() - self.agent.hub_assigned_replica_ids().keys()
         for slot in map(Slot, sorted(unassigned)):
             claims = (read_claim(view, device, slot) for device in view.alive_devices)
@@ -219,7 +227,10 @@ class PinnedReplicas(Struct):
         return slot in self.agent.assigned or self.site_config.has_fixed_replica(slot)
 
     def _strict_holders(self, view: MeshView, slot: Slot, version: int) -> Iterator[str]:
-        """Yield the neighbours that run the replica at an older revision that may be ``strict``."""
+        """Yield the names of the neighbours that may still run a replica in ``strict`` mode.
+
+        They claim a revision older than ``version``, whose failover mode is ``strict`` or unknown.
+        """
         for peer in view.peers.values():
             claim = read_claim(view, peer.device, slot) if peer.is_reachable else None
             if claim and claim.is_running_or_starting and claim.version < version:

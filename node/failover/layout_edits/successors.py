@@ -161,10 +161,12 @@ class SuccessorTracker(Struct):
         return is_deleted or self.agent.receiver.pending_stops.is_stopped(place)
 
     def _is_any_ready(self, slot: Slot, successors: list[Slot]) -> bool:
-        """Return whether a replica may stop, because one of its successors is ready to start.
+        """Return whether a renamed replica may stop under its old name, as a successor can start.
 
-        A neighbour's claim in the state ``starting`` counts only if the stop was decided earlier. A
-        successor has that state while it still pulls its image, and again once it has the lease.
+        ``successors`` are its new names. One of them must be prepared here, or claimed by a
+        neighbour. A claim in the state ``starting`` is ambiguous: the neighbour may still be
+        pulling the image, or already have the lease. It counts only if the stop was decided
+        earlier.
         """
         if not successors:
             return False

@@ -53,7 +53,10 @@ class LayoutEditTracker:
         return self._pinned.obsolete_takeovers(view, outcome, local_state)
 
     def follow_failed_renames(self, leased: Container[str], now: float) -> None:
-        """Roll back failed renames if the hub is unreachable, and let the old names get leases."""
+        """Roll back failed renames if the hub is unreachable, and let the old names get leases.
+
+        ``leased`` has the replicas whose leases this device holds.
+        """
         self._renames.step(leased, now)
         self._voter.restored = self._renames.admitted_predecessors(self._revisions.records)
 
@@ -67,7 +70,9 @@ class LayoutEditTracker:
         """Update the state about layout edits; call this before the state machine runs.
 
         It saves the terms of the replicas whose failover was switched off, and tells the lease
-        manager which replicas were renamed.
+        manager which replicas were renamed. ``movable`` has the replicas that can fail over.
+        ``on_desired_change`` is called if the set of replicas that must keep running under an old
+        name has changed.
         """
         self._pinned.keep_terms(movable)
         self._successors.step(movable, on_desired_change)
@@ -100,5 +105,9 @@ class LayoutEditTracker:
         )
 
     def extra_claims(self, leased: Container[Slot]) -> dict[Slot, OwnershipClaim]:
-        """Return the claims to gossip for local replicas whose failover was switched off."""
+        """Return the claims to gossip for local replicas whose failover was switched off.
+
+        Without them, a neighbour that has missed that update could start a second copy. ``leased``
+        has the replicas whose leases this device holds.
+        """
         return self._pinned.stopping_claims(leased) | self._pinned.dormant_claims()

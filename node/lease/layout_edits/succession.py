@@ -47,8 +47,10 @@ def find_excluding_replica(
 ) -> str:
     """Return the replica that blocks a lease for ``slot``, or "" if none does.
 
-    That is the same replica under its name before or after a rename. ``promised`` has the replicas
-    for which this voter has an unexpired vote.
+    That is the same replica under its name before or after a rename. Renames are recognised by
+    comparing revision outlines, which list a revision's workload names. ``outline`` is that of
+    ``slot``. ``promised`` has the outline of each replica for which this voter has an unexpired
+    vote.
     """
     others = ((other, each) for other, each in promised.items() if each)
     return min((e[0] for e in others if exclude_each_other((slot, outline), e)), default="")
