@@ -221,7 +221,11 @@ class NetworkTrialService(OptionalService):
         return bool(self._hub.proxy_url) and not is_new_proxy
 
     async def _confirm(self, call: RemoteCall, stream: CallStream) -> None:
-        """Keep the settings if this call came over the new connection; report the trial's state."""
+        """Handle an operator's ``network-check`` call, which confirms the settings on trial.
+
+        The settings are stored only if the device is connected through them. In every case, the
+        response reports the trial's state.
+        """
         request = call.decode_body(NetworkRequest)
         trial = self._trial
         if trial is None or trial.request.id != request.id:
@@ -264,9 +268,9 @@ class NetworkTrialService(OptionalService):
     async def _begin_downtime(
         self, request: NetworkRequest, change: ProxyChange | FileChange
     ) -> str:
-        """Announce the trial's downtime to the neighbours; return "", or why it must wait.
+        """Announce a trial's downtime to the neighbours; return why the trial cannot start, or "".
 
-        On success, the lock that allows one trial at a time stays held.
+        If the result is "", this keeps the lock that allows only one trial at a time.
         """
         await self._lock.acquire()
         self._downtime.grace = LINK_GRACE if isinstance(change, FileChange) else 0
@@ -360,7 +364,11 @@ class NetworkTrialService(OptionalService):
                 await asyncio.sleep(SETTLE_TIME)
 
     def _abandon_file(self) -> None:
-        """Have the stored ``network.toml`` applied again, if the daemon stops during a trial."""
+        """Cancel a running trial of ``network.toml``, because the daemon is stopping.
+
+        This deletes the trial's file, and asks edge-network.service to apply the stored settings
+        again.
+        """
         path = self._settings.run / NETWORK_TRIAL_FILE
         if path.exists():
             with suppress(StoreError):

@@ -15,9 +15,11 @@ def encode_status(
     has_copy: bool,
     is_obsolete: bool,
 ) -> dict[str, Any]:
-    """Return an import's entry for the status file.
+    """Return the status file's entry on the progress of an offline bundle's import.
 
-    An import is obsolete once the hub or a newer bundle has taken over.
+    ``states`` has each device's rollout state, such as ``updated``. ``has_copy`` is whether this
+    device still stores its copy of the bundle. ``is_obsolete`` is whether the hub or a newer bundle
+    has taken over.
     """
     return {
         "id": record.bundle,

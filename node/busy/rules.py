@@ -93,8 +93,8 @@ class BusyTimer(Struct, frozen=True, kw_only=True):
     def advance(self, revision: int, now: float) -> "BusyTimer":
         """Return the timer with the elapsed time added, for the caller to save.
 
-        To limit disk writes, it is returned unchanged until `TIMER_SAVE_INTERVAL` has passed or
-        ``revision`` is newer than the timer's.
+        ``revision`` is the newest revision whose update is being delayed. To limit disk writes, the
+        timer is returned unchanged until `TIMER_SAVE_INTERVAL` has passed or that revision rises.
         """
         if revision <= self.revision and 0 <= now - self.counted_at < TIMER_SAVE_INTERVAL:
             return self
@@ -103,7 +103,11 @@ class BusyTimer(Struct, frozen=True, kw_only=True):
 
 
 def find_guard(replica: Replica, revision: Deployment) -> Guard | None:
-    """Return a replica's `Guard` if its ``busy`` probe can delay updates, or else None."""
+    """Return a `Guard` that says which restarts a replica's ``busy`` probe can delay.
+
+    Return None unless the workload has ``busy.updates``. The workload's dependencies are read from
+    ``revision``.
+    """
     busy = replica.workload.busy
     if busy is None or not busy.updates:
         return None
@@ -137,7 +141,11 @@ def combine_answers(answers: Iterable[BusyAnswer]) -> BusyAnswer:
 
 
 def restart_hold(request: RestartRequest, answers: Mapping[str, BusyAnswer]) -> Hold | None:
-    """Return a hold if a restart must wait for a ``busy`` probe; ``answers`` is by device name."""
+    """Return why a planned restart must wait for ``busy`` probes, or None if it may go ahead.
+
+    ``answers`` has the combined answer of each device's probes, by device name. The restart waits
+    if any device reports busy, or has not yet answered this request.
+    """
     question = (request.reason, request.revision)
     for node, answer in sorted(answers.items()):
         if question in answer.busy:

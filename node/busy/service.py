@@ -126,7 +126,11 @@ class BusyService(OptionalService):
             self._on_change()
 
     def _track_starts(self, now: float) -> None:
-        """Track which replicas are still starting after their arrival or the daemon's start."""
+        """Track which replicas are still in their first start since they were assigned here.
+
+        After a start of the daemon, that applies to all replicas. A replica stops counting as
+        starting when its start-up has ended, or after `rules.START_TIMEOUT`.
+        """
         agent = self._agent
         ended = {each.slot for each in agent.observed.statuses if rules.has_start_ended(each)}
         known = self._starting_until
@@ -239,10 +243,12 @@ class BusyService(OptionalService):
         self._expired &= timers.keys()
 
     def _is_update_unfinished(self, key: str, timer: BusyTimer) -> bool:
-        """Return whether a local replica has yet to reach the revision that a timer belongs to.
+        """Return whether the update that a ``busy`` probe has delayed is still unfinished here.
 
-        The timer must then keep running even while no restart is requested, as between two
-        replicas' restarts or while the update window is closed. A failed revision does not count.
+        It is while a local replica of the deployment is below the timer's revision, unless the
+        newest revision has failed. The timer must then keep running even while no restart is
+        requested, as between two replicas' restarts. ``key`` is the timer's restart reason and
+        replica ID, separated by a space.
         """
         agent = self._agent
         reason, _, slot = key.partition(" ")
@@ -313,8 +319,9 @@ class BusyService(OptionalService):
     def _find_hold(
         self, request: RestartRequest, local: list[BusyAnswer], now: float
     ) -> Hold | None:
-        """Return a hold if a planned restart must wait for a ``busy`` probe, or None.
+        """Return why a planned restart must wait for a ``busy`` probe, or None if it may go ahead.
 
+        ``local`` has the answers of this device's probes; the neighbours' answers come from gossip.
         A neighbour's answer is ignored once the restart has waited for that probe's ``at_most``, so
         a hung neighbour cannot block it for ever.
         """

@@ -148,7 +148,11 @@ async def ask_if_busy(
     policy: PolicyGetter,
     context: ProbeContext,
 ) -> bool | None:
-    """Return whether a replica's ``busy`` probe succeeds, or None if it times out."""
+    """Run a replica's ``busy`` probe; return True if it reports busy, or None if it times out.
+
+    ``policy`` returns the rules on which hosts the probe may connect to. ``context`` tells the
+    probe which restart is waiting.
+    """
     busy = replica.workload.busy
     if busy is None:
         return False

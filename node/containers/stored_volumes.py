@@ -56,7 +56,10 @@ class StoredVolume(Struct, frozen=True):
 
     @property
     def divergence(self) -> str:
-        """Return the kind of diverged volume: ``tail``, ``replaced``, or "" for any other."""
+        """Return the kind of diverged volume: ``tail``, ``replaced``, or "" for any other.
+
+        ``replaced`` is data that was set aside on purpose, as when an operator promoted other data.
+        """
         return "tail" if self.tail else "replaced" if self.is_replaced else ""
 
     @property

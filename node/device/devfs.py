@@ -34,7 +34,11 @@ def host_dev_folder() -> Path:
 
 
 def visible_path(name: str) -> Path:
-    """Return the path at which this process sees a path of the host, which may be in /dev."""
+    """Translate a path on the host into the path at which the daemon can access it.
+
+    Only paths in /dev differ. The systemd sandbox gives the daemon a private /dev, and mounts the
+    host's /dev elsewhere.
+    """
     if name.startswith(f"{DEV_FOLDER}/") and not name.startswith(f"{SHARED_MEMORY_FOLDER}/"):
         return host_dev_folder() / name.removeprefix(f"{DEV_FOLDER}/")
     return Path(name)

@@ -61,11 +61,11 @@ class Verdict(Struct, frozen=True, kw_only=True):
         return self.cause in {"", Cause.TUNNELS}
 
     def gives_up(self, *, is_working: bool, has_only_copy: bool = False) -> bool:
-        """Return whether this device, because of its own fault, hands a replica to a neighbour.
+        """Return whether a device with this verdict lets a neighbour take over one of its replicas.
 
-        A replica that does not work is handed over on any fault. One that may still work stays if
-        only Podman is broken. It also stays if this device has the only copy of its data, because
-        it would start empty elsewhere.
+        A replica that does not work is given up on any fault of the device. One that may still work
+        (``is_working``) stays if only Podman is broken. It also stays with ``has_only_copy``, which
+        means that its data is not replicated, so it would start empty elsewhere.
         """
         if not is_working:
             return bool(self.trouble)
@@ -148,7 +148,10 @@ class SicknessMonitor(Struct, kw_only=True):
 
     @property
     def gossip(self) -> bytes:
-        """Return the gossip body for `SICK_KEY`; b"" on a healthy device."""
+        """Return this device's health for gossip: the cause of its sickness, or `RECOVERING`.
+
+        The result is b"" on a healthy device.
+        """
         return self._state[0].encode()
 
     @property
@@ -162,7 +165,10 @@ class SicknessMonitor(Struct, kw_only=True):
 
     @property
     def lacks_tunnels(self) -> bool:
-        """Return whether a WireGuard tunnel problem is reported, whichever end has caused it."""
+        """Return whether this device currently reports a problem with its WireGuard tunnels.
+
+        The fault may be on this device or on a neighbour.
+        """
         return any(each.kind in TUNNEL_PROBLEMS for each in self.problems.current())
 
     def note(self, cause: Cause, since: float, detail: str = "") -> None:
@@ -185,7 +191,8 @@ class SicknessMonitor(Struct, kw_only=True):
     def evaluate(self, view: MeshView, failure_timeout: float, now: float) -> bool:
         """Decide again whether the device is sick; return whether the verdict changed.
 
-        Call this every few seconds.
+        A symptom makes it sick after lasting for both `SICK_AFTER` and ``failure_timeout``, the
+        seconds of silence after which a device counts as dead. Call this every few seconds.
         """
         if now > self._evaluated_at + EVALUATION_GAP_MAX:
             self._awake_since = now

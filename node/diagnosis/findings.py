@@ -51,7 +51,11 @@ async def find_passing_size(passes: Callable[[int], Awaitable[bool | None]], mtu
 
 
 def list_problems(name: str, own: LanFaults, view: MeshView) -> list[DeviceProblem]:
-    """Return the LAN faults of this device, and of its neighbours, which may have lost the hub."""
+    """Return the LAN faults to report to the hub: this device's ``own``, and its neighbours'.
+
+    A neighbour's gossiped faults are included because they may keep it from reaching the hub
+    itself. ``name`` is this device's name.
+    """
     neighbours = {}
     for device, peer in view.peers.items():
         body = view.gossip_body(device, LAN_FAULTS_GOSSIP_KEY)

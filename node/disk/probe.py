@@ -76,8 +76,9 @@ class DiskProber(Struct, kw_only=True):
     def _probe(self, folder: Path, is_write_due: bool) -> Cause | None:
         """Probe the disk that a folder is on; return its fault, or None.
 
-        Errors are ignored until a probe has once passed in that folder, because the systemd sandbox
-        may make Podman's store read-only on a healthy disk.
+        The probe writes real data only with ``is_write_due``, to spare the flash. Errors are
+        ignored until a probe has once passed in that folder, because the systemd sandbox may make
+        Podman's store read-only on a healthy disk.
         """
         try:
             _access(folder / reserve.FOLDER / PROBE_FILE, is_write_due=is_write_due)

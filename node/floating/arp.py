@@ -31,7 +31,10 @@ class ArpActivity(NamedTuple):
 
 
 class ArpSocket:
-    """A non-blocking socket that receives only ARP from one IP address, and probes for it."""
+    """A non-blocking ARP socket for watching, probing and announcing one IP address.
+
+    A kernel filter drops the ARP packets that do not concern that address.
+    """
 
     def __init__(self, interface: str, address: str) -> None:
         self._address = socket.inet_aton(address)

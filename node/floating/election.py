@@ -341,10 +341,11 @@ class Election(Struct, kw_only=True):
 
 
 def _is_on_weaker_side(inputs: ElectionInput) -> bool:
-    """Return whether the network is split, and this device is on the side that must yield.
+    """Return whether the network is split, and this device is on the weaker side.
 
-    That side's replicated data is set aside when the split ends, so the floating address must not
-    draw clients to it.
+    That is a minority of the site, or exactly half of it if this device does not reach the default
+    gateway. That side's replicated data is set aside when the split ends, so the floating address
+    must not draw clients to it.
     """
     partition = network_partition_state(inputs.view)
     lacks_gateway = Side.UNKNOWN < inputs.side < Side.GATEWAY

@@ -93,6 +93,7 @@ def find_logins(agent: Agent) -> dict[str, tuple[str, int]]:
 def keep_recent(agent: Agent, logins: Mapping[str, tuple[str, int]]) -> None:
     """Store the newest password of each MQTT login, and delete outdated and unused ones.
 
+    ``logins`` maps the path of each login's password file to the name and version of its secret.
     Raises `StoreError` if a file cannot be written.
     """
     store = agent.device.store

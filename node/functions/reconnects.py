@@ -19,7 +19,12 @@ LAN_DOMAINS = (".lan", ".local", ".internal", ".home.arpa")
 
 
 def next_delay(previous: float, address: BrokerAddress, end: Disconnected, lasted: float) -> float:
-    """Return the seconds to wait before reconnecting; ``previous`` is the last delay, or 0."""
+    """Return the seconds to wait before reconnecting to an MQTT broker.
+
+    The delay is twice the ``previous`` one, up to a limit that depends on where the broker is and
+    on why the connection ended (``end``). It is reset after a stable connection; ``lasted`` is that
+    connection's duration in seconds.
+    """
     first = REPLICA_FIRST_DELAY if address.mark else RETRY_INTERVAL
     if lasted >= STABLE_CONNECTION_TIME and not end.is_unreachable:
         return first

@@ -72,10 +72,11 @@ def gateway_routes(ledger: Ledger, deployments: Mapping[str, Deployment]) -> Gat
 
 
 def tunnel_addresses(ledger: Ledger) -> dict[str, tuple[str, ...]]:
-    """Return the addresses with which an upgrade tests this site gateway's tunnels, if any.
+    """Return the addresses with which an upgrade tests this device's tunnels to other sites.
 
-    The first is this device's, and the others are the remote gateways'. They form one entry, which
-    passes if any of them answers, so an outage of one site does not fail the upgrade.
+    The result is empty unless this device is a site gateway. Otherwise it maps a description to
+    this device's address, followed by those of all remote gateways. The test passes if any of them
+    answers, so an outage of one site does not fail the upgrade.
     """
     number = peers.device_subnet_numbers(ledger.plan).get(ledger.me)
     gateways = ledger.plan.doors if ledger.plan else ()

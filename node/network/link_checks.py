@@ -33,7 +33,10 @@ def has_gossiped_lan_faults(view: MeshView) -> bool:
 
 
 def reaches_peers_by_wifi(state: NetworkState, wireless: Collection[int], view: MeshView) -> bool:
-    """Return whether only Wi-Fi connects this device to the subnets of its neighbours."""
+    """Return whether only Wi-Fi connects this device to the subnets of its neighbours.
+
+    ``wireless`` has the indices of the Wi-Fi interfaces.
+    """
     peers = [ip_address(each.address[0]) for each in view.peers.values() if each.address]
     interfaces = {
         own.interface

@@ -207,9 +207,10 @@ class NetworkManager:
         self._wake_if_started()
 
     def hold_connections(self, addresses: frozenset[str]) -> None:
-        """Delay new TCP connections to the containers at ``addresses``, and to no others.
+        """Delay new TCP connections to the containers at ``addresses``; this replaces the last set.
 
-        The daemon's own connections are not delayed.
+        The daemon's own connections are not delayed. That lets ``collect`` subscribe to a starting
+        MQTT broker before sensors publish to it.
         """
         if addresses != self._held:
             self._held = addresses

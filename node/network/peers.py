@@ -182,8 +182,9 @@ def tunnel_peers(
 def tunnel_probe_targets(numbers: Mapping[str, int], view: MeshView) -> tuple[str, ...]:
     """Return the overlay addresses of a few online neighbours, to test the tunnels with.
 
-    The result is empty unless a neighbour is known to have set up its tunnels, because silence
-    would prove nothing. That is known if it gossips a replica, or that its tunnels work.
+    ``numbers`` has each device's subnet number in the overlay network. The result is empty unless a
+    neighbour is known to have set up its tunnels, because a missing reply would prove nothing. That
+    is known if the neighbour gossips a replica, or gossips that its tunnels work.
     """
     direct = (
         e for e in view.peers.values() if e.state == "alive" and e.address and not e.is_indirect
@@ -204,7 +205,10 @@ def tunnel_probe_targets(numbers: Mapping[str, int], view: MeshView) -> tuple[st
 def remote_replicas(
     numbers: Mapping[str, int], view: MeshView, owner: Callable[[str], str]
 ) -> tuple[RemoteReplica, ...]:
-    """Return the replicas that other devices have announced by gossip.
+    """Return the replicas that other devices have announced by gossip, for routing traffic.
+
+    ``numbers`` has each device's subnet number in the overlay network, and ``owner`` returns the ID
+    of the device that should get a replica's traffic.
 
     If a replica has moved to another device, the old copy finishes its connections but gets no new
     ones. The replicas of a silent device are kept for a while, unless they have moved. Those of a
@@ -231,7 +235,10 @@ def remote_replicas(
 
 
 def _mark_last_resort(replica: RemoteReplica, owns: bool) -> RemoteReplica:
-    """Mark a replica on a sick device to get new connections only if no other replica serves."""
+    """Mark a replica on a sick device to get new connections only if no other replica serves.
+
+    ``owns`` is whether the sick device is still the replica's owner.
+    """
     return replace(
         replica,
         address="",

@@ -82,8 +82,9 @@ def _merge(
 def _local_revisions(agent: Agent) -> Iterator[tuple[str, int]]:
     """Yield (replica ID, revision) for the assigned replicas and the old containers still running.
 
-    A container's label has the revision that created it. Later revisions may have kept that
-    container unchanged, so its revision is taken from the rollback target instead.
+    An old container's label shows only the revision that created it. Later revisions may have kept
+    that container unchanged, and their network policy applies to it. So it counts as running the
+    rollback target.
     """
     yield from ((slot, each.version) for slot, each in agent.assigned.items())
     previous = {each.slot: each.version for each in agent.rollback_targets()}

@@ -29,8 +29,9 @@ class BrokerHolds(Struct):
         self.by_address[address] = _Hold(slot, _process_at(address, observed), now + HOLD_TIMEOUT)
 
     def release(self, observed: ObservedState, connecting: Collection[str], now: float) -> None:
-        """Stop delaying the clients of each broker that has answered ``collect``, or timed out.
+        """Let clients connect to each starting broker that no longer needs to wait for ``collect``.
 
+        That is so once the broker has answered the subscription of ``collect``, or after a timeout.
         ``connecting`` has the broker processes that have not answered yet.
         """
         for address, hold in list(self.by_address.items()):

@@ -42,9 +42,10 @@ class LastValues:
         return ReceiptTime(clock.now(), clock.sources.wall(), clock.is_known)
 
     def record(self, reading: Reading, *, is_retained: bool) -> str:
-        """Record a reading; return why it was refused, or "".
+        """Pass a reading to the recorder; return why it was refused, or "".
 
-        A retained MQTT message counts only if it changes a known series.
+        A reading from a retained MQTT message may be old. It is silently skipped, unless its series
+        has a known last value and the reading differs from that.
         """
         if is_retained and self._values.get(reading.key, reading.value) == reading.value:
             return ""

@@ -52,10 +52,11 @@ class _WatchedSeries(Struct):
     has_urgent_crossing: bool = False
 
     def find_crossings(self, value: float, at: float, stale_after: float) -> Crossings:
-        """Apply a reading, and return the alert limits that it has crossed in either direction.
+        """Apply a reading taken at time ``at``, and return the alert limits that it has crossed.
 
-        The first reading counts as crossing every limit, because the hub may still have an outdated
-        state for the series.
+        Crossings in both directions count. The first reading counts as crossing every limit,
+        because the hub may still have an outdated state for the series. After more than
+        ``stale_after`` seconds without a reading, a limit that is still exceeded is returned again.
         """
         if at < self.read_at:
             return {}
@@ -163,7 +164,11 @@ class LocalAlerts:
         return msgspec.json.encode(alerts)
 
     def find_firing_rules(self, source: str, read_since: float) -> set[str]:
-        """Return a source's firing alert rules, for series with a reading since ``read_since``."""
+        """Return the names of the alert rules that are firing for one replica's readings.
+
+        ``source`` identifies the replica. Series without a reading since ``read_since`` are
+        ignored.
+        """
         return {
             each.limit.rule
             for key, series in self._series.items()
@@ -192,10 +197,11 @@ class LocalAlerts:
         return reading
 
     def _report_readings(self, readings: Sequence[Reading]) -> None:
-        """Report the alerts that readings have changed, and save urgent limit crossings to disk.
+        """Report the alerts that these readings have changed, and save limit crossings to disk.
 
         A door sensor, for example, reports only once that it is open. That reading must survive if
-        the device fails before the rule's ``for`` duration has passed.
+        the device fails before the rule's ``for`` duration has passed. A series that keeps crossing
+        its limit is saved only for the first few crossings.
         """
         for key in sorted({each.key for each in readings} & self._series.keys()):
             series = self._series[key]

@@ -58,10 +58,11 @@ class RolloutReadings:
             rollouts.on_reading(reading.key, reading.value, at, container)
 
     def _find_firing_rules(self, source: str, since: float) -> set[str]:
-        """Return a source's firing alert rules that had a reading since the wall time ``since``.
+        """Return the names of the alert rules that are firing for the replica ``source``.
 
-        An alert keeps firing if its readings stop. Without this filter, the result could include an
-        alert that a rolled-back revision has left behind.
+        Only series with a reading since the wall time ``since`` count. An alert keeps firing if its
+        readings stop, so the result could otherwise include one that a rolled-back revision has
+        left behind.
         """
         offset = self._clock.now() - self._clock.sources.wall()
         return self._alerts.find_firing_rules(source, since + offset)

@@ -126,14 +126,19 @@ class SeriesBudget:
         self._daily = min(self.allowance, daily + extra * DAY / HOUR)
 
     def missing_budget(self, count: int) -> float:
-        """Return the ``telemetry_budget`` that ``count`` typical series need; 0 if they fit."""
+        """Return the ``telemetry_budget`` that ``count`` typical series need, in bytes per day.
+
+        Return 0 if the configured budget is already enough.
+        """
         needed = self._needed_budget(count * TYPICAL_HEADER_BYTES, count * TYPICAL_POINT_BYTES)
         return needed if needed > self._total else 0.0
 
     def _needed_budget(self, headers: float, points: float) -> float:
-        """Return the ``telemetry_budget``, in bytes per day, for regular uploads of this size.
+        """Return the ``telemetry_budget``, in bytes per day, that the normal upload schedule needs.
 
-        It is rounded up to one significant digit, so that small changes cause no status report.
+        ``headers`` is the bytes of series headers in one upload, and ``points`` the bytes of data
+        in one aggregation window. The result is rounded up to one significant digit, so that small
+        changes cause no status report.
         """
         daily = self._upload_size(headers, points, self.normal) * DAY / self.normal.every
         needed = max(1.0, daily / self._share / SPEED_UP_MARGIN)

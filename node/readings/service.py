@@ -88,7 +88,10 @@ class ReadingsService(OptionalService):
         self.collected.save()
 
     def record_array(self, workload: str, body: bytes, sender: int = 0) -> ErrorResponse | None:
-        """Record a posted array; ``workload`` is ``deployment/workload``, and ``sender`` a PID."""
+        """Record the JSON array of readings that a workload has posted; return an error, or None.
+
+        ``workload`` is ``deployment/workload``, and ``sender`` is the PID of the posting process.
+        """
         source = self._find_source(workload)
         if not source:
             return ErrorResponse(f"{workload} is not assigned to this device", "409 Conflict")

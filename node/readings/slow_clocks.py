@@ -30,9 +30,11 @@ class SlowClocks:
     def find(
         self, values: list[CollectedValue], now: float, stale_after: float, series_max: int
     ) -> set[tuple[str, str]]:
-        """Return the series in a message whose sensor's clock is behind.
+        """Return the series among one message's ``values`` whose sensor's clock is behind.
 
-        A series with several values in the message is sending its history, and never counts.
+        Such a series' readings are older than ``stale_after`` seconds, by an amount that has been
+        steady for `STEADY_PERIOD`. A series with several values in the message is sending its
+        history, and never counts. At most twice ``series_max`` series are tracked.
         """
         counts = Counter(each.series for each in values)
         slow = set()

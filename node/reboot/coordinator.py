@@ -147,7 +147,10 @@ class Coordinator(Struct, kw_only=True):
 
     @property
     def _cause_to_repair(self) -> str:
-        """Return the cause of the sickness if this downtime is a reboot to repair it, or ""."""
+        """Return why this device is sick, if its current downtime is a reboot; otherwise "".
+
+        Such a reboot counts as a repair, and skips the steps that the fault would block.
+        """
         problem = self.sickness if self.purpose == "reboot" else None
         return sickness.cause_of(problem) if problem else ""
 
@@ -209,7 +212,11 @@ class Coordinator(Struct, kw_only=True):
         return blocker or self._copies_blocker() or self._site_blocker()
 
     def _copies_blocker(self) -> str:
-        """Return why stopping here would leave a ``leader`` workload too few copies, or ""."""
+        """Return why the device must not go down yet for the sake of a ``leader`` workload, or "".
+
+        The workload would have too few in-sync copies left, or no standby that could take over. The
+        reboot of a sick device does not wait for this.
+        """
         agent = self.failover.agent
         leaders = {} if self._cause_to_repair else agent.site_decision.leaders
         blockers = (leader_updates.stop_blocker(slot, leaders) for slot in sorted(agent.assigned))

@@ -229,7 +229,11 @@ class CallDispatcher(OptionalService):
             raise TrustError("not-authorised", f"remote call rejected: {problem}")
 
     def _check_support_request(self, allowed: VerifiedCommand) -> None:
-        """Refuse a call that a support key may not make, before the call's target is looked up."""
+        """Raise `TrustError` if a remote call is signed with a support key that may not make it.
+
+        A support key allows only a few calls, such as reading logs and restarting. This check runs
+        before the call's target is looked up, and logs a refusal as an event.
+        """
         if not allowed.is_support:
             return
         try:

@@ -104,7 +104,10 @@ class JournalFile:
         return name, value
 
     def _read_object(self, offset: int, expected_type: int) -> bytes:
-        """Return an object's body; b"" if it is compressed or is not what was expected."""
+        """Return the journal object at ``offset``, such as an entry or a field, without its header.
+
+        Return b"" if it is compressed, too large, or not of ``expected_type``.
+        """
         kind, compression, size = OBJECT_HEADER.unpack(self._read(offset, OBJECT_HEADER.size))
         if kind != expected_type or compression or size > MAX_OBJECT_BYTES:
             return b""

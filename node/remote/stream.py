@@ -104,7 +104,10 @@ class CallStream:
         return chunk
 
     async def send_final_result(self, result: RemoteCallResult) -> None:
-        """Send the remote call's final result, after `tasks` has ended."""
+        """Send the remote call's final result, and wait until it is published.
+
+        Call this only after the stream's task group, `tasks`, has ended.
+        """
         await self._await_delivery(self._send_record(self._channel.encode_call_result(result)))
         self._raise_if_broken()
 

@@ -202,9 +202,10 @@ class JobScheduler(Struct, kw_only=True):
             self._write(slot, started)
 
     def expect_stop(self, containers: Iterable[Container]) -> None:
-        """Record that job containers are being stopped, so that exit code 0 is no success.
+        """Record that the daemon is stopping these job containers, so exit code 0 is not a success.
 
-        A job that is really a daemon may exit with 0 on its stop signal.
+        This applies only to jobs that could run endlessly. Such a job may really be a server, which
+        exits with 0 on its stop signal.
         """
         jobs = self._stopping | self._jobs
         for slot in (Slot(each.slot) for each in containers if each.attempt and each.is_running):
@@ -214,9 +215,10 @@ class JobScheduler(Struct, kw_only=True):
                     self._save_boot_id(slot, STOPPED_MARK)
 
     def _was_interrupted(self, slot: Slot, job: JobConfig) -> bool:
-        """Return whether a job that could run endlessly was ended by a stop or a reboot.
+        """Return whether a job's attempt was cut short by a stop or a reboot, and did not finish.
 
-        Its exit code then means nothing, because a daemon may exit with 0 on its stop signal.
+        This is checked only for jobs that could run endlessly. Such a job may really be a server,
+        which exits with 0 on its stop signal, so its exit code proves nothing.
         """
         run = self.history(slot).unfinished_run
         if run is None or run.state != "running" or not job.may_run_until_stopped:
@@ -250,9 +252,10 @@ class JobScheduler(Struct, kw_only=True):
         return self._merge_attempts((*self._inherited_attempts(slot), *own))
 
     def _merge_attempts(self, counts: Iterable[RunAttempts]) -> tuple[RunAttempts, ...]:
-        """Merge a job's attempt counts, without runs that a wrong clock has dated in the future.
+        """Merge several devices' counts of how often a job's runs were attempted.
 
-        Only the latest scheduled run is kept, so such a run would push out the real one.
+        Runs that a wrong clock has dated in the future are dropped first. The merge keeps only the
+        latest scheduled run, so such a run would displace the real one.
         """
         latest = max(self.wall(), self.floor()) + state_machine.MAX_CLOCK_BACKWARD_JUMP
         return attempts.merge(each for each in counts if each.run <= latest)

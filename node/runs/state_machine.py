@@ -118,7 +118,10 @@ class JobConfig(Struct, frozen=True, kw_only=True):
 
     @property
     def may_run_until_stopped(self) -> bool:
-        """Return whether the job could run endlessly: it runs once, with retries and no timeout."""
+        """Return whether the job could run endlessly: it runs once, with retries and no timeout.
+
+        Such a job may really be a server that should be restarted whenever it fails.
+        """
         is_endless = self.run.is_once and self.runs_once_per_revision and not self.run.has_timeout
         return is_endless and self.run.retries > 0
 
@@ -306,7 +309,10 @@ class _StateMachine(Struct, kw_only=True):
             self._record_end(replace(run, state="failed", reason=FAILED_ELSEWHERE_REASON))
 
     def _forget_other_devices(self) -> None:
-        """Forget that the job has finished on another device, so that it reruns after a restore."""
+        """Clear a run-once job's finished state if it ran only on another device, so it runs again.
+
+        This is needed after a restore from a backup, which may lack the job's output.
+        """
         version = self.job.version
         has_run_here = any(e.version == version and e.began_at for e in self.record.runs)
         if self.record.ended == version and not (has_run_here or self.now.container):

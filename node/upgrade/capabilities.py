@@ -1,4 +1,4 @@
-"""The capabilities that a device must not lose in an upgrade, by the kind of problem reported."""
+"""Lists a device's own faults, such as broken DNS, so that an upgrade can detect new ones."""
 
 from collections.abc import Iterable
 

@@ -71,9 +71,11 @@ def _replica_regression(baseline: Health, health: Health) -> Regression | None:
 
 
 def _sync_regression(baseline: Health, health: Health) -> Regression | None:
-    """Return a regression if a volume that synced before the upgrade no longer does.
+    """Return a regression if a volume that synced before the upgrade no longer does, or None.
 
-    The failure is final, because a standby that has been replaced would pass a second attempt.
+    ``baseline`` is the state before the upgrade. The regression counts as this device's own fault,
+    so the upgrade is not tried again. A second attempt could pass wrongly, because another device
+    may have replaced this one as the standby by then.
     """
     broken = _first_broken(baseline.syncs, health.syncs)
     return Regression(f"the copy of {broken} is not being synced") if broken else None

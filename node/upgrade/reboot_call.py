@@ -176,7 +176,11 @@ class Reboot(Struct):
             self.coordinator.end()
 
     def _handle_timeout(self, even_if_taken: bool) -> None:
-        """Cancel a reboot that has not happened in time, or force it if the disk has failed."""
+        """Cancel a reboot that has not happened in time, or force it if the disk has failed.
+
+        Two timers call this. The first acts only if the updater has not picked up the reboot
+        request. The second passes ``even_if_taken``, and acts even if it has.
+        """
         if not (self._is_newest and (even_if_taken or self.exchange.request_file.exists())):
             return
         if not even_if_taken:

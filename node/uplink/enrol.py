@@ -226,11 +226,12 @@ def fetch_trusted_keys(device: Device, hub: HubApi, floor: int) -> None:
 
 
 def _needs_whole_chain(device: Device, key_lists: Iterable[bytes], floor: int) -> bool:
-    """Return whether the fleet's key lists must be verified from the very first one onwards.
+    """Return whether enrolment must verify all of the fleet's key lists, from the very first one.
 
-    They must if the join file identifies the fleet by its first root keys, and those were replaced
-    by key list version ``floor``. Join files from edgectl 0.4.0 and earlier always name the first
-    root keys.
+    ``key_lists`` are the signed lists, oldest first, and ``floor`` is the lowest version that the
+    device accepts. The whole chain is needed if the join file names the fleet's first root keys,
+    and list ``floor`` has other root keys. Join files from edgectl 0.4.0 and earlier always name
+    the first root keys.
     """
     ledger = Ledger(fleet=device.ledger.fleet, anchor=device.ledger.anchor, me=device.ledger.me)
     for data in key_lists:

@@ -85,7 +85,10 @@ class HubApi:
         return envelope.unbundle(body) if status == http.client.OK else ()
 
     def fetch_token_copy(self, token: bytes) -> bytes:
-        """Submit a signed join token; return the hub's copy of it, or b"" if it had none."""
+        """Submit a signed join token; return the hub's copy of it, or b"" if it had none.
+
+        The hub's copy may have a countersignature that the device's lacks.
+        """
         _, response = self._request("POST", "/v1/documents", envelope.bundle([token]))
         return next((each.envelope.encode() for each in _decode(response).results), b"")
 

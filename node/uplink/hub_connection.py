@@ -193,7 +193,11 @@ class HubConnection(Struct, kw_only=True):
 
     @property
     def proxy_change_blocker(self) -> str:
-        """Return why the device must not begin to depend on an HTTP proxy now, or ""."""
+        """Return why the device must not begin to use an HTTP proxy now, or "" if it may.
+
+        It must not while an upgrade could still be rolled back to a release that cannot use a
+        proxy.
+        """
         if 0 < self.agent.intake.schema_limit < PROXY_SCHEMA:
             return "its upgrade may still be rolled back to a release that cannot use a proxy"
         return ""
@@ -207,7 +211,10 @@ class HubConnection(Struct, kw_only=True):
             self._proxy_monitor().report_fault("proxy-file", str(error), advice)
 
     async def check_route(self, proxy: ProxySetting | None) -> None:
-        """Raise unless a second connection reaches the broker through a proxy, or without one."""
+        """Test ``proxy`` by opening a second connection to the MQTT broker; raise if that fails.
+
+        With None, a direct connection is tested. The current connection is not affected.
+        """
         trust = self.agent.ledger.trust
         if self._broker is None or trust is None:
             return

@@ -176,9 +176,10 @@ class DnsService:
             self._veths.write_etc_files(endpoint, {HOSTS_FILE: hosts, RESOLVER_FILE: resolv_conf})
 
     def _add_own_name(self, hosts: str, endpoint: ContainerEndpoint) -> str:
-        """Let a container on the host network resolve its host name without a DNS query.
+        """Return the /etc/hosts text ``hosts`` with an entry for a container's own host name.
 
-        The name gets the device's address on the LAN, because programs announce it to others.
+        This lets a container on the host network resolve its name without a DNS query. The name
+        gets the device's address on the LAN, because applications announce it to others.
         """
         deployments = self._policy.for_caller(*endpoint.workload_key)
         workload = policy.find_workload(deployments, "/".join(endpoint.workload_key))

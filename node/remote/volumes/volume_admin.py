@@ -53,9 +53,10 @@ async def check_repository(call: RemoteCall, stream: CallStream) -> None:
 
 
 async def _wait_for_secrets(device: Device, wanted: Mapping[str, int]) -> None:
-    """Wait until the wanted secret versions have arrived, or raise `RuntimeFailure`.
+    """Wait until the device has at least these versions of its secrets, or raise `RuntimeFailure`.
 
-    A test of the repository with the old values would prove nothing.
+    ``wanted`` is by secret name. This precedes a test of a backup repository, which would prove
+    nothing with the old credentials.
     """
     for _ in range(SECRET_POLLS):
         versions = device.secret_versions()
