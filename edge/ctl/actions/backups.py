@@ -65,7 +65,12 @@ def select_replicas(fleet: Fleet, selector: str) -> list[BackedUpReplica]:
 def choose_final_backups(
     fleet: Fleet, nodes: Collection[str], *, is_requested: bool, can_ask: bool
 ) -> list[BackedUpReplica]:
-    """Return the replicas to back up before these devices are revoked."""
+    """Return the replicas to back up before the devices ``nodes`` are revoked.
+
+    These are the devices' replicas that have a ``backup`` table. If the user has not asked for a
+    backup (``is_requested``), they are returned only if ``can_ask`` is set and the user then
+    agrees.
+    """
     if not (is_requested or can_ask):
         return []
     deployments = fleet.snapshot.deployments().values()

@@ -65,8 +65,9 @@ def submit_hold(
 ) -> None:
     """Sign the revision that begins or ends a site's hold, and wait until it is in effect.
 
-    Raises if it does not take effect. A rollout may take weeks, so it is not awaited if the site
-    already runs the held images and settings.
+    ``to`` is the value of ``--to``. Raises if the hold does not take effect. If the revision
+    continues an unfinished rollout, that may take weeks. Without ``to``, the function then waits
+    only until the site's devices have the revision, unless the site has updated meanwhile.
     """
     signed = draft.deployment
     before = sites.replicas_at(fleet.snapshot.replicas(signed.name), site)
@@ -85,7 +86,10 @@ def submit_hold(
 
 
 def prepare_end_of_hold(fleet: Fleet, name: str, site: str) -> PreparedDeploy | None:
-    """Prepare the revision that ends a site's hold, if it has one. A rollback restores the hold."""
+    """Prepare the revision that ends a site's hold; return None if the site is not held.
+
+    If that revision fails and is rolled back, the site is held again.
+    """
     problem = f"cannot end the hold of {name} at site {site}"
     current = _fetch_current(fleet, name, problem)
     if site not in current.effective.held_sites:
@@ -99,7 +103,11 @@ def prepare_end_of_hold(fleet: Fleet, name: str, site: str) -> PreparedDeploy | 
 
 
 def _fetch_current(fleet: Fleet, name: str, problem: str) -> CurrentRevision:
-    """Return the current revision; raise during a rollback, which a new revision would end."""
+    """Fetch a deployment's newest revision, and the revision that is in effect.
+
+    Raises if this operator may not change the deployment. Also raises during a rollback, which a
+    new revision would interrupt. ``problem`` is the start of the error message.
+    """
     newest = fleet.snapshot.require_deployment(name)
     if newest not in fleet.permitted_deployments():
         advice = "ask an operator who may deploy it"
@@ -119,7 +127,11 @@ def _is_settled(current: CurrentRevision) -> bool:
 
 
 def _require_unreached(current: CurrentRevision, site: str, problem: str) -> None:
-    """Raise if an unfinished rollout has begun to update a site, so it runs mixed revisions."""
+    """Raise if an unfinished rollout has begun to update a site, which then runs two revisions.
+
+    A blue-green rollout that awaits its promotion counts for every site. ``problem`` is the start
+    of the error message.
+    """
     newest = current.newest
     if wave_resolution.awaits_promotion(newest, None):  # a third revision would replace one side
         raise _rolling_out_error(current, problem, "is still rolling out")
@@ -139,7 +151,11 @@ def _rolling_out_error(current: CurrentRevision, problem: str, state: str) -> Co
 def _require_no_failures_elsewhere(
     fleet: Fleet, current: CurrentRevision, site: str, problem: str
 ) -> None:
-    """Raise if the revision failed at another site, which a new revision would make retry it."""
+    """Raise if the newest revision has failed at another site, and has not been rolled back.
+
+    Changing a hold signs a new revision, so that site would try the failed update again.
+    ``problem`` is the start of the error message.
+    """
     if current.rollout is None or current.is_rolled_back:
         return
     name = current.newest.name
@@ -170,9 +186,10 @@ def _running_revision(fleet: Fleet, current: CurrentRevision, site: str) -> int:
 def _runs_oldest_programs(
     fleet: Fleet, current: CurrentRevision, running: Collection[tuple[int, str]], site: str
 ) -> bool:
-    """Return whether all of a site's replicas run what its oldest running revision specifies.
+    """Return whether a site that reports several revisions in effect runs only the oldest one.
 
-    ``running`` has each replica's revision and workload.
+    That is so if each replica has the image and configuration that its workload has in the oldest
+    of those revisions. ``running`` has each replica's revision number and workload name.
     """
     numbers = sorted({number for number, _ in running})
     sources = (_fetch_source(fleet, current, number, site) for number in numbers)
@@ -182,7 +199,11 @@ def _runs_oldest_programs(
 
 
 def _fetch_source(fleet: Fleet, current: CurrentRevision, number: int, site: str) -> Deployment:
-    """Return revision ``number``, verified; if it was pruned, a later one with the site's hold."""
+    """Return the verified revision ``number``, from which a hold copies images and settings.
+
+    If the hub no longer has it, return a later revision in which ``site`` is held on ``number``,
+    because that contains the same images and settings. Raises if there is neither.
+    """
     newest = current.newest
     if number == newest.version:
         return newest
@@ -209,7 +230,11 @@ def _prepare(
     is_staged: bool,
     fallback: int = 0,
 ) -> PreparedDeploy:
-    """Plan the revision with the changed hold. Unless ``is_staged``, it has no rollback target."""
+    """Plan a new revision with ``workloads``, in which a site's hold has been changed.
+
+    With ``is_staged``, it rolls out in waves and can be rolled back; otherwise it applies at once.
+    ``fallback`` is the number of its rollback target, or 0 for the usual one.
+    """
     newest = current.newest
     base = current.effective
 

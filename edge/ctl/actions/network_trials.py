@@ -23,7 +23,11 @@ RETURN_TIMEOUT = 300.0
 
 
 def change_network(fleet: Fleet, name: str, request: NetworkRequest, *, has_secret: bool) -> None:
-    """Apply network settings on a device as a trial; raise if the device reverts them."""
+    """Apply network settings on a device as a trial; raise if the device reverts them.
+
+    ``has_secret`` means that the settings contain a password, which is never sent to an unapproved
+    device.
+    """
     if len(msgspec.json.encode(request)) > COMMAND_BODY_MAX:
         raise ConfigError("cannot send the settings: they are too long; remove some comments")
     (device,) = devices.find_devices(fleet, (name,))

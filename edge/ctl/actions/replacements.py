@@ -32,7 +32,11 @@ MAX_POLL_INTERVAL = 5.0  # seconds; the wait for new hardware can take days
 def wait_for_nodes(
     fleet: Fleet, subject: str, obstacle: Callable[[Sequence[NodeRow]], str], timeout: float | None
 ) -> Sequence[NodeRow]:
-    """Poll the hub's devices until ``obstacle`` returns "" for them, and return them."""
+    """Poll the hub's list of devices until a condition is met, and return that list.
+
+    ``obstacle`` returns the reason to keep waiting, or "" when the wait is over. ``subject`` names
+    what is awaited, for messages.
+    """
     condition = Precondition(name=subject, obstacle=obstacle, max_interval=MAX_POLL_INTERVAL)
     return loop.wait(condition, loop.periodic(fleet.hub.nodes), timeout)
 
@@ -56,7 +60,10 @@ def unused_tokens(fleet: Fleet, name: str) -> list[Voucher]:
 
 
 def revoke_unused_tokens(fleet: Fleet, name: str) -> None:
-    """Revoke a name's unused replacement tokens, which would work again after a revocation."""
+    """Revoke the unused join tokens that were issued to replace the device ``name``.
+
+    Otherwise they could enrol a device under that name once its present owner is revoked.
+    """
     if tokens := tuple(each.id for each in unused_tokens(fleet, name)):
         fleet.submit(build_next_revocation_list(fleet, vouchers=tokens))
 

@@ -34,7 +34,12 @@ class JobRun(Struct, frozen=True, kw_only=True):
 def prepare_restart(
     fleet: Fleet, name: str, site: str = "", *, recreate: bool = False
 ) -> tuple[ReplicaRow, ...]:
-    """Return the replicas to restart, in order. Without a name, these are a site's services."""
+    """Return the replicas that `edgectl restart` restarts, in order.
+
+    ``name`` is a deployment, a workload or a replica; "" selects all services at ``site``. Jobs are
+    skipped unless ``name`` selects a single workload. A job that runs as a daemon is included,
+    unless the containers are to be recreated (``recreate``).
+    """
     rows = call_client.candidate_replicas(fleet, name)
     if site:
         sites.require_site(fleet.snapshot.nodes(), site)
@@ -57,9 +62,10 @@ def prepare_restart(
 def _without_jobs(
     fleet: Fleet, rows: Sequence[ReplicaRow], *, keep_daemons: bool
 ) -> tuple[ReplicaRow, ...]:
-    """Return the replicas without jobs, and print which jobs were skipped.
+    """Return the replicas that are not jobs, and print which jobs were skipped.
 
-    ``keep_daemons`` keeps the jobs that are really daemons with Compose's `restart: on-failure`.
+    A Compose service with `restart: on-failure` is deployed as a job, even if it never exits.
+    ``keep_daemons`` keeps such a job while it is running.
     """
     kept = []
     jobs = set()
@@ -93,7 +99,10 @@ def _is_daemon(fleet: Fleet, row: ReplicaRow) -> bool:
 
 
 def _without_idle_jobs(fleet: Fleet, rows: Sequence[ReplicaRow]) -> tuple[ReplicaRow, ...]:
-    """Return those replicas of one workload that have something to restart; raise if none has."""
+    """Return one workload's replicas, except for jobs that are not running now.
+
+    Such a job has no container to restart. Raises if no replica is left.
+    """
     idle = [each.slot for each in rows if each.job and each.state in IDLE_JOB_STATES]
     if len(idle) == len(rows):
         job = idle[0] if len(idle) == 1 else f"{rows[0].full_workload_name} --all"

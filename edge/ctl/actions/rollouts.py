@@ -103,7 +103,10 @@ def prepare_undo(
 
 
 def _with_emergency_plan(draft: PreparedDeploy) -> PreparedDeploy:
-    """Return an undo with its preview changed to one wave and no update window, for ``--now``."""
+    """Return a prepared `rollout undo` with its preview adjusted for ``--now``.
+
+    The preview then shows a single wave and no update window. The revision itself is unchanged.
+    """
     if (rollout := draft.deployment.rollout) is None:
         return draft
     after = replace(draft.deployment, rollout=replace(rollout, waves=(EVERY_DEVICE,), window=None))
@@ -120,9 +123,11 @@ def _with_emergency_plan(draft: PreparedDeploy) -> PreparedDeploy:
 
 
 def _find_forced_updates(fleet: Fleet, draft: PreparedDeploy) -> list[str]:
-    """Return the lagging replicas that an undo would update instead of rolling back.
+    """Return the replicas that a `rollout undo` would move forward instead of back.
 
-    Return none if the undo does roll back a replica anywhere.
+    These still wait for an earlier update, so they are more than one update behind. `undo --now`
+    would only force that update on them. The list is empty if any affected replica may already run
+    the revision that is undone.
     """
     undone = draft.before
     if undone is None or not undone.lets_sites_wait:
@@ -152,8 +157,9 @@ def _refuse_forced_updates(fleet: Fleet, draft: PreparedDeploy, number: int) -> 
 def find_unfinished_undo(fleet: Fleet, name: str, to: int | None) -> Deployment | None:
     """Return the newest revision if it is an unfinished undo, which `undo --now` should finish.
 
-    Raises if that is unclear. Undoing an undo by mistake would bring the bad revision to every site
-    at once.
+    Returns None if ``to`` (``--to``) names a revision. Raises if the newest revision looks like an
+    undo but was not recorded as one. Undoing an undo by mistake would bring the bad revision to
+    every site at once.
     """
     newest = fleet.snapshot.require_deployment(name)
     view = fetch_rollout(fleet, name)

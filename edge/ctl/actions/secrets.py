@@ -73,7 +73,11 @@ def submit_secrets(fleet: Fleet, result: SecretChanges) -> int:
 
 
 def _never_set(fleet: Fleet, missing: list[str]) -> list[str]:
-    """Return the missing secrets that were never set, not those whose signer has lapsed."""
+    """Return those of the ``missing`` secrets that nobody has ever set.
+
+    A secret also counts as missing if its signer was removed or has expired. That one needs a
+    countersignature instead, and is left out.
+    """
     if not missing:
         return []
     lapsed = (each.document for each in fleet.snapshot.rejected.values() if each.is_lapsed)

@@ -86,7 +86,10 @@ def prepare(fleet: Fleet, target: str, site: str, *, is_stop: bool) -> PreparedS
 
 
 def _check_devices(stop: SiteStop, devices: list[NodeRow]) -> None:
-    """Raise if any device at the site is too old to obey a stop order, even a standby."""
+    """Raise if any of a site's devices runs an edge-node that is too old for ``--site``.
+
+    A device without replicas counts too, because it could take one over and start it.
+    """
     required = schemas.required_schema(stop)[0]
     if old := join_truncated(each.name for each in devices if 0 < each.schema < required):
         raise ConfigError(f"edge-node on {old} is too old for --site; upgrade it first")
@@ -148,7 +151,11 @@ def submit(
 def _wait_for_site(
     fleet: Fleet, prepared: PreparedStop, step: SiteStopped | SiteStarted, timeout: float | None
 ) -> Status:
-    """Wait until a site has stopped or started, noticing any later order for that site."""
+    """Wait until a site has carried out `stop --site` or `start --site`; return the status.
+
+    Each poll also fetches the site's newest stop or start order and passes it to ``step``, which
+    can then notice that another command has replaced this one.
+    """
 
     def fetch(etag: str, wait: float) -> tuple[DeploymentRows | None, str]:
         status, etag = fleet.hub.status(prepared.deployment.name, etag, wait)
@@ -170,7 +177,10 @@ def _stored_document(fleet: Fleet, prepared: PreparedStop) -> SiteStop | None:
 def _wait_for_receipt(
     fleet: Fleet, start: SiteStop, workloads: frozenset[str], timeout: float | None
 ) -> float | None:
-    """Wait until the devices have received a start order; return what is left of the timeout."""
+    """Wait until a site's devices have received the order of `edgectl start --site`.
+
+    Returns the seconds of ``timeout`` that remain for the next wait, or None if it is None.
+    """
     began_at = time.monotonic()
     received = StartReceived(start=start, workloads=workloads)
     hub = fleet.hub
