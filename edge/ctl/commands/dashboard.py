@@ -184,7 +184,7 @@ def _parse_series(patterns: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def _new_link(opts: GlobalOptions, fleet: Fleet, request: LinkWish, site: str) -> None:
-    """Create a dashboard link on the hub and print it."""
+    """Create a dashboard link on the hub and print it; ``site`` limits it to one site."""
     name = request.name
     try:
         link = fleet.hub.create_dashboard_link(request, site)

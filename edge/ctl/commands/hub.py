@@ -187,7 +187,11 @@ def _spare_urls(trust: Trust) -> tuple[str, ...]:
 
 
 def _has_same_addresses(document: Trust, trust: Trust) -> bool:
-    """Return whether two key lists name the same hub, spare URLs and shared port."""
+    """Return whether two lists of trusted keys have the same hub and the same addresses.
+
+    The keys of the entries for spare URLs and the shared port are ignored, because they are random
+    each time.
+    """
     new, old = ([(hub.url, hub.broker) for hub in each.hubs] for each in (document, trust))
     return document.hubs[:1] == trust.hubs[:1] and new == old
 
@@ -195,11 +199,12 @@ def _has_same_addresses(document: Trust, trust: Trust) -> bool:
 def _next_key_list(
     fleet: Fleet, site: HubSite, ca: str, spare_urls: tuple[str, ...], port: int
 ) -> Trust:
-    """Return the next list of trusted keys, with the hub first and an entry for each spare URL.
+    """Return the next list of trusted keys, with the hub ``site`` and its other addresses.
 
-    The last entry is for the shared ``port``, unless that is 0. Each entry needs a key of its own,
-    which devices trust as a hub's, so its private half is discarded. No such key is carried over,
-    because someone who stole a root key may have listed it.
+    The hub's entry comes first, then one for each spare URL, and last one for ``port``, the port
+    that the API and the broker share (0 for none). Each extra entry needs a key, which devices
+    trust as a hub's. So a random key is used, and its private half is discarded. Such keys are
+    never copied from the previous list, because someone who stole a root key may have added them.
     """
     version = fleet.store.next_document_version("trust")
     trust = msgspec.structs.replace(fleet.trusted_keys, hubs=fleet.trusted_keys.hubs[:1])

@@ -58,9 +58,10 @@ class SeriesSelection(NamedTuple):
         return {key: value for key, value in filters.items() if value}
 
     def fetch(self, hub: HubClient, *, with_expired: bool = False) -> list[SeriesRow]:
-        """Return the selected series in order; raise if a filter matches none.
+        """Return the metric series that match the filters, sorted; raise if none matches.
 
-        ``with_expired`` adds the counters that have only daily totals left.
+        Without any filter, an empty result is no error. ``with_expired`` includes the counters
+        whose readings have expired, and of which only daily totals remain.
         """
         rows = [
             row
@@ -91,7 +92,10 @@ class TimeRange(NamedTuple):
     def resolve_by_site(
         self, rows: Sequence[SeriesRow], zones: Mapping[str, str]
     ) -> dict[str, tuple[int, int]]:
-        """Return the start and end for the site of each series, in that site's time zone."""
+        """Return the range's start and end in Unix time, for each site that occurs in ``rows``.
+
+        Times are interpreted in the site's time zone. ``zones`` maps sites to zone names.
+        """
         return {e.site: self.resolve(require_zone(zones.get(e.site, DEFAULT_ZONE))) for e in rows}
 
 

@@ -146,7 +146,11 @@ def _running_move(rows: FleetStatus, unit: Sequence[Slot], target: str) -> MoveT
 def _await_arrival(
     fleet: Fleet, rows: FleetStatus, services: set[Slot], target: str, timeout: float | None
 ) -> None:
-    """Wait for the services that a move, a drain or a failover is still starting on the target."""
+    """Wait for those of ``services`` that are already on the device ``target``, but starting.
+
+    An earlier move, drain or failover has put them there. Replicas that have already restarted are
+    not awaited.
+    """
     arriving = {
         row.slot
         for row in rows.replicas

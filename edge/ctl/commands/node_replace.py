@@ -160,9 +160,11 @@ def _is_running(fleet: Fleet, device: EnrolledDevice) -> bool:
 
 
 def _is_outgoing(fleet: Fleet, request: ReplaceRequest, device: EnrolledDevice) -> bool:
-    """Return whether the device that has the name now is the one to revoke, not its replacement.
+    """Return whether ``device``, which has the name now, is the one to revoke and replace.
 
-    Being offline does not settle that: it may be a power cut, or the hub may be lying.
+    It could instead be the replacement from an earlier run of this command. A replacement is
+    replaced again only with ``--old-id``, or if it is offline and the user confirms. Being offline
+    is not enough: it may be a power cut, or the hub may be lying.
     """
     is_replacement = bool(fleet.ledger.vouchers[device.enrolled.member.voucher].replaces)
     if request.old_id == device.id or not is_replacement:
@@ -314,7 +316,10 @@ def _approve(
 
 
 def _restore_cordon(fleet: Fleet, device: EnrolledDevice) -> None:
-    """Cordon a replacement like its predecessor, unless its settings changed since approval."""
+    """Cordon a replacement device, because the device that it replaces was cordoned or drained.
+
+    If an operator has changed the new device's settings since approving it, only print a note.
+    """
     if device.node is None or device.node.scheduling != "active":
         return
     if device.node.version > 1:
@@ -329,10 +334,11 @@ def _restore_cordon(fleet: Fleet, device: EnrolledDevice) -> None:
 def _is_identity_confirmed(
     fleet: Fleet, request: ReplaceRequest, device: EnrolledDevice, own_token: str
 ) -> bool:
-    """Show the new device's ID, and return whether the user approves it.
+    """Show the new device's ID, and return whether the user approves the device.
 
-    ``--yes`` approves only a device that joined with ``own_token``. A hub could admit an attacker's
-    device with a used or expired token.
+    ``own_token`` is the ID of the join token that this command issued. ``--yes`` approves only a
+    device that joined with it, because a hub could admit an attacker's device with a used or
+    expired token.
     """
     joined_at = next((row.joined_at for row in fleet.snapshot.nodes() if row.id == device.id), 0.0)
     terminal.print_message(f"new device {approval_prompt.describe_device(device, joined_at)}")
@@ -347,7 +353,11 @@ def _is_identity_confirmed(
 def _finish(
     fleet: Fleet, request: ReplaceRequest, device: EnrolledDevice, former: Sequence[EnrolledDevice]
 ) -> None:
-    """Send the secrets and transfer the vote. A missing secret does not delay the vote."""
+    """Finish a replacement: send ``device`` its secrets, and make it a voter if necessary.
+
+    ``former`` are the revoked devices that had its name, whose vote it inherits. If sending the
+    secrets fails, the vote is still transferred, and the error is raised afterwards.
+    """
     replacements.revoke_unused_tokens(fleet, device.name)
     settings = fleet.ledger.nodes[device.id]
     replacements.wait_for_documents(

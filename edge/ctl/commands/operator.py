@@ -323,7 +323,12 @@ def remove(  # noqa: PLR0913 - one parameter for each option
 def _remove_key(
     fleet: Fleet, name: str, signer: SigningKey, *, is_yes: bool, is_deleting: bool
 ) -> tuple[RemovedOperatorResources | None, list[str]]:
-    """Stop trusting an operator; return what the key signed, and notes on MQTT certificates."""
+    """Remove operator ``name`` from the trusted keys, signing with the root key ``signer``.
+
+    Returns what the operator had signed (None if that cannot be listed), and lines to print about
+    the operator's MQTT certificates. ``is_deleting`` means that the caller deletes the operator's
+    deployments, so the advice to deploy them again is omitted.
+    """
     trust = fleet.trusted_keys
     can_confirm = is_yes or terminal.is_interactive()
     current = next((each for each in trust.operators if each.name == name), None)
@@ -360,7 +365,10 @@ def _remove_key(
 
 
 def _warn_of_share_links(fleet: Fleet, leaving: Operator, *, is_yes: bool) -> None:
-    """Warn of the dashboard links that removing an operator revokes, while they are listed."""
+    """Warn that an operator's dashboard links will stop working, and ask for confirmation.
+
+    This must run before the removal, while the hub still lists the links.
+    """
     if leaving.scope.name or not fleet.trusted_keys.hubs:
         return
     warning = f"warning: the dashboard links that {leaving.name} created stop working"
@@ -474,7 +482,11 @@ def _certificate_lines(fleet: Fleet, removed: Operator) -> list[str]:
 def _undo(
     fleet: Fleet, signed: RemovedOperatorResources, *, tokens: bool, deployments: bool
 ) -> RemovedOperatorResources:
-    """Revoke a removed operator's join tokens, or delete the deployments; return what is left."""
+    """Revoke a removed operator's join tokens and delete their deployments, as the flags ask.
+
+    Revoking a token also revokes the devices that joined with it. Returns ``signed`` without
+    whatever was revoked or deleted.
+    """
     if signed.tokens and tokens:
         devices = {name for names in signed.tokens.values() for name in names}
         fleet.submit(build_next_revocation_list(fleet, vouchers=tuple(signed.tokens)))

@@ -122,9 +122,11 @@ def _fetch_deployment(fleet: Fleet, name: str) -> CurrentRevision:
 def _select_workloads(
     newest: Deployment, target: str, mount: str | None, key: RestrictedKey | None
 ) -> list[Workload]:
-    """Return the workloads of ``target``, or their mounts at a path, that the key may release.
+    """Return the workloads whose image `edgectl release` is to replace; raise if there are none.
 
-    ``key`` is None for an operator.
+    ``target`` is a deployment or a workload. With ``mount``, a path in the container, the result
+    stands for the images mounted there instead. Only those with ``deploy_keys`` count, and a deploy
+    ``key`` must be listed there. ``key`` is None for an operator.
     """
     named = owners = targets.matching_workloads(newest, target)
     paths = join_truncated(sorted({path for each in owners for path in each.image_mounts}))

@@ -1,8 +1,9 @@
 """`edgectl scale`, `stop` and `start`: sign the current revision again with other replica counts.
 
-The new revision has no rollback target, so it applies at once, without waves or update windows.
-The exception is a workload's stop while a rollout waits for sites: it takes that rollout over.
-With ``--site``, `edge.ctl.actions.stops` signs a document for that site instead.
+The new revision has no rollback target, so it applies at once, without waves or update windows. The
+exception is stopping one workload while a rollout still waits for some sites: the new revision then
+continues that rollout. With ``--site``, there is no new revision; `edge.ctl.actions.stops` signs an
+order for that site instead.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -246,10 +247,15 @@ def _warn_of_missing_data(draft: PreparedDeploy, status: Status) -> None:
 def _revision_to_change(
     fleet: Fleet, newest: Deployment, request: ScaleRequest
 ) -> tuple[Deployment, bool]:
-    """Return the revision to sign again, and whether the new one must continue its rollout.
+    """Return the revision that `scale`, `stop` or `start` modifies, and whether it is mid-rollout.
 
-    That is the newest revision, or its rollback target if its rollout has not succeeded. Signing an
-    unfinished revision without a rollout would skip its remaining waves and its promotion.
+    Normally that is the newest revision. If its rollout has failed, its rollback target is used.
+    During a rollout the command is refused, because the new revision would skip the remaining waves
+    and the promotion.
+
+    The exceptions are stopping the whole deployment, and any stop if sites may delay their updates.
+    These use the rollback target too, unless a healthy rollout can go on for the other workloads.
+    In that case the flag is True, and the new revision must continue the rollout.
     """
     if not outcome.has_staged_rollout(newest):
         return newest, False
@@ -277,10 +283,10 @@ def _revision_to_change(
 
 
 def _with_tested_settings(newest: Deployment, target: Deployment, names: set[str]) -> Deployment:
-    """Return the revision with the workloads ``names`` reset to the rollback target's settings.
+    """Return ``newest`` with the workloads ``names`` as they are in the rollback ``target``.
 
-    No wave can test a stopped workload. Without the reset, `edgectl start` would later bring an
-    untested program to all sites at once.
+    These workloads are being stopped during a rollout, so no wave can test their new image and
+    settings. Without the reset, `edgectl start` would later bring those to all sites at once.
     """
     tested = {each.name: each for each in target.workloads if each.name in names}
     workloads = (replace(tested.get(each.name, each), held=each.held) for each in newest.workloads)

@@ -207,9 +207,10 @@ def export_secret(
 
 
 def _select_stored(fleet: Fleet, selector: ValueSelector) -> list[str]:
-    """Return the names of the secret's stored values that a selector picks; by default all.
+    """Return the names of a secret's stored values for the sites or devices in ``selector``.
 
-    A site's value is included even if the site has no device left.
+    If it names none, return all of them. A site's value is included even if the site has no device
+    left. Raises if a selected value does not exist.
     """
     name = selector.secret
     kinds = [selector.per] if selector.per else [_current_per(fleet, name), "site", "node", ""]
@@ -362,10 +363,11 @@ def _device_sites(fleet: Fleet) -> dict[str, str]:
 def _check_older_users(
     fleet: Fleet, newest: Deployment, result: SecretChanges, *, is_waiting: bool
 ) -> None:
-    """Report the replicas that a secret rotation misses, because they run an older revision.
+    """Warn of replicas that may keep a secret's old value because they run an older revision.
 
-    Only that revision uses the secret on their device. The hub could claim that any device still
-    runs it, so its word must not add recipients.
+    The new value is encrypted only for the devices that need it in the newest revision. It is not
+    sent to the others, because the hub could falsely claim that any device still runs the old
+    revision. With ``is_waiting``, this raises instead of warning.
     """
     names = set(result.sealed)
     recipients = {node for each in result.sealed.values() for node in each}

@@ -279,7 +279,11 @@ def _warn_unknown(fleet: Fleet, deployment: str) -> None:
 def _select_workload(
     rows: Sequence[ReplicaRow], target: str, *, is_first: bool
 ) -> tuple[ReplicaRow, ...]:
-    """Return the rows of one workload or replica. No match prints a message, but is no error."""
+    """Return the rows of the workload or replica ``target``.
+
+    If there are none, a message is printed, but only for the first table of a watch (``is_first``).
+    That is not an error.
+    """
     selected = tuple(row for row in rows if target in {row.full_workload_name, row.slot})
     if is_first and not selected:
         known = join_truncated(dict.fromkeys(row.full_workload_name for row in rows))

@@ -146,9 +146,10 @@ def create(  # noqa: PLR0913 - one parameter for each option
 
 
 def _revoke_replaced(fleet: Fleet, name: str, *, is_yes: bool) -> Node | Voucher | None:
-    """Revoke the device that is being replaced, and return the record of its site and labels.
+    """Revoke the device that is being replaced, after confirmation, unless it is revoked already.
 
-    A device that was revoked earlier may have no record in the ledger.
+    Returns the document that has its site and labels: its approval, or else its join token. Returns
+    None if the device was revoked earlier and neither document is known.
     """
     ledger = fleet.ledger
     device = ledger.names.get(name, "")

@@ -134,7 +134,11 @@ def prepare_promotion(fleet: Fleet, request: PromoteVolumeRequest, node: str) ->
 def _prepare_leader(
     request: PromoteVolumeRequest, node: str, owner: Workload, status: FleetStatus
 ) -> PreparedPromotion:
-    """Prepare to promote a ``leader`` workload's copy that the voters do not list as in sync."""
+    """Prepare to make the data on ``node`` the current data of the ``leader`` workload ``owner``.
+
+    This is for a copy that is not in sync, so the result has notes on the writes that may be lost.
+    Raises if the site still has a leader.
+    """
     device = next(row for row in status.nodes if row.name == node)
     key = (request.deployment, owner.name, device.site)
     replicas = [e for e in status.replicas if (e.deployment, e.workload, e.site) == key]
@@ -151,7 +155,10 @@ def _prepare_leader(
 
 
 def refuse_sick_device(nodes: Iterable[NodeRow], node: str, problem: str) -> None:
-    """Refuse to make a sick device's data the original, because no replica could start on it."""
+    """Raise if ``node`` is sick, because no replica could start on data that is promoted there.
+
+    ``problem`` is the start of the error message.
+    """
     for row in nodes:
         if row.name == node and row.has_resigned and row.sickness:
             advice = (
@@ -162,7 +169,10 @@ def refuse_sick_device(nodes: Iterable[NodeRow], node: str, problem: str) -> Non
 
 
 def refuse_kept_replicas(nodes: Iterable[NodeRow], slots: Sequence[str], problem: str) -> None:
-    """Raise if a replica still runs on a device whose Podman has failed and cannot stop it."""
+    """Raise if one of the replicas ``slots`` runs on a device whose failed Podman cannot stop it.
+
+    ``problem`` is the start of the error message.
+    """
     for row in nodes:
         if row.sickness and any(slot in row.kept_slots for slot in slots):
             why = f"the workload still runs on {row.name}, whose Podman cannot stop it"
@@ -171,7 +181,10 @@ def refuse_kept_replicas(nodes: Iterable[NodeRow], slots: Sequence[str], problem
 
 
 def _without_unrestored(listing: FleetVolumes, replicas: Sequence[ReplicaRow]) -> FleetVolumes:
-    """Return the listing without the empty volumes of replicas that await their backup."""
+    """Return a list of volumes without those of replicas that wait for a restore from backup.
+
+    Such volumes are still empty, so they must not count as data to promote.
+    """
     waiting = {row.slot for row in replicas if conditions.find(row, conditions.RESTORE)}
     with_data = (row for row in listing.volumes if waiting.isdisjoint(row.used_by))
     return replace(listing, volumes=tuple(with_data))

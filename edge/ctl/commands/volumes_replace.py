@@ -238,7 +238,11 @@ def _describe_change(
 
 
 def _describe_exclusions(row: VersionRow, unit: _Unit, members: Collection[str]) -> Iterator[str]:
-    """Describe what a restore does to the data that ``backup.exclude`` left out."""
+    """Yield notes on what restoring the version ``row`` does to data in ``backup.exclude``.
+
+    An excluded volume that the version lacks stays as it is. Excluded paths within a restored
+    volume are set aside with the rest of it. ``members`` are the volumes that the version contains.
+    """
     if isinstance(row, VolumeRow):
         return
     excluded = [entry for each in unit.workloads for entry in each.excluded_from_backup]

@@ -120,7 +120,11 @@ def restore_volume(
 
 
 def end_loss_alert(fleet: Fleet, volume: VolumeRequest, node: str) -> None:
-    """Notify the hub that a volume is restored, if it was lost or awaits its backup."""
+    """Tell the hub that a volume on ``node`` has been restored, to end its alert.
+
+    This does nothing unless the volume is recorded as lost, or a replica of the deployment on that
+    device is waiting for a restore from backup.
+    """
     losses = (e for row in fleet.snapshot.nodes() if row.name == node for e in row.lost_volumes)
     is_lost = any((e.deployment, e.volume) == (volume.deployment, volume.volume) for e in losses)
     replicas = (row for row in fleet.snapshot.replicas(volume.deployment) if row.node == node)

@@ -20,7 +20,12 @@ from edge.util.text_utils import join_truncated, pluralise
 def prepare_with_notices(
     fleet: Fleet, parsed: Manifest, compose: ComposeOptions, *, note: str = "", **flags: bool
 ) -> PreparedDeploy:
-    """Plan a file's deploy, and print its warnings and new notes. Old notes are only counted."""
+    """Prepare the deploy of a manifest, and print the warnings and notes from reading the file.
+
+    Notes that an earlier deploy has printed on this machine are only counted. ``note`` is
+    unrelated: it is the user's description of the revision. ``flags`` go to
+    `pipeline.prepare_from_manifest`.
+    """
     notes = []
     for notice in parsed.notices:
         if fleet.is_verbose or isinstance(notice, WarningLine):
@@ -91,10 +96,11 @@ def _auto_placed_data(draft: PreparedDeploy) -> list[ReplicaChange]:
 def confirm_deploy(
     draft: PreparedDeploy, *, is_yes: bool, is_shown: bool = False, is_wide: bool = False
 ) -> None:
-    """Show the deploy preview and ask for confirmation, or print only its notes if not asking.
+    """Show the deploy preview, and abort unless the user confirms it.
 
-    ``is_shown`` always prints the changes, for a command without a manifest. ``is_wide`` prints the
-    whole preview.
+    The user is asked only for a new revision, on a terminal and without ``is_yes``. Otherwise, only
+    the preview's notes and warnings are printed. ``is_shown`` prints the changes in any case, for a
+    command that has no manifest. ``is_wide`` prints the whole preview.
     """
     is_asked = draft.plan.is_new_version and not is_yes and terminal.is_interactive()
     if is_wide or (is_asked and draft.before is None):

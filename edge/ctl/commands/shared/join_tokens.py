@@ -48,9 +48,10 @@ class TokenRequest(Struct, frozen=True, kw_only=True):
 def issue_token(
     fleet: Fleet, request: TokenRequest, file: Path | None, revocation: Revocation | None = None
 ) -> tuple[Voucher, str]:
-    """Submit a token; return it with its join file or command, which is also written to ``file``.
+    """Create a join token on the hub; return it with the text of its join file or join command.
 
-    ``revocation`` is submitted last, so that no device is revoked if the token cannot be made.
+    The text is also written to ``file``. ``revocation`` revokes the device that the token replaces.
+    It is submitted last, so that no device is revoked if the token cannot be created.
     """
     seed = secrets.token_bytes(sealing.SEED_BYTES)
     now = fleet.now()
