@@ -31,7 +31,11 @@ def _translate(own: Sequence[Translation], names: Mapping[str, str]) -> Iterator
 
 
 def _rename(entry: object, folder: str, names: Mapping[str, str]) -> object:
-    """Return a ``backup.exclude`` entry with its Compose source replaced by the volume's name."""
+    """Return a ``backup.exclude`` entry with its Compose volume or folder as a Tutti volume name.
+
+    ``names`` maps each Compose source to the name of its volume in Tutti. A relative path is
+    resolved against ``folder``. Any other entry is returned unchanged.
+    """
     if not isinstance(entry, str):
         return entry
     path = posixpath.normpath(posixpath.join(folder, entry)) if entry.startswith(".") else entry

@@ -204,9 +204,10 @@ def contains_credential(text: str, paths: Iterable[str] = ()) -> bool:
 
 
 def find_script_keys(text: str, paths: Iterable[str]) -> list[Setting]:
-    """Return the string literals in an unencrypted web script that may be credentials.
+    """Return the name and value of each string literal in a web script that may be a credential.
 
-    Nothing shows whether ``STORAGE_KEY = "basket"`` opens a storage account or names a map's entry.
+    ``paths`` are the file's names, which decide whether it is a web script. The results are only
+    guesses: ``STORAGE_KEY = "basket"`` could be a password, or just the key of a dictionary entry.
     """
     names = [path.lower() for path in paths]
     if "\0" in text or not any(map(_WEB_SCRIPT.search, names)):
@@ -229,7 +230,11 @@ def _is_possible_key(name: str, value: str) -> bool:
 
 
 def select_plain_words(keys: Iterable[Setting], text: str) -> frozenset[Setting]:
-    """Return the possible credentials in a script that are likely enough to encrypt it for."""
+    """Return those possible credentials ``keys`` that justify encrypting the script ``text``.
+
+    Values that look like lookup keys or token class names are left out. The result is empty if the
+    script is too large to be a secret.
+    """
     if len(text.encode()) > FILE_MAX:
         return frozenset()
     return frozenset(
@@ -248,7 +253,11 @@ def _mapped_sources(text: str) -> str:
 
 
 def _is_ordinary_script_literal(name: str, value: str, *, is_small: bool) -> bool:
-    """Return whether a literal in a web script is a label or a plain word."""
+    """Return whether a string literal in a web script is a label or a word, and no credential.
+
+    ``name`` is the variable that it is assigned to. ``is_small`` means that the script is small
+    enough to be stored as a secret; values that look like tokens then count as credentials.
+    """
     if _CODE_OR_LABEL.match(value) or value.upper() == name:
         return True
     if _DEFINITE_KEYWORD.search(_normalized(name)) or "TOKEN" in name:

@@ -42,7 +42,11 @@ def contains_secret(
 def interpolated_secrets(
     text: str, origin: YamlCursor, known: KnownSecrets, project: ComposeProject
 ) -> KnownSecrets:
-    """Return the secret variables that were interpolated into a text."""
+    """Return the secret variables that ``${…}`` has put into a setting, as value → name.
+
+    ``text`` is the setting after interpolation, and ``origin`` its place in the Compose file.
+    ``known`` are the project's secrets that have been found so far.
+    """
     nodes = origin.walk_descendants(MAX_COLLECTION_ENTRIES)  # a command line may be a list
     names = (name for cursor in nodes for name in environment.interpolated_names(cursor))
     variables = ((name, project.variables.get(name, "")) for name in names)
@@ -71,7 +75,11 @@ def setting_warnings(
 def _describe_credentials(
     item: UserText, origin: YamlCursor, known: KnownSecrets, project: ComposeProject
 ) -> str:
-    """Return the names of the secrets in a text, "a credential", or "" if it has none."""
+    """Name the credentials that one of a service's settings contains, for a warning.
+
+    Returns the names of the project's secrets whose values occur in it, or "a credential" if it
+    only appears to contain one, or else "".
+    """
     secrets = {**interpolated_secrets(item.text, origin, known, project), **known}
     searched = (value for value in secrets if len(value) >= credentials.MIN_SECRET_CHARS)
     if item.kind != "command":  # a password such as "postgres" is also a host, a user and a path
@@ -86,7 +94,10 @@ def _describe_credentials(
 
 
 def find_values(project: ComposeProject) -> list[tuple[str, YamlCursor]]:
-    """Return each default and override under the top-level ``values``, with its key."""
+    """Return the key and the YAML position of every value in the project's ``values`` table.
+
+    That includes each placeholder's default, and its overrides for single sites or devices.
+    """
     nodes = project.values.walk_descendants(MAX_COPIED_YAML_NODES) if project.values else ()
     return [(str(at.path[-1]), at) for at in nodes if at.is_scalar]
 

@@ -79,7 +79,11 @@ def _load_with_fallback(
 def _load_project(
     text: str, file: str, files: ProjectFiles, options: ComposeOptions
 ) -> tuple[ConversionResult, Manifest]:
-    """Convert and load a Compose project, a second time if scripts turn out to need encryption."""
+    """Convert a Compose project; return the conversion's result and the parsed manifest.
+
+    The first pass may find web scripts that contain a possible credential. If any of them are to be
+    stored as secrets, the project is converted again with those scripts encrypted.
+    """
 
     def load_encrypting(sources: Iterable[str]) -> tuple[ConversionResult, Manifest]:
         chosen = msgspec.structs.replace(options, encrypted_scripts=frozenset(sources))

@@ -18,9 +18,11 @@ from edge.model.folders import Folder
 def choose_new_secrets(
     scripts: Sequence[PlainWordScript], parsed: Manifest, state: DeployedState
 ) -> frozenset[str]:
-    """Return the sources of the web scripts that are to be encrypted for the first time.
+    """Choose the web scripts to encrypt that are not encrypted yet; return their local paths.
 
-    ``parsed`` is the manifest with all of them in plain text.
+    A script is left as it is if its possible credentials are already deployed in plain text, or if
+    a workload that mounts it cannot get another secret. ``parsed`` is the manifest with all scripts
+    in plain text.
     """
     workloads = [each.template for each in parsed.workloads]
     blocked = state.blocked - _needing_approved_devices(parsed)
@@ -56,7 +58,11 @@ def _has_file(workload: Workload, target: str) -> bool:
 
 
 def adds_problems(plain: Manifest, sealed: Manifest) -> bool:
-    """Return whether encrypting files has made a mounted local folder new or unusable."""
+    """Return whether encrypting scripts has a side effect on the mounted local folders.
+
+    ``plain`` and ``sealed`` are the manifest without and with the encryption. A side effect is a
+    folder that only ``sealed`` has, or one that can no longer be deployed.
+    """
     before = plain.local_folders
     after = sealed.local_folders.items()
     return any(name not in before or (e.problem and not before[name].problem) for name, e in after)
@@ -69,7 +75,10 @@ def signed_folders(workloads: Iterable[Workload]) -> Iterator[Folder]:
 
 
 def signed_files(workloads: Sequence[Workload]) -> Iterator[tuple[str, str]]:
-    """Yield the path and text of each unencrypted file, except those in a folder's archive."""
+    """Yield the path and text of each unencrypted file that the workloads contain.
+
+    The files of large folders are missing, because those are stored as archives on the hub.
+    """
     for workload in workloads:
         yield from workload.files.items()
         yield from ((path, e.file.text) for path, e in workload.mounts.items() if e.file)

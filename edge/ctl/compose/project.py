@@ -365,10 +365,11 @@ def _translate_extension(service: ComposeService) -> Iterator[Translation]:
 
 
 def _extension_fields(path: KeyPath, at: YamlCursor) -> Iterator[ManifestField]:
-    """Yield the manifest fields for one ``x-edge`` setting.
+    """Yield the manifest fields for the ``x-edge`` setting at ``path``; usually there is one.
 
-    A backup's variables and files become separate fields, so that each can be encrypted. So do the
-    keys of a mounted image, which add to its entry under ``volumes``.
+    A backup's tables of variables and files give one field for each entry, so that each can be
+    encrypted. So does the table of a mounted image, whose keys are merged with the settings from
+    the service's ``volumes``.
     """
     is_image_mount = path[0] == "mounts" and at.is_map and bool(at.mapping_entries())
     if path not in BACKUP_TABLES and not is_image_mount:

@@ -1,4 +1,4 @@
-"""The inputs of `edge.ctl.compose.plain_words`, which the conversion and the fleet supply."""
+"""Data types for deciding which web scripts to encrypt (`edge.ctl.compose.plain_words`)."""
 
 from msgspec import Struct
 
@@ -15,7 +15,10 @@ class PlainWordScript(Struct, frozen=True, kw_only=True):
 
 
 class DeployedState(Struct, frozen=True, kw_only=True):
-    """The fleet's state that decides which scripts to encrypt; the defaults mean no fleet."""
+    """What is already deployed, as far as it affects which web scripts are encrypted.
+
+    The defaults apply when a file is converted without a fleet.
+    """
 
     encrypted: frozenset[str] = frozenset()
     """The targets of the running revision's secrets."""

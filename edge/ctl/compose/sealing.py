@@ -75,7 +75,10 @@ class PlaintextEntry(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def secrets_path(self) -> KeyPath:
-        """Return the path of the ``secrets`` table that can replace this entry."""
+        """Return the key path of the ``secrets`` table for this variable or file, once encrypted.
+
+        That is the table of the workload, or of its backup.
+        """
         return (*self.field.path[:-2], "secrets")
 
     @property
@@ -131,7 +134,11 @@ def move_credentials_to_secrets(
 
 
 def _possible_keys(files: Sequence[PlaintextEntry]) -> Iterator[Translation]:
-    """Yield the scripts worth encrypting, and one warning for all that may contain a key."""
+    """Search mounted web scripts for possible credentials.
+
+    Yields a `PlainWordScript` for each script that is a candidate for encryption, and then one
+    warning that names all scripts with a possible credential.
+    """
     doubtful = []
     for entry in files:
         keys = credentials.find_script_keys(entry.text, (entry.target, entry.file))
@@ -192,9 +199,10 @@ def _is_mounted(path: str, sources: Sequence[str], project: ComposeProject) -> b
 def _entries(
     workload: str, outcomes: Sequence[Translation], project: ComposeProject
 ) -> Iterator[PlaintextEntry]:
-    """Yield the variables and files of a workload and its backup; the last duplicate wins.
+    """Yield the variables and files of a workload and its backup, to search for credentials.
 
-    `edge.ctl.compose.seeding` searches the seeds.
+    If a setting occurs twice, the last one counts. Files that fill new volumes (seeds) are left to
+    `edge.ctl.compose.seeding`.
     """
     inline = {each.name: each for each in outcomes if isinstance(each, InlineConfig)}
     latest = {each.path: each for each in manifest_fields(outcomes)}
