@@ -138,7 +138,8 @@ def _mounts_other_volumes(draft: PreparedDeploy) -> bool:
 def _leader_edit_problem(fleet: Fleet, draft: PreparedDeploy) -> str:
     """Return why a change to a ``leader`` workload is refused, or "".
 
-    It is compared with all revisions in use, because an offline device skips the ones in between.
+    The new revision is compared with every revision that is still in use, not only with the
+    previous one. A device that was offline updates directly from its old revision.
     """
     after = draft.deployment
     rows = [row for row in fleet.snapshot.replicas() if row.deployment == after.name]

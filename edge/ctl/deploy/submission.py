@@ -85,10 +85,10 @@ def upload_images(fleet: Fleet, draft: PreparedDeploy) -> None:
 
 
 def as_continuation(fleet: Fleet, draft: PreparedDeploy, newest: Deployment) -> PreparedDeploy:
-    """Return a prepared revision that continues an unfinished rollout where that stands.
+    """Return ``draft`` marked to continue the unfinished rollout of ``newest`` at its current wave.
 
-    It inherits the pause and the promotions. It must have the same rollback target, so that the
-    sites that have passed their health checks count for it too.
+    The new revision inherits that rollout's pause and promotions. It must have the same rollback
+    target, so that sites which have already passed their health checks count for it too.
     """
     control = fleet.snapshot.documents(f"control/{newest.name}").controls.get(newest.name)
     inherited = control if control and control.target == newest.version else None
@@ -96,7 +96,11 @@ def as_continuation(fleet: Fleet, draft: PreparedDeploy, newest: Deployment) -> 
 
 
 def revision_documents(fleet: Fleet, draft: PreparedDeploy) -> list[Document]:
-    """Return the new revision, if any, with the documents that have to accompany it."""
+    """Return the documents that a deploy submits; none if there is no new revision.
+
+    These are the revision, any `stop --site` orders that must be signed again, and any rollout
+    command that skips waves.
+    """
     if not draft.plan.is_new_version:
         return []
     stops = site_exceptions.stop_documents(fleet, draft.before, draft.deployment)
@@ -104,11 +108,11 @@ def revision_documents(fleet: Fleet, draft: PreparedDeploy) -> list[Document]:
 
 
 def _with_skipped_waves(fleet: Fleet, draft: PreparedDeploy) -> list[Document]:
-    """Return the new revision, with a rollout command if it must not start at the first wave.
+    """Return the new revision, followed by a rollout command if it needs one.
 
-    The command skips unchanged waves, or is inherited from an unfinished rollout. The hub stops at
-    the first refused document, so the command cannot apply to another operator's concurrent
-    revision.
+    The command skips the first waves if nothing changes in them, or carries over the pause and the
+    promotions of an unfinished rollout. The hub stops at the first document that it refuses. So if
+    another operator's revision wins a race, the command is not applied to that one.
     """
     new = draft.deployment
     count = _count_skipped_waves(fleet, draft)

@@ -192,7 +192,7 @@ def _risks(
 
 
 def exposed_backup_warnings(workloads: Iterable[Workload], before: Deployment) -> Iterator[str]:
-    """Warn of each backup with a secret that the previous revision has in plain text."""
+    """Warn of each backup secret that the previous revision, ``before``, had in plain text."""
     for helper in filter(None, (each.backup_helper for each in workloads)):
         earlier = before.workloads_by_name.get(helper.name)
         warnings = _exposure_warnings(helper, helper.secrets, earlier and earlier.backup_helper)

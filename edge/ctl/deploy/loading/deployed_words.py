@@ -1,4 +1,4 @@
-"""Looks up which Compose passwords are already deployed in plain text, or cannot be encrypted."""
+"""Fetches the fleet's state that decides whether to encrypt a Compose project's web scripts."""
 
 import io
 import tarfile
@@ -20,9 +20,10 @@ from edge.secrets.secret_files import SECRET_FILES_FEATURE
 
 
 def load_state(fleet: Fleet, parsed: Manifest, scripts: Sequence[PlainWordScript]) -> DeployedState:
-    """Return which of the scripts' passwords the running revision has exposed or encrypted.
+    """Return what is already deployed of the web scripts that may contain credentials.
 
-    The result also names the workloads whose devices cannot receive encrypted files.
+    The result has the paths that the newest revision has encrypted, and the possible credentials
+    that it has in plain text. It also names the workloads whose devices cannot receive secrets.
     """
     before = fleet.snapshot.deployment(parsed.name)
     workloads = before.workloads if before else ()
@@ -38,7 +39,10 @@ def load_state(fleet: Fleet, parsed: Manifest, scripts: Sequence[PlainWordScript
 
 
 def _archived_files(fleet: Fleet, parsed: Manifest, image_id: str) -> Iterator[tuple[str, str]]:
-    """Yield the path and text of each file of a large folder, downloaded if it has changed."""
+    """Yield the path and text of each file in a deployed folder that is stored as an image.
+
+    The image is downloaded from the hub, unless the local folder is still the same.
+    """
     local = parsed.folder_layers.get(image_id)
     content = local[1] if local else _download_layer(fleet, image_id)
     if not content:
@@ -50,7 +54,7 @@ def _archived_files(fleet: Fleet, parsed: Manifest, image_id: str) -> Iterator[t
 
 
 def _download_layer(fleet: Fleet, image_id: str) -> bytes:
-    """Return a large folder's verified tar, or nothing if the hub has lost it."""
+    """Download and verify the tar of a folder that is stored as an image; b"" if it is lost."""
     with closing(fleet.hub.new_blob_client()) as hub:
         try:
             layer = hub.fetch_index(image_id).layers[0]

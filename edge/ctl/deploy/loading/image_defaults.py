@@ -39,7 +39,11 @@ def with_image_defaults(workload: Workload, draft: Draft, config: OciStartupConf
 
 
 def release_warning(workload: Workload, draft: Draft) -> str:
-    """Warn if the HEALTHCHECK or CMD copied from an image will restrict `edgectl release`."""
+    """Return a warning if a workload with deploy keys relies on its image's HEALTHCHECK or CMD.
+
+    A deploy copies these into the revision, and a release cannot change them. So `edgectl release`
+    will refuse an image that has different ones. Returns "" if there is nothing to warn of.
+    """
     copied = ["HEALTHCHECK"] if workload.health and workload.health.from_image else []
     copied += ["CMD"] if workload.entrypoint != draft.template.entrypoint else []
     if not (copied and workload.deploy_keys):

@@ -1,7 +1,8 @@
 """Remembers which notes about a Compose file `deploy` has printed on this machine.
 
-That cannot be derived from a revision, because most notes are about settings that it lacks. Errors
-are ignored: without the record, the notes are printed again.
+The deployed revision cannot show which notes are new, because most notes are about Compose settings
+that are ignored, and so never reach a revision. If the file with the printed notes cannot be read
+or written, they are simply printed again.
 """
 
 import hashlib

@@ -111,7 +111,11 @@ def _with_waves(
     devices: Sequence[RolloutDevice],
     fallback: int,
 ) -> Deployment:
-    """Return the revision with its waves, keeping held and stopped sites out of the early ones."""
+    """Return a revision with its rollout waves resolved to devices.
+
+    Held and stopped sites cannot test a revision, so they are kept out of the early waves.
+    ``fallback`` is the number of the rollback target.
+    """
     watched = rule_canaries.watched_workloads(deployment, request.rollout)
     devices = [e._replace(watched_count=len(e.workloads & watched)) for e in devices]
 
@@ -138,9 +142,11 @@ def _with_waves(
 
 
 def _with_hosts(fleet: Fleet, new: Deployment, devices: Sequence[RolloutDevice]) -> Deployment:
-    """Add to each wave how many of its devices run each workload, for ``fail_on``.
+    """Return a revision whose waves record how many of their devices run each workload.
 
-    If the rollback target cannot be verified, every workload counts as changed.
+    The counts decide on how many devices the ``fail_on`` alert rules must pass, so they are added
+    only if there are such rules. If the rollback target cannot be verified, every workload counts
+    as changed.
     """
     if new.rollout is None or not new.rollout.fail_on:
         return new

@@ -134,7 +134,10 @@ def _schedule(
 
 
 def _other_running_revisions(fleet: Fleet, name: str, rows: FleetStatus) -> Iterator[Deployment]:
-    """Yield the revision in effect of each other deployment, to count its ports and memory."""
+    """Yield the revision in effect of every deployment except ``name``.
+
+    The scheduler needs them to know which ports and how much memory are in use.
+    """
     assigned = {(row.deployment, row.wanted) for row in rows.replicas if row.wanted}
     for newest in [each for each in fleet.snapshot.deployments().values() if each.name != name]:
         effective = newest

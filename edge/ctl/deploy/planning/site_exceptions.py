@@ -37,9 +37,9 @@ def with_holds(fleet: Fleet, request: DeployRequest) -> DeployRequest:
 
 
 def _revision_in_force(fleet: Fleet, newest: Deployment) -> Deployment:
-    """Return the newest revision, or its rollback target if it has been rolled back.
+    """Return the revision whose site holds apply: the newest, or after a rollback its target.
 
-    A hold is still in force if the revision that ended it has failed.
+    So if the revision that ended a hold has been rolled back, the site is still held.
     """
     assigned = ((row.deployment, row.wanted) for row in fleet.snapshot.replicas())
     if newest.fallback and (newest.name, newest.fallback) in assigned:
@@ -80,7 +80,8 @@ def choose_canaries(
 ) -> list[RolloutDevice]:
     """Return the devices that may be canaries: those at sites that are neither held nor stopped.
 
-    If there are none, return the devices that run any workload that is neither held nor stopped.
+    If every site is held or stopped, that may apply to only some workloads. The result is then the
+    devices that run at least one of the other workloads.
     """
     stops = current_stops(fleet, revision.name)
     exempt = {*revision.held_sites, *stops}
@@ -93,7 +94,10 @@ def choose_canaries(
 
 
 def has_canaries(fleet: Fleet, revision: Deployment, placed: Iterable[tuple[str, str]]) -> bool:
-    """Return whether any of these workloads is neither held nor stopped at its site."""
+    """Return whether any replica can test a revision, because it is neither held nor stopped.
+
+    ``placed`` has the workload name and the site of each replica.
+    """
     stops = current_stops(fleet, revision.name)
     return any(_can_test(revision, name, site, stops) for name, site in placed)
 
@@ -115,10 +119,10 @@ def check_stops(fleet: Fleet, before: Deployment | None, after: Deployment) -> N
 def stop_documents(
     fleet: Fleet, before: Deployment | None, after: Deployment
 ) -> Iterator[SiteStop]:
-    """Yield the site stop orders that must be signed again together with a revision.
+    """Yield the `stop --site` orders that must be submitted with the new revision ``after``.
 
-    A deployment that is created again after a deletion ends them. A new scope needs them signed
-    anew.
+    If a deleted deployment is created again, these orders end its old stops. If the deployment's
+    scope changes, they repeat the current stops under the new scope. Otherwise there are none.
     """
     is_unchanged = before.scope == after.scope if before else after.version == 1
     if is_unchanged:

@@ -31,7 +31,10 @@ def is_verified(snapshot: Snapshot, stop: SiteStop) -> bool:
 def next_stop(
     fleet: Fleet, deployment: Deployment, site: str, workloads: tuple[str, ...]
 ) -> SiteStop:
-    """Return the unsigned order that stops these workloads at a site; `fetch_stops` goes first."""
+    """Return the unsigned order that leaves exactly these workloads stopped at a site.
+
+    Call `fetch_stops` first, so that the order's version is higher than that of the previous one.
+    """
     return SiteStop(
         fleet=deployment.fleet,
         name=deployment.name,

@@ -85,7 +85,11 @@ def _without_known_notes(plan: DeployPlan) -> DeployPlan:
 
 
 def _merge_known_weakenings(plan: DeployPlan) -> tuple[str, ...]:
-    """Return a plan's security warnings, with each workload's old ones merged into one line."""
+    """Return a plan's security warnings, shortened for the brief preview.
+
+    Warnings that already applied to the running revision are merged into one line for each
+    workload. New ones are left as they are.
+    """
     old = (each.partition(": ") for each in plan.weakenings if each in plan.known_notes)
     by_workload = names_by_reason((text, names) for names, _, text in old)
     merged = (f"{names} (as before): {'; '.join(texts)}" for names, texts in by_workload.items())

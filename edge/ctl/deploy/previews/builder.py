@@ -177,7 +177,11 @@ def _add_client_advice(
 
 
 def _old_program_warnings(planned: PlannedRevision) -> tuple[str, ...]:
-    """Return the warnings about replicas that keep the old revision for a while, or are held."""
+    """Return the warnings about replicas that go on running their old image and settings.
+
+    These are the callers of a renamed service until their own update, and the replicas at held
+    sites.
+    """
     deployment = planned.deployment
     return (
         *service_renames.lost_name_warnings(planned.running, deployment),

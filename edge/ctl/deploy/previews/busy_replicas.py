@@ -1,7 +1,8 @@
-"""Finds the replicas that a revision stops without asking the ``busy`` probe that protects them.
+"""Finds the replicas that a new revision would stop without checking their ``busy`` probe.
 
-A device asks only before it updates a replica in place. If the hub takes the replica off the
-device, the lease and the data follow at once, so the device cannot keep it running.
+That probe lets an application delay its update. A device checks it only before it updates a replica
+in place. If the hub moves or removes the replica, its lease and data leave at once, so the device
+cannot keep it running.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -14,7 +15,10 @@ from edge.documents import Deployment
 def find_leaving(
     running: Deployment | None, changes: Iterable[ReplicaChange]
 ) -> list[ReplicaChange]:
-    """Return the moved or removed replicas that have a ``busy`` probe for updates."""
+    """Return the planned moves and removals of replicas whose ``busy`` probe can delay updates.
+
+    ``running`` is the revision in effect, whose probes count.
+    """
     leaving = (each for each in changes if each.kind in {"moved", "removed"})
     return [each for each in leaving if running and busy.is_protected(running, each.workload)]
 
@@ -25,9 +29,11 @@ def find_moved_or_renamed(
     changes: Sequence[ReplicaChange],
     sites: Mapping[str, str],
 ) -> list[str]:
-    """Return the replicas with a ``busy`` probe that a revision moves or renames.
+    """Return the replicas with a ``busy`` probe that the revision ``after`` moves or renames.
 
-    ``sites`` has each device's site.
+    A removed replica counts as renamed if its site also gets a new one. The list is empty if the
+    placement settings are unchanged, because a move then has another cause, such as a drain.
+    ``sites`` maps each device to its site.
     """
     if running is None or _constraints(running) == _constraints(after):
         return []  # a move then has another cause, such as a drain

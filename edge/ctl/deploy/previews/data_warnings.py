@@ -126,7 +126,10 @@ def missing_data_warnings(inputs: ImpactInput, changes: Collection[ReplicaChange
 
 
 def _move_effect(inputs: ImpactInput, source: NodeName, target: NodeName) -> str:
-    """Describe a replica's downtime when an edit moves it away from its replicated data."""
+    """Describe the downtime of a replica with replicated data that a deploy moves to ``target``.
+
+    The text continues a sentence that begins with the replica's name.
+    """
     if len({inputs.nodes[each].site for each in (source, target) if each in inputs.nodes}) > 1:
         return f"stays down on {target}, because its data on {source} does not move to another site"
     effect = f"is down while its data moves from {source} to {target}"

@@ -206,7 +206,11 @@ def _unmounted_volumes(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
 
 
 def _remounted_paths(plan: DeployPlan, inputs: ImpactInput, name: str) -> set[str]:
-    """Return the paths at which a workload's new named mount reuses its old anonymous volume."""
+    """Return the mount paths of workload ``name`` that keep their data from an anonymous volume.
+
+    That is the case if the new revision mounts, by name, the anonymous volume that each replica
+    already has on its device.
+    """
     sources = {each.target: each.source for each in inputs.new_workloads[name].volumes}
     for change in (each for each in plan.changes if each.workload == name and each.node):
         device = inputs.nodes.get(NodeName(change.before or change.node))

@@ -172,7 +172,12 @@ def mark_kept_containers(
     runs: Mapping[Slot, Workload],
     nodes: Mapping[NodeName, NodeView],
 ) -> DeployPlan:
-    """Mark in a plan the replicas that keep their container, given their device's values."""
+    """Return a plan in which replicas that keep their container are marked as unchanged.
+
+    A workload can change without effect on some devices, because of per-site or per-device values,
+    or a site's hold. ``runs`` has the running workload of each replica that is on an older revision
+    than ``before``.
+    """
     old = before.workloads_by_name if before else {}
     new = after.workloads_by_name
 
@@ -202,9 +207,10 @@ def add_missing_labels(
 def without_compose_defaults(
     plan: DeployPlan, before: Deployment | None, after: Deployment, *, is_compose: bool = True
 ) -> DeployPlan:
-    """Replace the security warnings about the defaults of Compose services with one note.
+    """Return a plan with one note instead of security warnings about Docker's default privileges.
 
-    In a manifest, this applies to the workloads that were imported with those defaults.
+    For a Compose file (``is_compose``), this covers all workloads. For a manifest, it covers only
+    those that `edgectl import` or `convert` wrote with these defaults.
     """
     plain = {e.name for e in after.workloads if is_compose or privileges.has_imported_defaults(e)}
     if not plain:

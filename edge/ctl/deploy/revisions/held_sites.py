@@ -1,8 +1,9 @@
 """Held sites: how `edgectl rollout hold` changes workloads, and what later revisions may change.
 
-A hold covers the workloads that belong to its site, which are those with ``every``. It keeps their
-programs (`edge.model.HeldProgram`). All other settings are shared with the other sites, so a change
-either reaches the held site or, if the old program could not work with it, is refused.
+A hold covers a site's own workloads, which are those with ``every``. It keeps their image and
+container configuration, which this module calls their *program* (`edge.model.HeldProgram`). All
+other settings are shared with the other sites. A change to those also reaches the held site, or is
+refused if the old program could not work with it.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -55,9 +56,10 @@ def release_site(workloads: Sequence[Workload], site: str) -> tuple[Workload, ..
 
 
 def hold_site(workloads: Sequence[Workload], source: Deployment, site: str) -> tuple[Workload, ...]:
-    """Return the workloads with a site pinned to the images and settings it has in ``source``.
+    """Return the workloads with ``site`` held on the images and configuration of ``source``.
 
-    Raises `ConfigError` if a later change is incompatible with those.
+    ``source`` is the revision to hold the site on. Raises `ConfigError` if ``workloads`` have
+    changed since then in a way that those images and that configuration could not work with.
     """
     if conflict := _find_conflict(source.workloads, workloads, site):
         advice = "choose a later revision with --to, or restore that setting first"
@@ -90,13 +92,21 @@ def _site_program(workload: Workload, site: str, revision: int) -> HeldProgram:
 
 
 def _for_sites(program: HeldProgram, sites: dict[str, int]) -> HeldProgram:
-    """Return a held program limited to these sites, without other sites' placeholder values."""
+    """Return the image and configuration that a hold keeps, restricted to ``sites``.
+
+    ``sites`` maps each site to the revision on which it is held. The placeholder values of other
+    sites are dropped.
+    """
     tables = {key: table.only_for_sites(sites) for key, table in program.value_tables.items()}
     return replace(program, sites=sites, value_tables=tables)
 
 
 def _add_program(workload: Workload, new: HeldProgram) -> tuple[HeldProgram, ...]:
-    """Return a workload's held programs with ``new`` added, merged with an equal one if any."""
+    """Return a workload's ``held`` entries, with the image and configuration ``new`` added.
+
+    Sites that are held on the same image and configuration share one entry. Raises `ConfigError` if
+    there would be too many entries.
+    """
     for index, known in enumerate(workload.held):
         if _for_sites(known, {}) == _for_sites(new, {}):
             tables: dict[str, ValueTable] = {
@@ -114,7 +124,10 @@ def _add_program(workload: Workload, new: HeldProgram) -> tuple[HeldProgram, ...
 
 
 def carry_holds(source: Deployment, workloads: Sequence[Workload]) -> tuple[Workload, ...]:
-    """Return the workloads with the holds of ``source``; raise `ConfigError` if one would break."""
+    """Return a new revision's workloads, with the site holds of revision ``source`` copied in.
+
+    Raises `ConfigError` if a change in ``workloads`` could break what a held site still runs.
+    """
     for site in source.held_sites:
         if conflict := _find_conflict(source.workloads, workloads, site):
             release = f"`edgectl rollout hold {source.name} --site {site} --off`"
@@ -148,7 +161,11 @@ def _dns_names(workloads: Iterable[Workload]) -> set[str]:
 
 
 def shared_change_warnings(before: Deployment, after: Deployment) -> Iterator[str]:
-    """Warn of the changes that also reach held sites, and of value edits that do not."""
+    """Yield warnings about how a new revision affects the held sites.
+
+    Settings that a hold does not cover change there too. In contrast, a held site's edited
+    ``values`` reach its containers only when the hold ends.
+    """
     sites = sorted(before.held_sites.keys() & after.held_sites.keys())
     reaching = ((site, e) for site in sites if (e := _shared_changes(before, after, site)))
     for changes, names in names_by_reason(reaching).items():
@@ -179,7 +196,10 @@ def _own_values(revision: Deployment, site: str) -> dict[str, str]:
 
 
 def describe_programs(source: Deployment, workloads: Sequence[Workload]) -> Iterator[str]:
-    """Yield lines that show how the held sites' settings differ from these workloads."""
+    """Yield lines that list what each hold in revision ``source`` keeps, for the user to review.
+
+    They show the held images, and each held setting that differs from the manifest's ``workloads``.
+    """
     new = {each.name: each for each in workloads}
     for held in source.workloads:
         for program in held.held:

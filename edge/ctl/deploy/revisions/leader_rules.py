@@ -50,10 +50,11 @@ def _is_leader_rename(removed: Workload, added: Workload) -> bool:
 def find_site_problem(
     before: Deployment | None, inputs: FailoverInput, running: Iterable[str]
 ) -> str:
-    """Return why a site cannot elect the leader of one of the revision's workloads, or "".
+    """Return why a site could not elect a leader for a workload of a new revision, or "".
 
-    ``running`` are the IDs of the present replicas. A site that already has a workload does not
-    block an update that leaves its placement alone, because that may have to reach other sites.
+    ``inputs`` has the new revision, the devices and the voters. ``running`` are the IDs of the
+    present replicas. A site that already runs the workload is not checked if the placement settings
+    are the same as in ``before``, so that it cannot block an update for the other sites.
     """
     own = {slot for slot in running if deployment_of(slot) == inputs.deployment.name}
     for workload in inputs.deployment.workloads:

@@ -22,9 +22,10 @@ def watched_workloads(deployment: Deployment, rollout: Rollout | None) -> frozen
 def with_hosts(
     deployment: Deployment, target: Deployment | None, fleet: Sequence[RolloutDevice]
 ) -> Deployment:
-    """Return the revision with each wave's count of devices for each workload.
+    """Return a revision whose waves record how many of their devices run each workload.
 
-    A second count has only the devices on which the workload differs from the rollback ``target``.
+    Each wave gets two counts: ``hosts`` has all such devices, and ``changed_hosts`` only those on
+    which the workload differs from the rollback ``target``.
     """
     rollout = deployment.rollout
     if rollout is None:
@@ -47,9 +48,10 @@ def with_hosts(
 def _count_hosts(
     name: str, rollout: Rollout, fleet: Sequence[RolloutDevice]
 ) -> dict[int, dict[str, int]]:
-    """Count each workload's working devices in each wave but the last.
+    """Return wave index → workload → the number of working devices that run it in that wave.
 
-    The first wave that has the workload gets at least one, so that it is never skipped.
+    The last wave is left out. In the first wave that has a workload, its count is at least one, so
+    that its test is never skipped. ``name`` is the deployment's name.
     """
     wave_of = finder(name, rollout)
     tested: set[str] = set()

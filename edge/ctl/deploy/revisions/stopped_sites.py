@@ -14,7 +14,11 @@ from edge.util.text_utils import join_truncated
 def after_stop(
     deployment: Deployment, site: str, before: SiteStop | None, name: str
 ) -> tuple[str, ...]:
-    """Return a site's stopped workloads after stopping ``name``, or all workloads if it is ""."""
+    """Return the workloads that are stopped at a site once workload ``name`` is stopped too.
+
+    An empty ``name`` stops all of them. ``before`` is the site's current stop order, if any. Raises
+    `ConfigError` if the workload does not belong to the site, or a running one needs it.
+    """
     local = held_sites.site_workloads(deployment.workloads, site)
     if not local or (name and name not in local):
         why = f"only workloads with `every` belong to a site, and `sites` must include {site}"
@@ -53,9 +57,10 @@ def _running_dependants(local: Mapping[str, Workload], stopped: Collection[str],
 
 
 def revision_problem(before: Deployment, after: Deployment, stop: SiteStop) -> str:
-    """Return why a revision conflicts with a site's stop order, or "".
+    """Return why the new revision ``after`` conflicts with a site's `stop --site`, or "".
 
-    It does if it could start a stopped workload, or make another one wait for it for ever.
+    It conflicts if it could start a stopped workload again, as by renaming it. It also conflicts if
+    a running workload would depend on a stopped one, and so wait for ever.
     """
     old = held_sites.site_workloads(before.workloads, stop.site)
     new = held_sites.site_workloads(after.workloads, stop.site)

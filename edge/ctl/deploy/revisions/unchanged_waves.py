@@ -1,7 +1,8 @@
 """Finds the first waves of a rollout in which a revision changes nothing.
 
-A signed rollout command skips them. The waves themselves stay as written, because releases and
-undos inherit them. The hub gives the change a canary (`hub.rollouts.workload_canaries`).
+`edgectl` signs a rollout command that skips them. They are not removed from the revision, because
+later releases and undos inherit its waves. The hub still tests the changed workloads on a canary
+first (`hub.rollouts.workload_canaries`).
 """
 
 from collections.abc import Iterable
@@ -16,7 +17,8 @@ from edge.rollout.waves import finder
 def count_unchanged_waves(old: Deployment, new: Deployment, hosts: Iterable[NodeView]) -> int:
     """Return how many of a rollout's first waves have no device that the update changes.
 
-    Every workload that a device may run counts, so that no placement can hide a change.
+    A device counts as changed if any workload that it is eligible for changes, whether or not a
+    replica is on it now. ``hosts`` are the devices to check.
     """
     if new.rollout is None or new.fallback != old.version:
         return 0

@@ -1,10 +1,10 @@
 """`edgectl rollout undo`: picks the revision to roll back to, and its rollout.
 
-An undo signs old content as a new revision. It uses the newest revision's rollout
-settings, and gets its own rollback target like any other. By default it restores the
-newest revision's rollback target, or else the previous revision. That default skips the revisions
-of `edgectl scale`, `stop`, `start`, `move` and `rollout hold`, and keeps the current overrides.
-Every undo keeps the current holds.
+An undo signs the content of an old revision as a new revision. It uses the newest revision's
+rollout settings, and gets its own rollback target like any other. By default it restores the newest
+revision's rollback target, or else the previous revision. That default skips the revisions that
+`edgectl scale`, `stop`, `start`, `move` and `rollout hold` created, and keeps the replica counts
+that `scale` and `stop` have set (the overrides). Held sites stay held after every undo.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -76,7 +76,11 @@ def previous_content(
 def find_reverted_change(
     newest: Deployment, rows: Sequence[Revision], load: AncestorLoader
 ) -> tuple[int, int] | None:
-    """If the newest revision undoes a change, return the revisions before and after that change."""
+    """Detect that the newest revision only reverts the previous change, as an undo would.
+
+    Returns the numbers of the revisions before and after that change, or else None. ``rows`` is the
+    deployment's history, and ``load`` fetches one of its revisions.
+    """
     with suppress(CommandExit):  # there are too few revisions
         after = previous_content(newest, rows, load)
         before = previous_content(after, rows, load)
@@ -86,7 +90,11 @@ def find_reverted_change(
 
 
 def _refuse_changed_hold(parent: Deployment, newest: Deployment) -> None:
-    """Raise if the newest revision only changed a site's hold, as undo would revert another."""
+    """Raise if the newest revision only changed what a held site runs, compared with ``parent``.
+
+    An undo keeps all holds, so it would instead revert an earlier change that the user did not
+    mean.
+    """
     for site in sorted(parent.held_sites.keys() | newest.held_sites.keys()):
         if not has_same_programs(parent, newest, site):
             before = parent.held_sites.get(site)
@@ -97,7 +105,7 @@ def _refuse_changed_hold(parent: Deployment, newest: Deployment) -> None:
 
 
 def summarise_commands(revision: Deployment) -> str:
-    """List the overrides, move requests and holds of a revision; "" if it has none."""
+    """Summarise what `scale`, `stop`, `move` and `rollout hold` have set in a revision."""
     moves = (
         f"move of {workload.name} to {node}"
         for workload in revision.workloads
@@ -188,8 +196,9 @@ def recompute_rollout_waves(
 ) -> Deployment:
     """Return a revision with its rollout waves recomputed for the fleet's current devices.
 
-    Waves keep only the devices that still exist, because an empty wave could never pass. A lost
-    canary is replaced. Without rollout settings, all devices update at once.
+    Waves keep only the devices that still exist, because an empty wave could never pass. If no
+    device of the first wave is left, another one becomes the canary. ``fallback`` becomes the
+    rollback target. Without rollout settings, all devices update at once.
     """
     deployment = wave_resolution.with_current_sites(deployment, fleet)
     if deployment.rollout is None or not overrides.has_replicas(deployment):

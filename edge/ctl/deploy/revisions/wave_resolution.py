@@ -113,11 +113,12 @@ def with_rollout_settings(
 def _with_spare_canary(
     deployment: Deployment, rollout: Rollout, fleet: Sequence[RolloutDevice]
 ) -> Rollout:
-    """Add a second canary to the first wave of a deployment that has deploy keys.
+    """Add a second canary to a one-device first wave, if the deployment has deploy keys.
 
-    A release cannot change the waves, so it needs a spare. The spare runs the canary's workloads
-    and is next in line, so it overtakes no wave. A named wave keeps a device, and so do the later
-    waves together. A canary site needs a spare only if it has a single device.
+    `edgectl release` cannot change the waves, so losing the only canary would block releases. The
+    second device comes from the next wave, and must run all of the canary's workloads. It is not
+    taken if that would empty a wave that names its devices, or all later waves. If the first wave
+    is a site, the device must be the only one at its own site.
     """
     waves = list(rollout.waves)
     canary = next((each for each in fleet if waves[0].nodes == (each.name,)), None)
@@ -150,7 +151,11 @@ def _with_spare_canary(
 
 
 def with_first_canary(deployment: Deployment, canaries: Sequence[RolloutDevice]) -> Deployment:
-    """Put one of ``canaries`` into the first wave, if that wave's percentage selects none."""
+    """Make sure that a first wave given as a percentage has a device that can test the revision.
+
+    ``canaries`` are the devices that can. If the percentage selects none of them, the best one is
+    added to the wave by name.
+    """
     rollout = deployment.rollout
     if rollout is None:
         return deployment
@@ -188,10 +193,12 @@ def with_current_sites(deployment: Deployment, fleet: Sequence[RolloutDevice]) -
 def rollback_target(
     before: Deployment | None, control: Control | None = None, status: RolloutRow | None = None
 ) -> int:
-    """Return the revision that a new one would roll back to; 0 for none.
+    """Return the number of the revision that a new one would roll back to; 0 for none.
 
-    That is ``before`` if it passed its health checks for every workload, or else its own rollback
-    target.
+    ``before`` is the newest revision so far, ``status`` the state of its rollout, and ``control``
+    its last rollout command. The result is ``before`` if it had no rollout, or if it passed its
+    health checks for every workload and awaits no promotion. Otherwise it is the rollback target of
+    ``before``.
     """
     if before is None:
         return 0
@@ -203,9 +210,11 @@ def rollback_target(
 
 
 def failing_target_warnings(deployment: Deployment, rows: Iterable[ReplicaRow]) -> Iterator[str]:
-    """Warn if the rollback target does not work, as can happen if it had no rollout.
+    """Warn if a service is failing on the revision that a new one would roll back to.
 
-    An earlier revision is no safe substitute: no record shows that it worked, or fits the data.
+    That can happen if the rollback target was deployed without a rollout, and so was never tested.
+    An even earlier revision is not chosen instead, because nothing shows that it worked, or that it
+    fits the present data.
     """
     name = deployment.name
     target = deployment.fallback
@@ -223,9 +232,10 @@ def failing_target_warnings(deployment: Deployment, rows: Iterable[ReplicaRow]) 
 def _has_passed(status: RolloutRow) -> bool:
     """Return whether a revision passed for every workload, and so can be a rollback target.
 
-    No wave may still be closed to it, because devices accept a rollback target in any wave. A
-    finished rollout has excused the workloads that were offline or also fail on the old revision;
-    they must not pin the target for ever.
+    The rollout must have reached every wave that has replicas, because devices accept a rollback
+    target regardless of their wave. Once a rollout is done, workloads that were offline or also
+    fail on the old revision do not count. They would otherwise keep the old rollback target for
+    ever.
     """
     units = status.units
     if status.phase in ROLLBACK_PHASES or any(each.unverified == "failed" for each in units):

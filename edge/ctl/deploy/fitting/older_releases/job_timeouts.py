@@ -9,9 +9,10 @@ from edge.util.units import DAY
 
 
 def keep_job_timeouts(request: DeployRequest, fleet: Fleet) -> StepResult:
-    """Keep the 24-hour timeout that 0.3.0 gave ``restart: on-failure``, if nothing else changes.
+    """Keep the 24-hour timeout that Tutti 0.3.0 gave Compose jobs with ``restart: on-failure``.
 
-    A revision that only lifted the timeout would run every run-once job again.
+    Such jobs now have no timeout by default. The old one is kept only if nothing else changes,
+    because a new revision just to remove it would run every run-once job again.
     """
     before = fleet.snapshot.deployment(request.name) if request.implied_timeouts else None
     if before is None:

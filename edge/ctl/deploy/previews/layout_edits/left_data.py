@@ -80,9 +80,11 @@ def replaced_volume_warnings(inputs: ImpactInput) -> Iterator[str]:
 def remounted_volume_warnings(
     inputs: ImpactInput, changes: Collection[ReplicaChange]
 ) -> Iterator[str]:
-    """Warn if a replica mounts a volume again, but cannot return to the device that has it.
+    """Warn if a deploy gives a replica back a volume whose data is on another device.
 
-    Replication brings the volume to the replica only if that device still has its history.
+    The replica stays where it is, and so starts without that data. There is no warning if
+    replication will bring the data over, which requires that the other device still has the
+    volume's replication history.
     """
     workloads = inputs.new_workloads
     added = [

@@ -13,7 +13,7 @@ from edge.documents import Deployment
 
 
 def unfinished_edit_warnings(fleet: Fleet, draft: PreparedDeploy) -> Iterator[str]:
-    """Warn of a layout edit while an earlier one, or a move, is unfinished at one of its sites."""
+    """Warn of a layout edit at a site where an earlier layout edit, or a move, is unfinished."""
     newest = draft.before
     after = draft.deployment
     if newest is None or not draft.plan.is_new_version:

@@ -12,7 +12,10 @@ from edge.placement import colocation, locality, replicated, slot_kinds, volumes
 
 
 def separated_volume_problem(inputs: ImpactInput, changes: Collection[ReplicaChange]) -> str:
-    """Return an error if a replica's or group's volumes are on different devices, or ""."""
+    """Return an error if a volume that is mounted again is not with the replica's other volumes.
+
+    For a ``together`` group, the volumes of all members count. Returns "" if all are on one device.
+    """
     units: dict[str, list[ReplicaChange]] = {}
     for change in changes:
         workload = inputs.new_workloads.get(change.workload)

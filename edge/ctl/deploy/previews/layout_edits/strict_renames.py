@@ -41,7 +41,8 @@ def _devices_at_mixed_sites(inputs: ImpactInput) -> set[str]:
 def _combined_edit_warnings(inputs: ImpactInput, changes: Sequence[ReplicaChange]) -> Iterator[str]:
     """Warn of a likely rename that also changes ``failover`` to or from ``strict``.
 
-    Both names may then run at once, because voters can only order replicas that need a lease.
+    The old and the new workload may then run at the same time. The voters can make one wait for the
+    other only if both need a lease.
     """
     before = {(e.name, replica_id_separator(e)): e for e in inputs.old_workloads.values()}
     after = {(e.name, replica_id_separator(e)): e for e in inputs.new_workloads.values()}

@@ -43,7 +43,7 @@ class EditProgress(Struct, frozen=True, kw_only=True):
 
     @property
     def previous_version(self) -> int:
-        """Return the number of the revision that ran before the one now in effect."""
+        """Return the number of the revision that the devices update or roll back from."""
         if self.phase in ROLLBACK_PHASES:
             return self.newest.version
         return self.newest.fallback or self.newest.version - 1
@@ -80,9 +80,10 @@ def overlap_warnings(
 
 
 def _newly_edited(progress: EditProgress, after: Deployment) -> set[str]:
-    """Return the workloads whose layout ``after`` changes.
+    """Return the workloads for which the new revision ``after`` is a layout edit.
 
-    That includes a workload that it adds while a removed one still runs, which may be a rename.
+    A workload that ``after`` adds counts too if one that an earlier revision removed still runs.
+    The two steps together may be a rename.
     """
     effective = progress.effective
     workloads = effective.workloads_by_name
@@ -97,7 +98,7 @@ def _newly_edited(progress: EditProgress, after: Deployment) -> set[str]:
 
 
 def _site_of(row: ReplicaRow, progress: EditProgress) -> str:
-    """Return a replica's site. An unassigned one has only the site or device in its ID."""
+    """Return a replica's site. For a replica without a device, it is derived from its name."""
     device = progress.nodes.get(row.slot.partition("@")[2])
     return row.site or (device.site if device else site_and_number(row.slot)[0])
 
@@ -136,7 +137,11 @@ def _unproved_replicas(progress: EditProgress) -> set[str]:
 
 
 def _is_pending(row: ReplicaRow) -> bool:
-    """Return whether an updated replica has not yet taken over from its old container."""
+    """Return whether a replica's update is unfinished.
+
+    That is so while its old container still runs or may still run, or while the new one is starting
+    for the first time.
+    """
     if row.old_running or conditions.find(row, conditions.NOT_EXCLUSIVE):
         return True
     is_idle = row.job is not None or conditions.is_paused(row)
@@ -144,7 +149,10 @@ def _is_pending(row: ReplicaRow) -> bool:
 
 
 def _is_numbered_predecessor(row: ReplicaRow, progress: EditProgress) -> bool:
-    """Return whether a numbered replica is being replaced, perhaps by one at another site."""
+    """Return whether a numbered replica (``web.2``) no longer belongs to the current revision.
+
+    Its successor after a rename can be at any site.
+    """
     workload = progress.effective.workloads_by_name.get(row.workload)
     return parts_of(row.slot)[1] == "." and not _is_replica_of(row, workload)
 

@@ -21,9 +21,10 @@ def beside_old_members(
     current: Mapping[Slot, Held],
     views: Iterable[NodeView],
 ) -> Placement:
-    """Return the placement with a renamed `together` group moved to its old members' device.
+    """Return the planned placement, with each renamed ``together`` group on its present device.
 
-    ``current`` has the deployment's present replicas.
+    The hub starts the new members beside the old ones that have data, so the plan must too.
+    ``placed`` is the scheduler's result, and ``current`` has the deployment's present replicas.
     """
     if not (deployment.together and deployment.fallback and placed.places):
         return placed

@@ -1,9 +1,9 @@
 """Refuses to reuse a ``strict`` workload's old name while the workload could then run twice.
 
-Voters do not order two names that a revision has side by side
-(`edge.placement.layout_edits.renames`). After ``a`` is renamed to ``b``, a revision with ``b`` and
-another ``a`` could therefore start ``b`` beside the first ``a``. The same happens if a workload is
-renamed to a name that is being removed.
+After a rename, the voters normally make the new name wait until the old one has stopped. They do
+not if one revision has both names (`edge.placement.layout_edits.renames`). So after ``a`` is
+renamed to ``b``, a revision with ``b`` and a different ``a`` could start ``b`` while the first
+``a`` still runs. The same happens if a workload is renamed to a name that is being removed.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -21,7 +21,12 @@ from edge.rollout.replacement import container_spec
 def unordered_rename_problem(
     newest: Deployment, after: Deployment, running: Collection[str]
 ) -> str:
-    """Return an error if a running ``strict`` workload is renamed and a name is reused, or ""."""
+    """Return an error if one deploy both renames a ``strict`` workload and reuses a name, or "".
+
+    Either another workload takes the old name, or the new name was another workload's. The renamed
+    workload could then run under both names at once. ``running`` are the names of the workloads
+    that have replicas now.
+    """
     ending = (each for each in _changed_programs(newest, after) if each.name in running)
     for old, new in product(ending, _changed_programs(after, newest)):
         is_reused = old.name in after.workloads_by_name or new.name in newest.workloads_by_name
@@ -41,10 +46,11 @@ def unordered_rename_problem(
 
 
 def _stay_apart(old: Workload, new: Workload, newest: Deployment, after: Deployment) -> bool:
-    """Return whether two similar workloads run on different devices, and so are not a rename.
+    """Return whether two similar workloads are meant for different devices, and so are no rename.
 
-    Their selectors differ, and each reused name keeps its own. One site's workload then merely gets
-    the settings that another site's had.
+    That is so if their ``sites`` or ``require`` differ, and neither name changes these settings
+    between the two revisions. One site's workload then merely gets the configuration that another
+    site's had.
     """
     successor = after.workloads_by_name.get(old.name, old)
     predecessor = newest.workloads_by_name.get(new.name, new)
@@ -56,10 +62,11 @@ def _selectors(workload: Workload) -> tuple[set[str], Mapping[str, str]]:
 
 
 def possible_renames(before: Deployment, after: Deployment) -> dict[str, list[str]]:
-    """Map each workload to the names that it may be renamed to, in a deploy that reuses a name.
+    """Map old workload names to their likely new names, in a deploy that also reuses a name.
 
-    An edited workload cannot be recognised with certainty, so this justifies only a warning. Two
-    workloads that both stay, or of which only one is strict, count if a setting has moved.
+    This is a guess, so it justifies only a warning. At least one workload of a pair must be
+    ``strict``. If both are, and only one of the two names is reused, that is enough. Otherwise a
+    setting, such as the image or a volume, must have passed from the old name to the new one.
     """
     renames: dict[str, list[str]] = {}
     for old, new in product(_changed_programs(before, after), _changed_programs(after, before)):
@@ -75,7 +82,7 @@ def possible_renames(before: Deployment, after: Deployment) -> dict[str, list[st
 
 
 def _settings(workload: Workload) -> set[object]:
-    """Return the settings by which a program may be recognised under another name."""
+    """Return a workload's image, command, variables, volumes and ports, to recognise a rename."""
     return {
         workload.image.reference,
         *filter(None, [workload.command]),
@@ -86,7 +93,10 @@ def _settings(workload: Workload) -> set[object]:
 
 
 def _changed_programs(revision: Deployment, other: Deployment) -> list[Workload]:
-    """Return the workloads that ``other`` lacks, or has with other container settings."""
+    """Return the workloads of ``revision`` that are missing or different in revision ``other``.
+
+    Only container settings count, and a different version of the same image does not.
+    """
     namesakes = other.workloads_by_name
     return [
         each
@@ -96,15 +106,19 @@ def _changed_programs(revision: Deployment, other: Deployment) -> list[Workload]
 
 
 def may_reuse_name(newest: Deployment, after: Deployment) -> bool:
-    """Return whether ``after`` adds a workload, and so may reuse a ``strict`` one's old name."""
+    """Return whether ``after`` has a ``strict`` workload, and adds any new workload name.
+
+    Only then does the caller need to fetch older revisions for `reused_name_problem`.
+    """
     has_strict = any(each.failover == "strict" for each in after.workloads)
     return has_strict and bool(_only_in(after, newest))
 
 
 def reused_name_problem(older: Sequence[Deployment], newest: Deployment, after: Deployment) -> str:
-    """Return an error if ``after`` adds a name that a ``strict`` rename has not freed yet, or "".
+    """Return an error if ``after`` reuses a name from an unfinished ``strict`` rename, or "".
 
-    ``older`` are the revisions that still run, or that a rollback would start.
+    The renamed workload could then run under both names. ``older`` are the earlier revisions that
+    still run, or that a rollback would start.
     """
     for added in _only_in(after, newest):
         name = added.name
@@ -130,7 +144,11 @@ def _is_same_program(old: Workload, new: Workload) -> bool:
 
 
 def _other_name(workload: Workload, own: Deployment, newest: Deployment, other: Deployment) -> str:
-    """Return the name that a twice-renamed ``strict`` workload may have in ``other``, or ""."""
+    """Return the name that a ``strict`` workload may have in revision ``other``, or "".
+
+    ``workload`` is from revision ``own``. This guesses at two renames in a row: one between ``own``
+    and ``newest``, and one between ``newest`` and ``other``.
+    """
     is_job = workload.run is not None
     is_renamed = any(bool(each.run) == is_job for each in _only_in(newest, own))
     if workload.failover != "strict" or not is_renamed:
