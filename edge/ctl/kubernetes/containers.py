@@ -181,7 +181,10 @@ def _translate_pod_network(pod: PodDraft, workload: WorkloadDraft) -> None:
 
 
 def check_privileged(deployment: DeploymentDraft, workload: WorkloadDraft) -> None:
-    """Report a privileged container, once its `devices` are known."""
+    """Report a privileged container: as a warning if it has `devices`, and else as unresolved.
+
+    Call this after its host mounts have been translated, because they fill in `devices`.
+    """
     at = workload.container["securityContext"]["privileged"]
     if not at.boolean():
         return

@@ -137,7 +137,11 @@ def _check_later_init_jobs(
 
 
 def choose_update_order(deployment: DeploymentDraft, pod: PodDraft) -> None:
-    """Choose ``start-first`` for a Deployment whose Service became a host port, if possible."""
+    """Set ``order = "start-first"`` for a Deployment with published ports, to avoid downtime.
+
+    That requires a health check, and no writable volume, sidecar or hardware device. Otherwise a
+    note reports the downtime. Nothing is done if the cluster also stopped the old pod first.
+    """
     table = pod.main.table
     if pod.owner.kind != "Deployment" or "publish" not in table or "order" in table:
         return

@@ -30,7 +30,11 @@ class DataEntry(Struct, frozen=True):
 
 
 class SecretKey(Struct, frozen=True):
-    """The origin of a secret: a key of an object, or a variable of a workload."""
+    """Identifies where an imported secret comes from.
+
+    ``kind`` and ``owner`` name a Kubernetes object or a workload, and ``key`` is the object's key
+    or the workload's environment variable.
+    """
 
     kind: str
     owner: str
@@ -137,7 +141,10 @@ def _decode_base64(at: ObjectField) -> bytes | None:
 
 
 def _read_secret_template(item: KubernetesObject) -> tuple[str, DataObject]:
-    """Return the name and keys of the Secret that a Kubernetes operator creates from an object."""
+    """Return the name and keys of the Secret that a controller would create from ``item``.
+
+    ``item`` is a custom resource such as a Certificate or a SealedSecret. The values are unknown.
+    """
     spec = item.spec
     has_all_keys = True
     if item.kind == "Certificate":

@@ -75,7 +75,10 @@ def expand_arguments(
 
 
 def expand_sub_path(deployment: DeploymentDraft, workload: WorkloadDraft, at: ObjectField) -> str:
-    """Expand a ``subPathExpr``; report it and return "" if it has no fixed value."""
+    """Return a ``subPathExpr`` with its variables expanded.
+
+    If the result is not a fixed, safe path, add an unresolved item to the report and return "".
+    """
     advice = "write the path in `volumes` or `mounts`"
     text = _expand(deployment, workload, at, advice)
     if NODE_NAME in text or "$(" in text or ".." in text or deployment.data.has_password(text):

@@ -42,7 +42,10 @@ def format_manifest(
 
 
 def _workload_lines(workload: WorkloadDraft, shown: set[str]) -> Iterator[str]:
-    """Yield the TOML lines of a workload's settings. Each comment appears once in the file."""
+    """Yield the TOML lines of a workload's settings, with their comments.
+
+    ``shown`` collects the comments that the file already has, so that none is repeated.
+    """
     for key in sorted(workload.table, key=KEY_ORDER.index):
         for text in workload.comments.get(key, ()):
             if text not in shown:

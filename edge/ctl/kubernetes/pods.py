@@ -120,7 +120,10 @@ def _make_pod(
 
 
 def _other_service_names(deployment: DeploymentDraft, labels: Mapping[str, str]) -> set[str]:
-    """Return the names of the Services that select other pods, which a workload must not take."""
+    """Return the names of the Services that do not select a pod with these ``labels``.
+
+    That pod's workloads must not take such a name, or they would get the Service's traffic.
+    """
     services = deployment.of_kind("Service")
     return {e.name for e in services if not matches_labels(e.spec["selector"].text_map(), labels)}
 

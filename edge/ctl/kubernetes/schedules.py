@@ -22,7 +22,10 @@ _ZONE_PREFIX = re.compile(r"(?:CRON_)?TZ=(\S+)\s+")
 def translate_schedule(
     deployment: DeploymentDraft, pod: PodDraft, first: WorkloadDraft
 ) -> dict[str, object]:
-    """Return the ``at``, ``zone`` and ``late`` settings for a CronJob's first job, ``first``."""
+    """Return the ``at``, ``zone`` and ``late`` settings of ``run`` for a CronJob's schedule.
+
+    ``first`` is the workload that the schedule starts: the first of the pod's containers to run.
+    """
     spec = pod.owner.spec
     expression, zone = _read_schedule(pod)
     zone = spec["timeZone"].text(zone)
@@ -44,10 +47,12 @@ def translate_schedule(
 def choose_timeout(
     deployment: DeploymentDraft, pod: PodDraft, first: WorkloadDraft, deadline: int
 ) -> int:
-    """Return a CronJob's timeout in seconds, given its own ``deadline``; 0 means none.
+    """Return the timeout for a CronJob's runs in seconds; 0 means none.
 
-    Tutti skips a run while the previous one is active, as the policy ``Forbid`` does. Under the
-    other policies, a run that hangs must not end the schedule.
+    ``deadline`` is the job's own limit in Kubernetes, or 0. Tutti skips a run while the previous
+    one is active, as ``concurrencyPolicy: Forbid`` does. Under the other policies a timeout is
+    always set, so that a run that hangs cannot block all later ones. The workload ``first`` gets a
+    comment about that.
     """
     at = pod.owner.spec["concurrencyPolicy"]
     policy = at.text("Allow")
@@ -69,7 +74,10 @@ def choose_timeout(
 
 
 def _read_schedule(pod: PodDraft) -> tuple[str, str]:
-    """Return the cron expression in the syntax of crontab(5), and the zone of its prefix."""
+    """Return a CronJob's schedule in the syntax of crontab(5), and its time zone or "".
+
+    The zone is that of a prefix in the schedule, such as ``CRON_TZ=``.
+    """
     schedule = pod.owner.spec["schedule"].required_text().replace("?", "*")
     prefix = _ZONE_PREFIX.match(schedule)
     expression = schedule[prefix.end() :] if prefix else schedule
@@ -107,7 +115,10 @@ def _to_numeric(expression: str) -> str:
 
 
 def _shortest_gap(expression: str) -> float:
-    """Return the seconds between the two closest runs, up to the longest timeout."""
+    """Return the shortest time between two runs of a cron expression, in seconds.
+
+    The result is capped at the longest timeout that a job can have.
+    """
     longest = JOB_TIMEOUT_RANGE[1]
     if not (numeric := _to_numeric(expression)):
         return longest

@@ -50,7 +50,11 @@ def _selects_only_itself(deployment: DeploymentDraft, pod: PodDraft, selector: O
 
 
 def require_node_terms(deployment: DeploymentDraft, pod: PodDraft, selector: ObjectField) -> None:
-    """Translate a required node affinity, if it amounts to labels with one value each."""
+    """Translate a required node affinity into the labels of `require`.
+
+    That works only for a single term in which each label must have exactly one value. Anything else
+    is reported as unresolved. Selectors for the OS and architecture are ignored.
+    """
     selector.mark_handled()
     terms = selector["nodeSelectorTerms"].items()
     for term in terms:
@@ -85,7 +89,11 @@ def _require(deployment: DeploymentDraft, pod: PodDraft, key: str, at: ObjectFie
 
 
 def finish_placement(deployment: DeploymentDraft) -> None:
-    """Adapt the workloads to `together`, if they must share a device, and report conflicts."""
+    """If the workloads must share a device, adjust their settings for ``together = true``.
+
+    A pod with several replicas is reduced to one for each site, and reported as unresolved. If any
+    workload has a `failover` setting, all of them get ``failover = "none"``.
+    """
     if not deployment.together_reasons:
         return
     reason = deployment.together_reasons[0]

@@ -29,9 +29,11 @@ def add_secret(
     entry: DataEntry,
     target: str,
 ) -> None:
-    """Give a workload a secret as a file or variable.
+    """Give a workload a secret as the file or environment variable ``target``.
 
-    A workload can list each secret once, so a second use of the same key gets a copy.
+    ``key`` identifies the Kubernetes key that it comes from, and ``entry`` has the value. A
+    workload can list each secret only once, so a second use of the same key creates a second secret
+    with the same value.
     """
     used = workload.table.get("secrets", {})
     for copy in itertools.count():

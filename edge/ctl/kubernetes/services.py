@@ -19,7 +19,11 @@ ADDRESS_ANNOTATIONS = ("loadbalancerips", "/ips")
 
 
 class ServiceTarget(Struct, frozen=True):
-    """The pod behind a Service, and the port in `serves` for each port's number and name."""
+    """The pod that a Kubernetes Service selects, and how to reach its ports after the import.
+
+    ``ports`` maps the number and the name of each Service port to the port in the workload's
+    `serves`.
+    """
 
     pod: PodDraft
     ports: dict[str, int]
@@ -125,7 +129,12 @@ def _translate_service(
 def _serve(
     deployment: DeploymentDraft, pod: PodDraft, port: ObjectField, outer: int, target: int
 ) -> int:
-    """Add a Service port to a workload's `serves`; return the port used, or 0 on a conflict."""
+    """Add a Service port to the `serves` of a pod's main workload; return the port to connect to.
+
+    That is the Service's port ``outer``, which leads to the container port ``target``. If ``outer``
+    already leads to another container port, the conflict is reported and ``target`` itself is used.
+    Returns 0 if that is taken too.
+    """
     protocol = port["protocol"]
     for number in (outer, target):
         if pod.served_ports.setdefault((number, protocol.text("TCP")), target) == target:

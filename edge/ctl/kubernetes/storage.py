@@ -169,7 +169,11 @@ def _translate_claim(
 def _find_static_volume(
     deployment: DeploymentDraft, claim: str, spec: ObjectField
 ) -> KubernetesObject | None:
-    """Return the PersistentVolume that a claim binds to, unless a provisioner created that."""
+    """Return the manually created PersistentVolume that a claim binds to, or None.
+
+    Dynamically provisioned volumes give None. If the claim needs a volume that is not in the input,
+    that is reported as unresolved.
+    """
     volumes = deployment.of_kind("PersistentVolume")
     if name := spec["volumeName"].text():
         matches = [each for each in volumes if each.name == name]
@@ -223,7 +227,11 @@ def _free_volumes(
 def _translate_static_volume(
     deployment: DeploymentDraft, volume: KubernetesObject, mounts: list[VolumeMount]
 ) -> bool:
-    """Translate a PersistentVolume that is a host folder or a share; return False for a disk."""
+    """Translate the mounts of a PersistentVolume that is a host folder or a network share.
+
+    A share is reported as unsupported. Returns False, having done nothing, for any other kind of
+    volume.
+    """
     spec = volume.spec
     folder = spec["hostPath"] or spec["local"]
     is_shared_driver = _SHARE_DRIVER.search(spec["csi"]["driver"].text())
@@ -264,7 +272,11 @@ def _writes_to_host(pod: PodDraft) -> bool:
 def _add_volumes(
     deployment: DeploymentDraft, stem: str, mounts: list[VolumeMount], names: set[str]
 ) -> None:
-    """Add a named volume for each ``subPath``. An empty seed lets the container's user write."""
+    """Translate the mounts of one Kubernetes volume into a named volume for each ``subPath``.
+
+    The new names begin with ``stem``, and are added to ``names``, the names in use. Each volume
+    gets an empty entry in `seeds`, which makes it writable for the container's user.
+    """
     by_sub_path: dict[str, list[VolumeMount]] = defaultdict(list)
     for mount in mounts:
         by_sub_path[mount.sub_path].append(mount)
@@ -349,7 +361,12 @@ def _translate_empty_dir(
 def _report_init_output(
     deployment: DeploymentDraft, output: VolumeMount, mounts: list[VolumeMount]
 ) -> None:
-    """Report an init job that writes to a shared emptyDir, which a pod fills at every start."""
+    """Report an init container that writes to an emptyDir, as an item for the user to resolve.
+
+    Kubernetes empties and fills that folder each time the pod starts. After the import, it is a
+    lasting volume, and the init job does not run at every start. ``output`` is the init container's
+    mount, and ``mounts`` are all mounts of the volume.
+    """
     pod = output.pod
     job = output.workload
     readers = [

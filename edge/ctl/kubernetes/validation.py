@@ -21,7 +21,11 @@ DEPENDENT_KEYS = {
 
 
 def report_manifest_errors(deployment: DeploymentDraft, head: dict[str, object]) -> None:
-    """Parse the draft as a manifest and report each error, dropping the bad setting to go on."""
+    """Parse the imported workloads as a manifest, and report each error as unresolved.
+
+    ``head`` has the manifest's top-level settings. After an error, the bad setting is dropped from
+    a working copy, so that the parser can find the next one.
+    """
     _check_size(deployment)
     tables = {each.name: copy.deepcopy(each.table) for each in deployment.workloads}
     for _ in range(MAX_ERRORS):
