@@ -93,7 +93,11 @@ def describe_failure(
 
 
 def _may_have_elected(fleet: Fleet, deployment: Deployment) -> bool:
-    """Return whether a leader may have been elected since a revision was signed."""
+    """Return whether any leader of a deployment was elected since this revision was signed.
+
+    If so, a standby that ran the revision may have written data as the leader. Returns True if the
+    hub's events cannot be read.
+    """
     since = str(int(deployment.issued_at))
     about = {"deployment": deployment.name, "kind": "elected", "since": since}
     try:
@@ -118,7 +122,12 @@ def _fetch_replaced_revisions(fleet: Fleet, deployment: Deployment) -> list[Depl
 def _check_health(
     fleet: Fleet, deployment: Deployment, *, may_wait: bool
 ) -> tuple[list[ReplicaRow], str]:
-    """Return the rolled-back services at the sites that an update reached, and a health summary."""
+    """Check whether the previous revision works again after a failed update.
+
+    Returns the service replicas that are rolled back at the sites which the update reached, and a
+    sentence about their health. With ``may_wait``, this sleeps briefly and looks a second time, to
+    notice a crash loop.
+    """
     rollout = fleet.hub.get_rollout_with_encrypted_logs(deployment.name)
 
     def fetch() -> list[ReplicaRow]:
@@ -170,7 +179,7 @@ def _describe_recovery(
 
 
 def _began_healthy(fleet: Fleet, deployment: Deployment) -> bool:
-    """Return whether the hub saw all replicas work before a rollout."""
+    """Return whether all online replicas were working when this revision's rollout began."""
     rollout = fleet.hub.get_rollout_with_encrypted_logs(deployment.name)
     return rollout is not None and rollout.version == deployment.version and rollout.began_healthy
 
@@ -217,7 +226,11 @@ def _find_points(
 
 
 def undo_advice(fleet: Fleet, deployment: Deployment, first_failed: int) -> str:
-    """Return advice on how to roll back the revisions from ``first_failed`` on; "" if none runs."""
+    """Return the command to run before restoring data, so that no failed revision runs on it.
+
+    The failed revisions are those from number ``first_failed`` on. The advice is to undo, abort or
+    stop the deployment. Returns "" if none of them is in effect.
+    """
     current = current_revision.fetch_current(fleet, deployment)
     if current.effective.version < first_failed:
         return ""
@@ -236,10 +249,10 @@ def undo_advice(fleet: Fleet, deployment: Deployment, first_failed: int) -> str:
 
 
 def _last_working_revision(fleet: Fleet, newest: Deployment, failed: int) -> Deployment | None:
-    """Return the last revision before ``failed`` that worked, if any.
+    """Return the last revision before number ``failed`` that is believed to have worked, or None.
 
-    Stopped and rolled-back revisions are skipped, and so are those that a later revision did not
-    accept as its rollback target.
+    Stopped and rolled-back revisions are skipped. So is a revision if a later one has an older
+    rollback target, which shows that it never passed its health checks.
     """
     rows = fleet.hub.revisions(newest.name)
     rolled_back = {row.version for row in rows if row.is_rolled_back}

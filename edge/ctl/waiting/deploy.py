@@ -105,7 +105,11 @@ class Update(RevisionStep, kw_only=True):
         return self._check_unfinished(view, rows.status, elapsed)
 
     def _leave_to_sites(self, view: RolloutView, status: Status) -> Progress:
-        """End the wait early, because the remaining sites may take weeks to update."""
+        """Return the final result of a deploy whose remaining sites have delayed their update.
+
+        They may wait for weeks, for an update window or a ``busy`` probe. So the command succeeds
+        now and lists them, unless a replica is stuck.
+        """
         if problem := outcome.stuck_replicas_problem(view):
             return Progress("failed", problem)
         passed = f"{sum(each.proved for each in view.units)}/{len(view.units)} replicas"
@@ -170,7 +174,11 @@ class Update(RevisionStep, kw_only=True):
 
     @property
     def awaits_opening(self) -> bool:
-        """Return whether the rollout waits for operating hours or for its update window."""
+        """Return whether the rollout waits for a time of day.
+
+        That is either its update window, or the ``hours`` in which an updated workload runs and so
+        can be tested.
+        """
         view = self.view
         if view is None or not self.is_staged:
             return False
@@ -264,7 +272,10 @@ class Update(RevisionStep, kw_only=True):
 
 
 def _has_no_deadline(row: ReplicaRow) -> bool:
-    """Return whether an online replica waits for its backup, or for a busy application."""
+    """Return whether a replica waits for something that can take any length of time.
+
+    That is a restore from backup, or its ``busy`` probe while its device is online.
+    """
     if row.state == "waiting" and conditions.is_restoring(row):
         return True
     return conditions.delay_code(row) == conditions.BUSY_HOLD and row.state != "unknown"

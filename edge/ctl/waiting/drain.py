@@ -108,10 +108,11 @@ class Drain(Operation[FleetRows], kw_only=True):
         return Progress("done", f"{self._devices}: drained", notices=warnings)
 
     def _unstopped_replicas(self, rows: FleetRows) -> str:
-        """Describe the evicted replicas that a sick device goes on serving, or return "".
+        """Return an error that names the replicas which a sick, drained device still runs, or "".
 
-        A device that hangs can neither stop a replica nor report that. Its neighbours still route
-        around one that has failed over.
+        A device that hangs can neither stop a replica nor report that it has. Its replicas that can
+        fail over are not named, because the neighbours send their traffic to the new replica
+        anyway.
         """
         hung = {row.name for row in rows.nodes if _is_hung(row)}
         serving = [
@@ -151,8 +152,9 @@ class Drain(Operation[FleetRows], kw_only=True):
     def _pending_confirmations(self, nodes: Sequence[NodeRow], elapsed: float) -> Iterator[str]:
         """Yield a status line for each device that has not confirmed the drain yet.
 
-        Its report may lack a takeover. After an outage of the broker, a working device is listed as
-        offline until it reconnects.
+        Until it has, its status may be outdated and omit a replica that it has just taken over.
+        Devices that were online recently are awaited too, because after an outage of the broker, a
+        working device is listed as offline until it reconnects.
         """
         since = elapsed - RECONNECT_TIMEOUT
         awaited = {e for e, at in self._online_at.items() if max(at, self.hub_missed_at) > since}
@@ -163,9 +165,10 @@ class Drain(Operation[FleetRows], kw_only=True):
     def _unhealthy_successors(
         self, replicas: Iterable[ReplicaRow], states: Collection[str]
     ) -> Iterator[str]:
-        """Describe the evicted services that are unhealthy on their new device, in ``states``.
+        """Describe the evicted services in ``states`` that are unhealthy on their new device.
 
-        Their earlier state does not matter: they may have been starting, or being updated.
+        Whether it was healthy before the drain does not matter, because it may have been starting
+        or updating then.
         """
         drained = self.tracker.requests
         evicted = {each.slot for each in self.before if each.node in drained and not each.job}
@@ -200,7 +203,11 @@ class Drain(Operation[FleetRows], kw_only=True):
         return ""
 
     def _has_data(self, node: NodeRow) -> bool:
-        """Return whether the drain has data to move, including that of a restarted replica."""
+        """Return whether the drain of ``node`` involves volume data.
+
+        That is so if a replica that was on the device has a volume there, or if any data is known
+        to be moving or staying behind. Per-device replicas do not count, because they never move.
+        """
         local = {row.slot for row in self.before if row.node == node.name and "@" not in row.slot}
         has_volumes = any(each.slot in local for each in node.volumes or ())
         return has_volumes or bool(self.tracker.moving or self.tracker.staying)

@@ -81,7 +81,9 @@ def wait(
 ) -> Rows:
     """Poll until an operation succeeds and return the last rows; otherwise raise `CommandExit`.
 
-    ``show`` replaces the printing of the status lines, and ``last_seen`` those of a timeout.
+    ``timeout`` is in seconds; None uses the operation's default, which is extended while it makes
+    progress. ``show`` is called after each poll, instead of printing the status lines.
+    ``last_seen`` returns the lines to include in a timeout error.
     """
     log = PlainTextProgressView(poller.notify)
     show = show or (lambda _, progress: log.show((), progress.lines))

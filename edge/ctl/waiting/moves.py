@@ -106,7 +106,11 @@ class MoveTracker(Struct, kw_only=True):
         )
 
     def follow(self, rows: FleetRows, elapsed: float) -> MoveProgress:
-        """Return the move's progress as `review` does, and check that the data has arrived."""
+        """Return a move's progress from the latest status, ``elapsed`` seconds after the request.
+
+        This also updates `unreceipted`: the replicas whose new device has not confirmed that it
+        received their data.
+        """
         has_data = self.moving or self.unconfirmed or any(map(self._has_data_to_move, rows.nodes))
         nodes = rows.nodes if has_data else ()
         progress = self.review(nodes, rows.replicas, elapsed)
@@ -126,7 +130,11 @@ class MoveTracker(Struct, kw_only=True):
         return f"{problem}; keep {sources}, and see `edgectl volumes`"
 
     def _has_data_to_move(self, row: NodeRow) -> bool:
-        """Return whether a source device has data to move, even data from a recent failover."""
+        """Return whether a device that replicas are leaving is the primary of data that must move.
+
+        It may have become the primary only recently, in a failover. With ``--leave-data``, only
+        data that has copies counts.
+        """
         if row.name not in self.requests:
             return False
         leaves_data = control_labels.drain_leaves_data(row.labels)

@@ -46,11 +46,12 @@ class Receipts(Struct, kw_only=True):
 
 
 def ended_handovers(nodes: Sequence[NodeRow], drained: Collection[str] = ()) -> frozenset[str]:
-    """Return the IDs of the data handovers that had ended before this command began.
+    """Return the IDs of the data handovers that ended before this `move` or `drain` began.
 
-    They are the value of `Receipts.earlier`. A handover in progress is left out, because the
-    command may join it. One that brings data to the ``drained`` devices counts as ended. It would
-    otherwise close the chain of receipts into a loop if the drain sends the data back.
+    They are stored in `Receipts.earlier`, so that they are not mistaken for proof of this command's
+    success. A handover in progress is left out, because the command may be completed by it. One
+    that brings data to the ``drained`` devices counts as ended anyway: if the drain sends the data
+    back, the two handovers would otherwise form a loop.
     """
     sources = {row.id for row in nodes if row.name in drained}
     known = set()
@@ -68,7 +69,12 @@ def ended_handovers(nodes: Sequence[NodeRow], drained: Collection[str] = ()) -> 
 
 
 def last_recipient(records: RecordsByDevice, source: str) -> str:
-    """Return the device that has ``source``'s data after all handovers; "" if unconfirmed."""
+    """Follow the data of device ``source`` through all handovers; return the device that has it.
+
+    Devices are given by their IDs, and ``records`` has the handover records that each one reports.
+    Returns "" if the data has not left ``source``, or if a handover is not confirmed by its
+    recipient.
+    """
     visited = set()
     holder = source
     while holder not in visited:

@@ -28,7 +28,10 @@ class SiteRows(Struct, frozen=True):
 
 
 def device_wait_reason(device: str, versions: Mapping[str, int], rows: Iterable[NodeRow]) -> str:
-    """Return why a device is not ready or lacks one of these document versions, or ""."""
+    """Return why to keep waiting for the device with the ID ``device``, or "" if it is ready.
+
+    ``versions`` maps document names to the minimum version that the device must have received.
+    """
     row = next((each for each in rows if each.id == device), None)
     if row is None:
         return "the hub does not list it"
@@ -42,7 +45,11 @@ def device_wait_reason(device: str, versions: Mapping[str, int], rows: Iterable[
 
 
 class FirstVote(Operation[SiteRows], kw_only=True):
-    """Waits until a new voter is in contact with the others, and has had time to vote."""
+    """Waits until a replacement device can be relied on as a voter.
+
+    It must have the new voter list and be in contact with the other online voters. After that, the
+    wait lasts long enough for the site's leases to be renewed.
+    """
 
     name: str
     device: str

@@ -1,4 +1,4 @@
-"""Waits for a failover before a secret rotation whose replicas are all offline."""
+"""Delays a secret rotation while all replicas that use the secret are offline and may fail over."""
 
 from collections.abc import Collection, Sequence
 

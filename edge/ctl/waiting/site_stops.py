@@ -31,7 +31,12 @@ class _SiteStep(RevisionStep, kw_only=True):
         return Progress("superseded", f"cannot finish {self.subject}: {cause} meanwhile")
 
     def _end(self, replicas: list[ReplicaRow], verb: str) -> Progress:
-        """Return success, or a timeout if one of the replicas is on an offline device."""
+        """Return the final result of a stop or start at a site.
+
+        That is success, unless one of the replicas is on an offline device and so cannot be
+        confirmed. The command then fails with the exit code of a timeout. ``verb`` is the word to
+        print, such as "stopped".
+        """
         if offline := [f"{e.replica} on {e.node}" for e in replicas if e.state == "unknown"]:
             problem = f"cannot confirm that {join_truncated(offline)} {verb}: the device is offline"
             effect = f"{self.subject} is accepted, and applies when it reconnects"
@@ -92,10 +97,10 @@ class SiteStopped(_SiteStep, kw_only=True):
 
 
 class StartReceived(Operation[FleetRows], kw_only=True):
-    """Waits until the devices of the stopped replicas have received the order to start.
+    """Waits until a site's devices have received the order of `edgectl start --site`.
 
-    Until then, a device that never confirmed the stop may have stopped its replicas since its last
-    report.
+    Before that, a replica that is reported as running proves nothing. Its device may have carried
+    out the earlier stop since its last report.
     """
 
     start: SiteStop
@@ -164,7 +169,11 @@ class SiteStarted(_SiteStep, kw_only=True):
         return replace(self._end(replicas, "started"), notices=warnings)
 
     def _new_failures(self, status: Status, replicas: list[ReplicaRow]) -> str:
-        """Describe the failures since the start. Such a replica may be healthy after a rollback."""
+        """Describe the failures of these replicas that were not yet known when the start began.
+
+        The replicas' state alone would miss them, because a failed replica may be healthy again
+        after a rollback.
+        """
         slots = {each.slot for each in replicas}
         failures = {each.slot: each.reason for each in status.failures if each.slot in slots}
         new = sorted(failures.keys() - set(self.known_failures))
@@ -190,7 +199,10 @@ class SiteStarted(_SiteStep, kw_only=True):
 
 
 class HoldReceived(Operation[FleetRows], kw_only=True):
-    """Waits until a site's devices have the revision that holds it, and so refuse the last one."""
+    """Waits until a site's devices have received the revision that holds the site.
+
+    From then on, they refuse the previous revision, whose rollout would have updated them.
+    """
 
     deployment: Deployment
     site: str

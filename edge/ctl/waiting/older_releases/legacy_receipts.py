@@ -1,6 +1,7 @@
 """Infers from status reports whether data has moved, if a device or hub runs 0.4.0 or older.
 
-The inference can take a failover for a handover. No other module may guess that data has arrived.
+The inference can mistake a failover, which may lose writes, for a planned handover. No other module
+may guess that data has arrived.
 """
 
 from collections.abc import Mapping
@@ -32,7 +33,12 @@ class InferredReceipts(Struct):
     def infer(
         self, source: NodeRow, replica: ReplicaRow, nodes: Mapping[str, NodeRow], elapsed: float
     ) -> list[Handover]:
-        """Return an inferred receipt for a replica's data, unless an old device still has it."""
+        """Infer whether a replica's data has moved from the device ``source`` to its new device.
+
+        If so, return one `Handover` record like those that newer devices report. The list is empty
+        while a former device still has the original, or if ``source`` has set data aside as
+        diverged. Call this on every poll; ``elapsed`` is the number of seconds waited so far.
+        """
         if replica.healthy:
             self._holders.add(replica.node)
         former = {source.name} | (self._holders - {replica.node})
