@@ -84,7 +84,11 @@ def collect_rows(fleet: Fleet) -> FleetRows:
 
 
 def add_series(fleet: Fleet, rows: FleetRows) -> FleetRows:
-    """Return the rows with the metric series of this operator's deployments with alert rules."""
+    """Return ``rows`` with metric series added, so that alert rules can be checked.
+
+    They are fetched only for the deployments that have alert rules and that this operator may
+    manage.
+    """
     series = {}
     with suppress(ConfigError):  # the hub is too old to have series
         for each in fleet.permitted_deployments():

@@ -40,7 +40,10 @@ def fold_symptoms(rows: FleetRows, problems: Sequence[Problem]) -> list[Problem]
 
 
 def _fold_lost_devices(problems: Sequence[Problem]) -> Iterator[Problem]:
-    """Yield the problems without the replica errors that a lost device's problem already names."""
+    """Yield ``problems`` without the replica errors that only result from a lost device.
+
+    The problem of that device already lists the replicas, and is raised to an error in their place.
+    """
     devices = (each for each in problems if each.kind in LOST_DEVICE_KINDS)
     lost = {(row.node, row.slot) for each in devices for row in each.replicas}
 

@@ -157,7 +157,11 @@ def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
 
 
 def _with_templates(table: dict[str, Any]) -> dict[str, Any]:
-    """Return a settings table with its original placeholders instead of their default values."""
+    """Return a settings table with its placeholders restored, as the manifest had them.
+
+    A revision stores each such setting with the default value filled in, and the original text
+    under ``templates``.
+    """
     return {k: v for k, v in (table | table.get("templates", {})).items() if k != "templates"}
 
 

@@ -31,7 +31,10 @@ class Confinement:
         self._root = repository_root(self._folder)
 
     def check(self, parsed: Manifest) -> None:
-        """Raise `ManifestError` if a build that is not pinned can read a forbidden file."""
+        """Raise `ManifestError` if a build can read a file outside the folder and Git.
+
+        Builds that are pinned to an existing image do not run, and so are not checked.
+        """
         for name, build in inputs.unpinned_builds(parsed).items():
             try:
                 self._check_build(build)

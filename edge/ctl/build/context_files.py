@@ -47,9 +47,12 @@ def readable_paths(context: Path, dockerfile: Path, text: str, engine_kind: str)
 
 
 def without_git_credentials(context: Path, dockerfile: Path, engine_kind: str, copy: Path) -> Path:
-    """Return the folder to build: ``context``, or ``copy`` if Git's settings have credentials.
+    """Return a build context from which the build cannot read Git's credentials.
 
-    An ignore rule would not do, because Buildah applies none to ``RUN --mount``.
+    That is ``context`` itself, unless a Git config file in it has credentials. In that case, the
+    files that the build can read are copied to the folder ``copy`` without the credentials, and
+    ``copy`` is returned. An ignore rule would not do, because Buildah applies none to
+    ``RUN --mount``.
     """
     text = dockerfile.read_text(errors="replace")
     paths = list(readable_paths(context, dockerfile, text, engine_kind))

@@ -44,9 +44,10 @@ def make_image(name: Reference, variants: Iterable[PlatformImage]) -> Image:
 
 
 def for_mount(image: Image) -> Image:
-    """Return an image in the form that is signed when it is mounted into a container.
+    """Return an image marked as usable on any architecture, if it has only one platform.
 
-    If the image has only one platform, devices of any architecture may mount it.
+    This is for images whose files are mounted into a container. An image with several platforms is
+    returned unchanged.
     """
     if len(image.platforms) != 1:
         return image

@@ -13,7 +13,11 @@ from edge.util.text_utils import join_truncated
 
 
 def manifest_origins(parsed: Manifest, workloads: Iterable[Workload]) -> dict[str, ImageOrigin]:
-    """Return the manifest's image for each workload and mount that has deploy keys."""
+    """Return the name and digest of each manifest image that a deploy key may replace.
+
+    The keys are the workloads and image mounts that have ``deploy_keys``. The revision stores the
+    result, so that the manifest's image is still known after `edgectl release` has replaced it.
+    """
     written = {each.name: each.image for each in parsed.workloads}
     for draft in parsed.workloads:
         written |= {grants.mount_target(draft.name, e.target): e.image for e in draft.image_mounts}

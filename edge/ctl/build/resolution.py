@@ -112,7 +112,11 @@ class ImageBuilder(LocalImages):
         return image
 
     def _revisions(self, image_name: str) -> Iterator[Deployment]:
-        """Yield each deployment's newest revision, then older ones that may use an image."""
+        """Yield the revisions in which to look for an earlier use of the image ``image_name``.
+
+        The newest revision of every deployment comes first. Then comes the history of this
+        manifest's deployment, and of those that use the image according to the hub.
+        """
         hub = self._fleet.hub
         yield from self._fleet.ledger.deployments.values()
         rows = (each for each in hub.get_image_store().images if each.image == image_name)
@@ -121,7 +125,11 @@ class ImageBuilder(LocalImages):
             yield from old_revisions.fetch_history(self._fleet, name, hub.revisions(name))
 
     def _keep_deployed_id(self, built: LocalImage, name: str) -> LocalImage:
-        """Return the deployed image if a build differs from it only in its timestamps."""
+        """Return a new build with the deployed image's ID, if only their timestamps differ.
+
+        Otherwise, return ``built`` unchanged. This keeps a rebuild of the same files from creating
+        a new revision. ``name`` is the image's name in the manifest.
+        """
         variant = hub_images.describe_platform(built.index)
         before = self._fleet.ledger.deployments.get(self._manifest.name)
         images = (each for each in origins.manifest_images(before) if each.reference == name)

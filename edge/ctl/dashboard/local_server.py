@@ -97,7 +97,11 @@ class LocalServer(ThreadingHTTPServer, ABC):
         return self.proxied.origin if self.proxied else f"http://{LISTEN_HOST}:{self.server_port}"
 
     def stream_deadline(self) -> float:
-        """Return the monotonic time at which a stream that starts now must end."""
+        """Return the monotonic time at which a streaming response that starts now must end.
+
+        Behind a login proxy, streams are cut so that the proxy checks the user's login again.
+        Otherwise there is no limit.
+        """
         return time.monotonic() + login_proxy.STREAM_LIFETIME if self.proxied else math.inf
 
     @property

@@ -1,13 +1,14 @@
-"""The steps that pass a revoked device's vote on to its replacement.
+"""Decides the steps that make a replacement device a voter instead of the revoked one.
 
-While a majority of the voters is online, the old voter is removed, and the new one is added once a
-majority has that list. That is safe even if the old device still runs. In the other order, a
-majority would need the new voter, which abstains at first, so running replicas would stop.
+While a majority of the voters is online, there are two steps. The old voter is removed from the
+site's voter list, and once a majority has that list, the new voter is added. That is safe even if
+the old device still runs. In the other order, a majority would need the new voter, which does not
+vote at first, so running replicas would lose their leases.
 
-Without a majority, nobody can confirm a step. The new device then takes the old one's place in a
-single list, which requires that the old device stays off. Any majority that can still form under
-the previous list is then a majority of the new list too, so the two overlap, whichever other voters
-return later. The new voter waits until the old one's promises have ended (`node.lease.protocol`).
+Without a majority online, no step can be confirmed. A single new list then swaps the two devices,
+which requires that the old device stays off. Any majority that can still form under the previous
+list is then a majority of the new list too, so the two overlap, whichever other voters return
+later. The new voter waits until the old one's promises have expired (`node.lease.protocol`).
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -33,7 +34,7 @@ class VoteTransfer(Struct, frozen=True, kw_only=True):
 
 
 class VoterStep(Struct, frozen=True):
-    """The next list of voters, and the lowest version that it may have."""
+    """A voter list to sign next: the voters' device IDs, and the list's minimum version number."""
 
     voters: tuple[str, ...]
     version: int
@@ -53,9 +54,12 @@ def is_majority(current: Voters, devices: Collection[str]) -> bool:
 
 
 def next_step(current: Voters, transfer: VoteTransfer, held: Mapping[str, int]) -> NextStep:
-    """Return the next step of a vote transfer: a new voter list, a wait, a question or "done".
+    """Decide the next step in making a replacement device a voter instead of the old one.
 
-    ``held`` is the result of `held_versions` for the current list.
+    The result is a new voter list to sign, "wait" until a majority has the ``current`` list, or
+    "done". It is "confirm-off" if no majority is online, so that the user must first confirm that
+    the old device is switched off for good. ``held`` maps each online device's ID to the version of
+    the voter list that it has.
     """
     online = held.keys() - transfer.old
     confirmed = {each for each in online if held[each] >= current.version}

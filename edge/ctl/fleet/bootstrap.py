@@ -28,7 +28,8 @@ def download_key_lists(url: str, after: int) -> tuple[bytes, ...]:
 def fetch_trusted_keys(store: TrustStore, url: str, at_least: int = 0, pin: str = "") -> None:
     """Download, verify and save the fleet's lists of trusted keys, which contain the hub's CA.
 
-    ``at_least`` is a version that is known to exist, and ``pin`` the fleet's fingerprint then.
+    Raises unless there is a list with version ``at_least`` or later. If ``pin`` is given, the root
+    keys of one such list must have that fingerprint.
     """
     _verify_and_save(store, url, _download_chain(url), at_least, pin or None)
 

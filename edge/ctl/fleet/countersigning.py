@@ -72,7 +72,10 @@ class Review(Struct, frozen=True, kw_only=True):
         return succession.lapsed_documents(self.ledger, now, (*unused, *deletions))
 
     def lapsed_documents_of(self, operator: str, now: float) -> list[CountersignedDocument]:
-        """Return a former operator's documents, including join tokens that they countersigned."""
+        """Return the documents of a removed or expired operator that need a countersignature.
+
+        That includes other operators' join tokens that this operator had countersigned.
+        """
         keys = {key for key, entry in self.ledger.operators.items() if entry.name == operator}
         return [
             document
@@ -202,9 +205,10 @@ def is_deletion_unfinished(fleet: Fleet, name: str) -> bool:
 def sign_again(
     fleet: Fleet, review: Review, operator: str, confirmed: Sequence[CountersignedDocument]
 ) -> bool:
-    """Submit the documents with this operator's signature. It is safe to repeat after a failure.
+    """Countersign the ``confirmed`` documents of the former ``operator``, and submit them.
 
-    Returns False if the hub is too old to let a join token admit devices again.
+    They are signed with this machine's key. It is safe to repeat after a failure. Returns False if
+    the hub is too old to accept countersigned join tokens, which then admit no more devices.
     """
     for document in confirmed:
         if isinstance(document, Node):  # another lapsed operator may have enrolled the device

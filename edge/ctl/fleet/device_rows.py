@@ -103,7 +103,10 @@ def running_workloads(
 
 
 def unavailable_devices(rows: Iterable[NodeRow]) -> frozenset[str]:
-    """Return the devices that are down, unreachable or sick, even if the scheduler uses them."""
+    """Return the names of the devices that are down, unreachable or sick.
+
+    The scheduler may still consider some of them usable.
+    """
     connected = {"ready", "not ready", "cordoned", "drained", "pending"}
     return frozenset(
         row.name for row in rows if row.sickness or not row.reporting or row.state not in connected

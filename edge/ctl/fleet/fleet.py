@@ -315,7 +315,10 @@ class Fleet(Struct, kw_only=True, dict=True):
         return key
 
     def is_rotation_unfinished(self, path: Path) -> bool:
-        """Return whether a root key was replaced, but its successor is not in its file yet."""
+        """Return whether `edgectl root rotate` was interrupted before it replaced ``path``.
+
+        The fleet then trusts the new key, which is still in a pending file beside the old one.
+        """
         pending = Path(f"{path.resolve()}{PENDING_KEY_SUFFIX}")
         return (
             pending.exists()
@@ -433,7 +436,11 @@ class Fleet(Struct, kw_only=True, dict=True):
         return self._reload_tls_context()
 
     def _trust_rekeyed_hub(self) -> None:
-        """Fetch the keys of a rekeyed hub, whose cross-signed CA passed the TLS handshake."""
+        """Fetch and trust the hub's new keys after `edge-hub rekey`.
+
+        The TLS handshake does not reveal that change, because the old CA has cross-signed the new
+        one.
+        """
         self._trust_replacement_hub()
         self._reload_tls_context()
 

@@ -43,7 +43,11 @@ def inherited_labels(device: EnrolledDevice) -> Mapping[str, str]:
 
 
 def was_unschedulable(former: Sequence[EnrolledDevice]) -> bool:
-    """Return whether the most recent replaced device with settings was cordoned or drained."""
+    """Return whether the device that is being replaced was cordoned or drained.
+
+    ``former`` are the revoked devices that had the name, oldest first. The last one that has signed
+    settings counts.
+    """
     settings = [each.node for each in former if each.node]
     return bool(settings) and settings[-1].scheduling != "active"
 
@@ -51,7 +55,11 @@ def was_unschedulable(former: Sequence[EnrolledDevice]) -> bool:
 def _verify_device(
     fleet: Fleet, device: str, *, needs_settings: bool
 ) -> tuple[EnrolledDevice, ...]:
-    """Fetch and verify a revoked device; return () if that fails or its settings are missing."""
+    """Fetch and verify a revoked device's enrolment and settings; return it as a one-item tuple.
+
+    Returns () if the enrolment cannot be verified. If the hub has lost the device's newest
+    settings, this returns () with ``needs_settings``, and otherwise only warns.
+    """
     ledger = _without_devices(fleet.ledger)
     for stream in (f"member/{device}", f"node/{device}"):
         for data in fleet.hub.list_signed_documents(stream):

@@ -20,9 +20,9 @@ SHORT_DIGEST_LENGTH = len("sha256:") + 12
 
 
 def select_image(rows: Iterable[InventoryRow], text: str) -> Iterator[InventoryRow]:
-    """Yield the inventory rows that have an image whose name contains ``text``, minus other images.
+    """Yield the devices that have an image whose name contains ``text``, with only those images.
 
-    Unknown images stay, because they may be the one that is looked for.
+    An image whose name is unknown counts as a match, because it may be the one that is looked for.
     """
     for row in rows:
         if images := tuple(e for e in row.images if not e.image or text in _full_name(e)):

@@ -42,9 +42,10 @@ def render(
 ) -> str:
     """Return the shell command that installs edge-node and joins a device to the fleet.
 
-    The command contains the join file, so it is a secret. The file goes through a pipe to keep it
-    out of the process list. If no package is ``offered`` for the device, edge-node must already be
-    installed. A ``proxy`` goes through the same pipe, because of its password.
+    The command contains the join file's text, ``join``, so it is a secret. The file goes through a
+    pipe to keep it out of the process list, and so does a ``proxy``, because of its password.
+    ``offered`` has the edge-node packages that can be downloaded from the URL ``hub``. If none
+    suits the device, edge-node must already be installed.
     """
     content = _archive(join, proxy) if proxy else join.encode()
     packed = base64.b64encode(gzip.compress(content, mtime=0)).decode()

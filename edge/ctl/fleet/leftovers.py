@@ -33,7 +33,10 @@ class RemovedOperatorResources(msgspec.Struct, frozen=True, kw_only=True):
     deployments: tuple[str, ...]
 
     def lines(self) -> tuple[str, ...]:
-        """Describe what the removed operator signed, without commands that would stop devices."""
+        """Return lines that list the removed operator's revisions, approvals and join tokens.
+
+        They give no ready-made command to paste, because revoking a token also stops its devices.
+        """
         tokens = (f"{k} ({join_truncated(v) or 'no devices'})" for k, v in self.tokens.items())
         lines = []
         if names := join_truncated(self.deployments):

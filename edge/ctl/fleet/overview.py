@@ -56,7 +56,7 @@ class Item(Struct, frozen=True, kw_only=True):
 
     @property
     def displayed_state(self) -> str:
-        """Return the state to display; ``unknown`` for a ``down`` that may still be serving."""
+        """Return the state to display: ``unknown`` instead of ``down`` if it may still run."""
         return "unknown" if self.may_serve else self.state
 
 
@@ -227,7 +227,10 @@ def _headline(overview: Overview) -> str:
 
 
 def _alerts_as_cause(overview: Overview) -> str:
-    """Return the headline's explanation if alerts are all that is wrong, or else ""."""
+    """Return text such as " because of 2 alerts" for the first line of `edgectl status`.
+
+    Returns "" unless alerts are the fleet's only problem.
+    """
     items = (*overview.problems, *overview.devices, *overview.deployments, *overview.rollouts)
     alerts = [each for each in overview.alerts if not (each.ok or each.duplicate_of)]
     if not (alerts and all(each.ok for each in items)):

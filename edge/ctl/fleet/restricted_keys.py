@@ -40,7 +40,10 @@ def with_key(keys: Iterable[RestrictedKey], entry: RestrictedKey) -> tuple[Restr
 
 
 def effective_keys(ledger: Ledger) -> tuple[RestrictedKey, ...]:
-    """Return the deploy and read-only keys, marked removed if a former root key signed them."""
+    """Return the fleet's deploy keys and read-only keys, as they count now.
+
+    If their list was signed by a root key that is no longer trusted, all are marked as removed.
+    """
     keys = tuple(ledger.restricted_keys.values())
     if authority.are_restricted_keys_authorised(ledger):
         return keys

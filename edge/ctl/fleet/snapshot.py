@@ -238,7 +238,10 @@ class Snapshot:
         return problems
 
     def _describe_missing(self, stream: str) -> str:
-        """Return the warning about a document that the hub omits; "" for a revoked join token."""
+        """Return a warning that the hub no longer has a document that this machine saw earlier.
+
+        ``stream`` is the document's name. Returns "" for a revoked join token, which is not missed.
+        """
         problem = f"the hub no longer has {stream}, which this machine saw earlier"
         cause = "the hub was restored from a backup, or is hiding the document"
         kind, _, token = stream.partition("/")

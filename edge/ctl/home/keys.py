@@ -138,9 +138,10 @@ def read_as_utf8(path: Path) -> bytes | None:
 
 
 def split_recovery_file(path: Path, content: bytes) -> tuple[KeyFile, bytes]:
-    """Return the key and the fleet's record in a file of `edge.ctl.home.recovery_file`.
+    """Split a recovery file into its encrypted key and the bytes of its public fleet record.
 
-    Line breaks after the heading are ignored, because editors and email wrap long lines.
+    The record says how to find and verify the fleet (`edge.ctl.home.recovery_file`). Line breaks
+    after the heading are ignored, because editors and email wrap long lines.
     """
     heading, *lines = content.splitlines()
     encoded_key, brace, record = b"".join(e for e in lines if e.strip()).partition(b"}")
@@ -228,7 +229,10 @@ def reuse_passphrase(passphrase: str | None) -> Iterator[None]:
 
 
 def encrypt(plain: KeyFile, body: bytes, passphrase: str, memory: int = KDF_MEMORY) -> KeyFile:
-    """Return the key with ``body`` as its encrypted private part."""
+    """Return the key file ``plain`` with the private key data ``body`` encrypted by a passphrase.
+
+    ``memory`` is the memory cost of the key derivation, in bytes.
+    """
     salt = secrets.token_bytes(sodium.crypto_pwhash_SALTBYTES)
     nonce = secrets.token_bytes(sodium.crypto_secretbox_NONCEBYTES)
     derived = _derive_key(passphrase.removeprefix(BYTE_ORDER_MARK), salt, KDF_OPERATIONS, memory)
@@ -276,7 +280,10 @@ def _check_private(path: Path) -> None:
 
 
 def ask_passphrase(key: KeyFile, instead: str = "") -> str | None:
-    """Return the passphrase of an existing key, or None if it has none."""
+    """Return the passphrase of an existing key from a file or a prompt; None if it has none.
+
+    ``instead`` is added to the advice in the error that is raised if there is no terminal.
+    """
     if not key.is_locked:
         return None
     if (reused := _REUSED_PASSPHRASE.get()) is not None:

@@ -78,7 +78,10 @@ def create(path: Path, passphrase: str, context: Context, chain: list[bytes]) ->
 
 
 def update(file: RecoveryFile, context: Context, chain: list[bytes]) -> None:
-    """Atomically store the hub's address and the lists of trusted keys, if they have changed."""
+    """Atomically rewrite a recovery file if the hub's address or the trusted keys have changed.
+
+    ``chain`` has the fleet's signed lists of trusted keys.
+    """
     record = _build_record(file.record.entry_key, context, chain)
     if record != file.record:
         files.write(file.path.resolve(), _encode(file, record))

@@ -88,10 +88,11 @@ class TrustStore(Struct, kw_only=True):
     def verify(
         self, data: bytes, ledger: Ledger, now: float | None, *, is_held: bool = False
     ) -> Accepted | Known | Refused:
-        """Verify a document like `edge.trust.judge`, but let an operator's secret be re-encrypted.
+        """Verify a signed document like `edge.trust.judge`, with one exception for secrets.
 
-        Such a copy may have new content under the same version. No device returns it to a restored
-        hub, and a new version would restart containers.
+        Different content under the same version is normally a conflict. It is accepted for a
+        secret's copy that is encrypted for an operator. A restored hub cannot get such a copy back
+        from a device, so it has to be encrypted again, and a new version would restart containers.
         """
         verdict = self.signatures.verify(data, ledger, now, is_held=is_held)
         if isinstance(verdict, Refused) and verdict.reason == "conflict":

@@ -115,7 +115,8 @@ class HubClient:
     ) -> None:
         """Store the connection and credentials without connecting yet.
 
-        ``on_unknown_hub`` may replace the credentials before a login at an unlisted hub fails.
+        ``on_unknown_hub`` is called if the hub presents a key that ``credentials`` do not list. It
+        may replace the credentials with newer ones; otherwise the login fails.
         """
         self._on_unknown_hub = on_unknown_hub
         self._connection = connection

@@ -40,7 +40,7 @@ def choose_urls(typed: str, info: HubWord, *, is_advertised_ok: bool) -> tuple[s
 
 
 def shared_urls(url: str, port: int) -> tuple[str, str]:
-    """Return the hub URL and the broker URL for the shared port of the hub at ``url``."""
+    """Return the API URL and the MQTT URL of the hub at ``url``, if both share one ``port``."""
     host = format_host_for_url(urlsplit(url).hostname or "")
     return f"https://{host}:{port}", f"mqtts://{host}:{port}"
 

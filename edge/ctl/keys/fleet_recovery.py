@@ -53,7 +53,11 @@ class RecoveryOptions(Struct, frozen=True, kw_only=True):
 
 
 class _UnknownHubError(TrustError):
-    """The fleet does not trust the hub's keys. The new context is kept, as the fix needs it."""
+    """The fleet does not trust the hub's keys.
+
+    The new context is not deleted after this error, because the user needs it to run
+    `edgectl hub restore` or `hub adopt`.
+    """
 
 
 def default_context(file: RecoveryFile) -> str:
@@ -91,7 +95,12 @@ def recover(file: RecoveryFile, options: RecoveryOptions) -> None:
 
 
 def _find_hub(file: RecoveryFile, given: str | None, known: str) -> tuple[str, tuple[bytes, ...]]:
-    """Return the first hub URL that answers, and its unverified key lists newer than the file's."""
+    """Return the first hub URL that answers, and the hub's newer lists of trusted keys.
+
+    The lists are those after the recovery file's, and are not verified yet. ``given`` is ``--hub``;
+    if set, no other URL is tried. Otherwise ``known``, the URL in an existing context, is tried
+    before those in the recovery file.
+    """
     trust = file.record.trusted_keys
     urls = (given,) if given else (known, file.record.context.hub, *(e.url for e in trust.hubs))
     problems = []
@@ -107,7 +116,11 @@ def _find_hub(file: RecoveryFile, given: str | None, known: str) -> tuple[str, t
 
 
 def _connect(fleet: Fleet, file: RecoveryFile, url: str, key_lists: Iterable[bytes]) -> None:
-    """Verify the key lists of the recovery file and the hub, and that the hub is trusted."""
+    """Store the fleet's lists of trusted keys, check the hub against them, and save its URL.
+
+    The recovery file's lists are verified first, and then ``key_lists``, which came from the hub at
+    ``url``. Raises if the fleet no longer trusts the recovery file, or does not trust that hub.
+    """
     _store_newer_lists(fleet, (each.encode() for each in file.record.key_lists), str(file.path))
     _store_newer_lists(fleet, key_lists, url)
     _require_trusted_file(fleet, file)
@@ -125,7 +138,11 @@ def _connect(fleet: Fleet, file: RecoveryFile, url: str, key_lists: Iterable[byt
 
 
 def _fetch_newest_keys(fleet: Fleet, file: RecoveryFile, *, is_forced: bool) -> None:
-    """Fetch the newest key lists; raise if a restored hub may still lack some of them."""
+    """Fetch the newest lists of trusted keys from the hub; raise if it may still lack some.
+
+    A hub that was restored from a backup gets the newer lists back only when devices report. With
+    ``is_forced`` (``--force``), this only warns.
+    """
     info = fleet.snapshot.hub_info()
     root_keys.sync_key_lists(fleet)
     _require_trusted_file(fleet, file)
@@ -142,10 +159,12 @@ def _fetch_newest_keys(fleet: Fleet, file: RecoveryFile, *, is_forced: bool) -> 
 
 
 def _version_gap(trust: Trust, now: float) -> int:
-    """Return by how much to raise the key list's version, to pass any that the hub has lost.
+    """Return how many version numbers the new list of trusted keys should skip.
 
-    A device that has such a lost list would otherwise reject the new root key, and everything that
-    it signs. The gap grows with time, because the lost lists may be those of an earlier recovery.
+    A restored hub may have lost lists that devices still have. Unless the new list has a higher
+    version, those devices would reject the new root key, and everything that it signs. The gap
+    grows with time, because the lost lists may be those of an earlier recovery, which also skipped
+    ahead.
     """
     hours = max(0, int((now - trust.issued_at) / HOUR))
     return min(MIN_VERSION_GAP + hours, MAX_VERSION_GAP)
@@ -283,7 +302,10 @@ def _confirm_keys(
 
 
 def _describe_keys(trust: Trust) -> Iterator[tuple[tuple[str, ...], str]]:
-    """Yield the public keys of each entry, beginning with its signing key, and its description."""
+    """Yield the public keys and a description of each trusted root key, operator and hub.
+
+    The signing key comes first. An operator also has an encryption key.
+    """
     for key in trust.root.keys:
         yield (key,), f"root key {key}"
     for operator in trust.operators:
@@ -304,7 +326,11 @@ def _removal_commands(trust: Trust, own: set[str]) -> Iterator[str]:
 
 
 def _regain_secrets(fleet: Fleet, file: RecoveryFile, *, is_yes: bool) -> str:
-    """Encrypt the secrets for this machine's key; return the names of those it still lacks."""
+    """Decrypt the secrets with the recovery file, and encrypt them for this machine's operator.
+
+    Documents of removed or expired operators are countersigned first, if the user confirms. Returns
+    the names of the secrets that this operator still cannot read, formatted for a message.
+    """
     key = sharing.DecryptionKey(public=file.entry.key, opener=file.opener)
     listed = {each.key for each in fleet.trusted_keys.operators}
     removed = {each.name for each in fleet.ledger.operators.values() if each.key not in listed}

@@ -57,10 +57,11 @@ class Takeover(Struct, frozen=True, kw_only=True):
 
 
 def prepare(fleet: Fleet, operator: str, *, is_yes: bool, keep_tokens: bool | None) -> Takeover:
-    """Fetch the documents that an operator's removed or expired keys signed.
+    """Fetch the documents that an operator's removed or expired keys signed, to countersign them.
 
-    ``keep_tokens`` decides whether their join tokens admit devices again. None reopens only those
-    that no earlier countersignature has closed.
+    The operator's join tokens admit no devices until they are countersigned. ``keep_tokens`` says
+    whether to include them. None includes only those that an earlier countersigning did not
+    deliberately leave out. With ``is_yes``, secrets that were signed after the removal are skipped.
     """
     review, stored = _fetch(fleet)
     reopened = []
@@ -104,7 +105,11 @@ def _is_late(copy: SecretCopy, removals: Mapping[str, float]) -> bool:
 
 
 def _report_tokens(fleet: Fleet, review: Review, operator: str) -> None:
-    """Print the former operator's join tokens that stay closed, and those already reopened."""
+    """Print which of a former operator's join tokens will admit no more devices.
+
+    Also print the tokens that were countersigned earlier, which keep working unless they are
+    revoked.
+    """
     theirs = {each.stream for each in review.lapsed_documents_of(operator, fleet.now())}
     closed = []
     adopted = []
@@ -130,7 +135,11 @@ def _fetch(fleet: Fleet) -> tuple[Review, list[StoredValue]]:
 
 
 def _is_rewrapped(fleet: Fleet, value: StoredValue) -> bool:
-    """Return whether a stored secret is really another secret's or another scope's ciphertext."""
+    """Return whether a secret's ciphertext was copied from another secret or another scope.
+
+    Such a secret must not be countersigned. A warning is printed if this operator's copy fails to
+    decrypt for any reason.
+    """
     try:
         if own := value.copy_for(fleet.operator_public_key):
             trust.open_secret(own.document, fleet.operator_key.opener, fleet.ledger, own.authors)
@@ -178,9 +187,11 @@ def confirm(fleet: Fleet, takeover: Takeover, *, is_yes: bool) -> bool:
 
 
 def complete(fleet: Fleet, takeover: Takeover, key: DecryptionKey | None = None) -> bool:
-    """Countersign the confirmed documents, share the secrets, and report what is left to do.
+    """Countersign the confirmed documents, and encrypt the secrets for operators who lack them.
 
-    Returns whether the hub has stored all signatures. It is safe to repeat.
+    ``key`` decrypts the secrets that this operator has no copy of. Steps that remain for the user
+    are printed as warnings. Returns whether the hub has stored all signatures. It is safe to
+    repeat.
     """
     name = takeover.operator
     is_stored = _sign(fleet, takeover) if takeover.count else True

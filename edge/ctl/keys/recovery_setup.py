@@ -99,7 +99,11 @@ def with_entry(trust: Trust, file: RecoveryFile) -> Trust:
 def publish_changes(
     fleet: Fleet, draft: Trust, roots: tuple[str, ...], *signers: SigningKey, gap: int = 1
 ) -> None:
-    """Submit a new list of trusted keys with these operators and root keys, if they differ."""
+    """Submit a list of trusted keys with the operators of ``draft`` and the root keys ``roots``.
+
+    Nothing is submitted if both are unchanged. The new list's version is at least ``gap`` higher
+    than the current one.
+    """
     current = fleet.trusted_keys
     version = max(fleet.store.next_document_version("trust"), current.version + gap)
     document = trust_chain.with_root_keys(draft, roots, version, fleet.now())
@@ -108,7 +112,11 @@ def publish_changes(
 
 
 def _spare_keys(fleet: Fleet) -> list[str]:
-    """Return the root keys in recovery files, even if an older edgectl has removed the entry."""
+    """Return the trusted root keys that belong to recovery files.
+
+    They are recognised by the operator entry that each recovery file has. Former entries count too,
+    because an older edgectl may have removed one.
+    """
     names = {each.name for each in fleet.ledger.operators.values()}
     return [key for key in fleet.trusted_keys.root.keys if recovery.entry_name(key) in names]
 

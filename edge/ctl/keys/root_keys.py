@@ -132,7 +132,10 @@ def describe_location(fleet: Fleet, key: str) -> str:
 
 
 def report_removal(fleet: Fleet) -> None:
-    """After a root key's removal, print all keys still trusted: it may have added any of them."""
+    """After a root key is removed, print all keys that are still trusted, for the user to check.
+
+    If the removed key was stolen, the thief may have added any of them.
+    """
     trust = fleet.trusted_keys
     if trust.hubs:
         fleet.ui.print_message("next: `edgectl doctor` names the devices that have not seen this")

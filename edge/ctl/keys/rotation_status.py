@@ -25,10 +25,11 @@ def diagnose(fleet: Fleet, nodes: Iterable[NodeRow], *, is_brief: bool) -> tuple
 def check_devices(
     key_lists: Sequence[Trust], nodes: Iterable[NodeRow], *, is_brief: bool
 ) -> tuple[Finding, ...]:
-    """Return a finding on whether all devices have received the last root key rotation.
+    """Return `doctor`'s finding on whether all devices have received the last root key rotation.
 
-    A device with a higher version that the fleet does not have counts as behind, because the former
-    key may have signed that list.
+    ``key_lists`` are all versions of the fleet's list of trusted keys. A device that reports an
+    unknown version counts as behind even if that is higher, because the former root key may have
+    signed that list. ``is_brief`` shortens the list of device names.
     """
     rotation = root_history.last_rotation(key_lists)
     if rotation is None:

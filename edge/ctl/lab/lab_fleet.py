@@ -265,7 +265,10 @@ class LabFleet:
         return self.lab.machine(name)
 
     def wipe(self, name: str, join: Path | None = None) -> str:
-        """Erase a device's disk, enrol it as its own replacement, and return its new ID."""
+        """Erase a lab device's disk, enrol it again under the same name, and return its new ID.
+
+        ``join`` is a join file to use. Without it, a token that replaces the device is created.
+        """
         machine = self.lab.machine(name)
         if not machine.has_podman:
             raise LabError(f"cannot wipe {name}: only devices can be wiped")

@@ -75,7 +75,11 @@ def show_output(label: str, *, is_verbose: bool) -> Iterator[Notify]:
 
 
 def line_reporter(clock: Callable[[], float]) -> ProgressCallback:
-    """Return a callback that prints each kind of step once, and its progress if it takes long."""
+    """Return a progress callback that prints plain lines instead of a progress bar.
+
+    Steps that begin with the same word are printed once, and then again with a percentage after
+    each `REPEAT_INTERVAL`.
+    """
     printed: set[str] = set()
     printed_at = clock()
 

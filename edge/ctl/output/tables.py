@@ -237,9 +237,10 @@ def _column(title: str, *texts: str) -> list[str]:
 
 
 def _replica_note(row: ReplicaRow, *, is_brief: bool) -> str:
-    """Return the note for a replica's row in a table.
+    """Return the text of the note column for a replica: its role, problem, data and hold.
 
-    ``is_brief`` omits the advice on restoring a backup, which a site that is offline rarely needs.
+    ``is_brief`` replaces the advice on restoring a backup with a pointer to ``-o wide``. The site
+    may be only offline, and then needs no restore.
     """
     if is_brief and conditions.find(row, conditions.RECOVERY, "restore"):
         return f"{without_advice(row.reason)}; `edgectl ps -o wide` shows how to recover its data"

@@ -58,9 +58,10 @@ def find_replicas(
 
 
 def _one_for_each_site(rows: Iterable[ReplicaRow]) -> list[ReplicaRow]:
-    """Return one replica for each site to back up: the leader, or else a standby.
+    """Of a ``leader`` workload's replicas, return the one at each site to ask for a backup.
 
-    The standby's device then reports why no backup is possible.
+    That is the leader, or else a standby, whose device then reports why no backup is possible.
+    Online replicas are preferred.
     """
 
     def rank(row: ReplicaRow) -> tuple[bool, bool]:
@@ -72,7 +73,10 @@ def _one_for_each_site(rows: Iterable[ReplicaRow]) -> list[ReplicaRow]:
 def call_devices(
     fleet: Fleet, replicas: Sequence[BackedUpReplica], call: str, timeout: float | None
 ) -> Iterator[CallOutcome]:
-    """Make a remote call for each replica. A few devices work at the same time."""
+    """Make the remote call named ``call`` on each replica's device, and yield the outcomes.
+
+    The calls run in parallel, in batches of `fanout.CONCURRENCY`.
+    """
     for start in range(0, len(replicas), fanout.CONCURRENCY):
         with ExitStack() as stack:
             streams = []

@@ -16,7 +16,11 @@ ProgressT = TypeVar("ProgressT")
 def read_progress(
     stream: DeviceStream, node: str, shape: type[ProgressT], timeout: float = SILENCE_TIMEOUT
 ) -> Iterator[ProgressT]:
-    """Yield each line of the response, and close the call when it ends or falls silent."""
+    """Yield each line of a device's response, decoded as the type ``shape``.
+
+    The call is closed when the response ends, or when nothing arrives for ``timeout`` seconds. Such
+    silence is no error, because the device is expected to go offline.
+    """
     rest = b""
     with stream:
         try:

@@ -22,7 +22,11 @@ class _Response(Struct):
 def fetch_skipped_topics(
     fleet: Fleet, target: str, site: str = ""
 ) -> tuple[list[SkippedTopic], dict[str, str]]:
-    """Return the MQTT topics that gave ``target`` no reading, and the errors by device."""
+    """Ask devices for the MQTT topics that matched a ``collect`` rule but gave no reading.
+
+    ``target`` is a deployment, a workload or one metric source. Returns the topics, and an error
+    for each device that could not list them.
+    """
     nodes = _find_sources(fleet, target, site)
     if not nodes:
         raise not_found(f"no scheduled replica of {target} has `collect`; see `edgectl ps`")
@@ -41,7 +45,11 @@ def fetch_skipped_topics(
 
 
 def _find_sources(fleet: Fleet, target: str, site: str) -> dict[str, str]:
-    """Return the device of each metric source with ``collect`` that ``target`` selects."""
+    """Return metric source → device, for the replicas of ``target`` that have ``collect`` rules.
+
+    ``target`` is a deployment, a workload or one metric source. A non-empty ``site`` limits the
+    result to that site.
+    """
     deployment = fleet.snapshot.require_deployment(target.partition("/")[0])
     nodes: dict[str, str] = {}
     for row in fleet.snapshot.replicas(deployment.name):

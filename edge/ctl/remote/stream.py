@@ -245,9 +245,10 @@ class DeviceStream:
             self._changed.notify_all()
 
     def _acknowledge(self, read: int) -> None:
-        """Release the ``read`` bytes that the device has acknowledged, and adapt the window.
+        """Record that the device has acknowledged ``read`` more bytes, so that more can be sent.
 
-        Only the last chunk is timed, because only its acknowledgement was not delayed.
+        The size of the send window is adapted to the round-trip time of the last acknowledged chunk
+        only, because the acknowledgement of earlier chunks was delayed.
         """
         while read > 0 and self._unread:
             chunk = self._unread.popleft()

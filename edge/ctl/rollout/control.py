@@ -147,12 +147,15 @@ def last_wave_to_force_start(
     *,
     is_unproved: bool = False,
 ) -> int:
-    """Return the index of the last rollout wave that may start without waiting for health checks.
+    """Return the ``wave`` of a new rollout command: the last wave to start without health checks.
 
-    A promote forces the next wave, or only the current wave if some of its devices are blocked. A
-    resume with too few healthy devices also forces the next wave. Other commands keep the value of
-    the previous command ``before``, which they replace on the devices. The waves before the result
-    no longer wait for readings, so it can exceed the last index.
+    The index counts from 0. A promote forces the next wave, or only the current wave if some of its
+    devices are blocked. A resume forces the next wave if too few devices are healthy to start it
+    (``is_unproved``). Other commands keep the value of the previous command ``before``, which they
+    replace on the devices.
+
+    Waves before this index also stop waiting for the metric readings that ``fail_on`` needs. To end
+    that wait in the last wave, the result is one more than the last index.
     """
     carried = before.wave if before is not None and before.target == rollout.version else 0
     if action == "resume" and is_unproved:
@@ -166,7 +169,10 @@ def last_wave_to_force_start(
 
 
 def _only_ends_wait(rollout: RolloutView) -> bool:
-    """Return whether a promote would start no wave, but end a wait for ``fail_on`` readings."""
+    """Return whether a rollout is in its last wave, and waits for readings for ``fail_on`` rules.
+
+    A promote then starts no wave, and only ends that wait.
+    """
     return rollout.wave >= rollout.waves and bool(replicas_awaiting_readings(rollout))
 
 
@@ -176,7 +182,11 @@ def _format_end_of_wait(rollout: RolloutView) -> str:
 
 
 def _is_rescue(rollout: RolloutView, action: RolloutAction) -> bool:
-    """Return whether a promote or abort would unblock devices that wait for reports or readings."""
+    """Return whether a promote or abort would unblock a rollout, and so is allowed in any phase.
+
+    A promote frees devices that wait for earlier waves to report healthy, or ends the last wave's
+    wait for ``fail_on`` readings. During or after a rollback, an abort frees the waiting devices.
+    """
     if action == "promote" and _only_ends_wait(rollout):
         return True
     is_back = rollout.phase in {"going-back", "failed"}

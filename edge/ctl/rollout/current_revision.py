@@ -35,16 +35,21 @@ class CurrentRevision(Struct, frozen=True, kw_only=True):
 
     @property
     def has_passed(self) -> bool:
-        """Return whether the rollout is done, or waits only for windows and busy applications."""
+        """Return whether the newest revision has passed its rollout, or had none.
+
+        It has also passed if the last wave waits only for sites' own update windows and for
+        ``busy`` probes.
+        """
         return self.rollout is None or self.is_done or self.rollout.awaits_only_sites
 
 
 def fetch_current(
     fleet: Fleet, newest: Deployment, rollout: RolloutRow | None = None
 ) -> CurrentRevision:
-    """Return the newest revision with the one in effect, which differs after a rollback.
+    """Return the newest revision together with the revision that is in effect.
 
-    The hub is asked for the rollout's state unless ``rollout`` is given.
+    During or after a rollback, the revision in effect is the rollback target. The hub is asked for
+    the rollout's state unless ``rollout`` is given.
     """
     if not outcome.has_staged_rollout(newest):
         return CurrentRevision(newest=newest, effective=newest)
@@ -73,10 +78,11 @@ def fetch_running(
 def fetch_all_running(
     fleet: Fleet, replicas: Sequence[ReplicaRow], rollouts: Sequence[RolloutRow] = ()
 ) -> tuple[dict[str, Deployment], dict[str, Deployment]]:
-    """Return each deployment's revision in effect, and the old one of any unfinished rollout.
+    """Return two mappings by deployment name: the revisions in effect, and the previous ones.
 
-    This is for reports, so the newest revision stands in for one that cannot be loaded.
-    ``rollouts`` are those that the caller has fetched already.
+    The second has only deployments with an unfinished rollout. This is for status output, so the
+    newest revision is used instead of one that cannot be loaded. ``rollouts`` are the rollout
+    states that the caller has fetched already.
     """
     effective = dict(fleet.ledger.deployments)
     previous = {}

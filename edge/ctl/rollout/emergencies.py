@@ -1,7 +1,7 @@
-"""Signs ``--now``: the rollout command that lets a revision or a secret skip its waits.
+"""Implements ``--now``, which makes a revision or a secret ignore update windows and ``busy``.
 
-The command follows the revision in a request of its own, so it works the same for a revision that
-has been waiting for days. It neither pauses nor resumes a rollout.
+``--now`` is a signed rollout command. It is submitted separately, after the revision, so it works
+the same for a revision that has been waiting for days. It neither pauses nor resumes a rollout.
 """
 
 from collections.abc import Iterable, Mapping
@@ -18,7 +18,11 @@ from edge.util.text_utils import join_truncated
 
 
 def require_support(fleet: Fleet, revision: Deployment, planned: Iterable[str] = ()) -> None:
-    """Raise if the hub, or a device that runs or will run a deployment, lacks ``--now``."""
+    """Raise if the hub or one of a deployment's devices is too old for ``--now``.
+
+    The devices that have its replicas are checked, and those in ``planned``, which will get one.
+    Also raises if this machine has only a restricted key.
+    """
     fleet.require_full_operator()
     control = _blank_control(fleet, revision)
     check_hub_supports_documents([control], fleet.hub)
@@ -61,10 +65,11 @@ def free_secrets(fleet: Fleet, revision: Deployment, versions: Mapping[str, int]
 
 
 def record_undo(fleet: Fleet, revision: Deployment) -> None:
-    """Record that the newest revision is an undo, so that `undo --now` does not revert it.
+    """Mark the newest revision as an undo, so that `undo --now` finishes rather than reverts it.
 
-    That is needed only if its rollout can wait for long. Nothing is recorded if that would keep an
-    older hub or device from reading later commands.
+    The mark is a signed rollout command. It is needed only if an update window or a ``busy`` probe
+    can delay the rollout. It is omitted if the hub or a device is too old for it, because they
+    could then not read later commands.
     """
     has_window = revision.rollout is not None and revision.rollout.window is not None
     if not (has_window or revision.lets_sites_wait):
@@ -90,7 +95,11 @@ def _last_control(fleet: Fleet, revision: Deployment) -> Control | None:
 
 
 def _next_control(fleet: Fleet, revision: Deployment) -> Control:
-    """Return the next rollout command, with the same effect on the rollout as the last one."""
+    """Return a new version of a revision's rollout command that changes nothing yet.
+
+    It keeps the last command's action and wave, and any pause. The caller adds the ``--now``
+    settings to it.
+    """
     last = _last_control(fleet, revision)
     view, _ = fleet.hub.get_rollout_status(revision.name)
     action: RolloutAction = last.action if last else "resume"

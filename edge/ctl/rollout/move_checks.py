@@ -267,7 +267,10 @@ def _missing_target_reason(fleet: PlacementSnapshot, unit: Sequence[Slot]) -> st
 
 
 def sick_source_problem(fleet: PlacementSnapshot, unit: Sequence[Slot]) -> str | None:
-    """Return why replicas cannot be moved off their sick device, and how else they can leave."""
+    """Return an error if the replicas ``unit`` cannot be moved because their device is sick.
+
+    The text suggests another way to get them off the device. Returns None if it is not sick.
+    """
     source = fleet.device_of(unit[0])
     if not source.has_resigned:
         return None
@@ -285,9 +288,10 @@ def sick_source_problem(fleet: PlacementSnapshot, unit: Sequence[Slot]) -> str |
 
 
 def sick_dependency_problem(fleet: PlacementSnapshot, unit: Sequence[Slot]) -> str | None:
-    """Return why replicas might not start after a move, if they need one on a sick device.
+    """Return an error if the replicas to move depend on a replica on a sick device, or None.
 
-    A move deploys a revision, and a replica starts only when its dependencies have reached it.
+    A move deploys a new revision, and a replica starts only when its dependencies run that revision
+    too. A sick device may never update them.
     """
     needed = dependencies.needed_at_site(fleet.workloads(unit))
     site = fleet.device_of(unit[0]).site

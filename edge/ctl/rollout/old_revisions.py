@@ -89,7 +89,11 @@ def fetch_running_fallback(
 def fetch_lagging(
     fleet: Fleet, newest: Deployment | None, rows: Iterable[ReplicaRow]
 ) -> Iterator[Deployment]:
-    """Yield the old revisions that lagging sites still run, apart from the rollback target."""
+    """Yield the old revisions that some replicas still run, except the rollback target.
+
+    This applies only if sites can delay their updates, by an update window or a ``busy`` probe. A
+    revision that cannot be loaded is skipped.
+    """
     if newest is None or not newest.lets_sites_wait:
         return
     running = {row.revision for row in rows if row.deployment == newest.name}

@@ -262,7 +262,10 @@ def progress_log_lines(rollout: RolloutView) -> tuple[str, ...]:
 
 
 def timeout_lines(rollout: RolloutView, logged: Collection[str]) -> tuple[str, ...]:
-    """Return the progress lines for a timeout error, without the reasons already printed."""
+    """Return a rollout's progress lines for a timeout error, without repeating earlier output.
+
+    ``logged`` are the lines that were printed during the wait.
+    """
     log = "\n".join(logged)
     stated = f"{log}\n{rollout.reason}"
     brief = replace(

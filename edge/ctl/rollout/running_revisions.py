@@ -12,9 +12,10 @@ from edge.errors import RequestError, TrustError
 
 
 def fetch_by_replica(fleet: Fleet, rows: Iterable[ReplicaRow]) -> dict[str, Deployment]:
-    """Return the old revision that each replica would keep in a move; omit those on the newest.
+    """Return the revision that each outdated replica would run on its new device after a move.
 
-    The devices decide by their own documents, so a revision that cannot be loaded is left out.
+    The keys are replica IDs; replicas on the newest revision are omitted. So are those whose
+    revision cannot be loaded, which is safe because the devices decide by their own documents.
     """
     groups: dict[tuple[str, int], list[ReplicaRow]] = {}
     for row in rows:

@@ -173,9 +173,11 @@ class SecretDistributor(Struct, kw_only=True):
         values: Sequence[PlainSecret],
         needed: dict[str, ValueRecipients],
     ) -> list[str]:
-        """Add to ``needed`` the offline devices that have a secret's old value; return warnings.
+        """Add offline devices that have a secret's previous value to the recipients of the new one.
 
-        They would otherwise come back, and take a replica over with the old value.
+        They would otherwise come back, and take a replica over with the old value. ``needed`` maps
+        each value's name to its recipients, and is changed in place. Returns warnings that name the
+        offline devices which get the value late, or not at all.
         """
         secret = secret_values.secret_of(_short_name(values[0].name))
         offline = self.holders.offline_candidates(deployment, secret)

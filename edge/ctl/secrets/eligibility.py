@@ -135,7 +135,11 @@ class SecretEligibility(Struct, kw_only=True):
     def offline_candidates(
         self, deployment: Deployment, name: str
     ) -> dict[str, list[EnrolledDevice]]:
-        """Return the approved offline devices that may use a secret, by their value's full name."""
+        """Return the approved offline devices that could run a workload with the secret ``name``.
+
+        They are grouped by the value that they would need, as ``DEPLOYMENT/VALUE``. A secret can
+        have a different value for each site or device.
+        """
         allowed = self._allowed(deployment.scope)
         offline = [view.name for view in self.placement.nodes if not view.reporting]
         pairs = ((each.name, node) for each in deployment.workloads for node in offline)
@@ -148,7 +152,10 @@ class SecretEligibility(Struct, kw_only=True):
         return candidates
 
     def skipped_standbys(self, deployment: Deployment, name: str) -> set[str]:
-        """Return the offline standbys that miss a secret, unless online devices replace them."""
+        """Return the devices that would get the secret ``name`` as standbys if they were online.
+
+        The set is empty if the secret has just as many recipients without them.
+        """
         allowed = self._allowed(deployment.scope)
         nodes = tuple(replace(e, reporting=True) for e in self.placement.nodes if e.name in allowed)
         ideal = recipients.choose_recipients(deployment, name, replace(self.placement, nodes=nodes))

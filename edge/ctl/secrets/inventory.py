@@ -55,7 +55,9 @@ def newest_values(
 ) -> list[StoredValue]:
     """Return the newest version of each secret that was not removed, sorted by name.
 
-    ``verdicts`` only establish authenticity. ``history`` has the entries of all key lists so far.
+    ``verdicts`` are the results of checking the signatures of the stored copies. Whether each
+    signer was authorised is decided here, from ``history``: the operator entries of all past and
+    present lists of trusted keys.
     """
     by_name: dict[str, list[SecretCopy]] = {}
     for verdict in verdicts:

@@ -19,9 +19,10 @@ def stale_job_warnings(
     replicas: Sequence[ReplicaRow],
     sites: Mapping[str, str],
 ) -> Iterator[str]:
-    """Yield a warning for each run-once job that has used any of these values (full names).
+    """Yield a warning for each run-once job that has already run with a secret that has changed.
 
-    ``sites`` maps each device to its site.
+    ``values`` names the changed secret values, each with its deployment as a prefix. ``sites`` maps
+    each device to its site.
     """
     workloads = deployment.workloads_by_name
     placed = [row for row in replicas if row.deployment == deployment.name and row.node]
@@ -70,7 +71,10 @@ def _format_remedy(
 def _format_commands(
     verb: str, workloads: Collection[str], replicas: Sequence[ReplicaRow], slots: Collection[str]
 ) -> str:
-    """Return the `edgectl VERB` commands for those of the workloads' replicas in ``slots``."""
+    """Format the `edgectl VERB` commands for those replicas of ``workloads`` listed in ``slots``.
+
+    If that is all of a workload's replicas, one command names the workload instead.
+    """
     targets = []
     for name in sorted(workloads):
         rows = [row for row in replicas if row.workload == name]

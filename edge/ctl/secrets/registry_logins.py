@@ -128,7 +128,11 @@ def share_registry_login(
 def preview_login(
     distributor: SecretDistributor, registry: str, deployments: Iterable[Deployment]
 ) -> dict[str, list[str]]:
-    """Return the devices that lack a registry login, as an entry of `SecretChanges.to_send`."""
+    """Return the devices that a deploy would send a registry login to, for the preview.
+
+    The result maps the login's secret name to the device names, like `SecretChanges.to_send`. It is
+    empty if there is nothing to send.
+    """
     holders = distributor.holders
     devices = _devices(distributor, registry, deployments)
     if _undelivered_login(distributor, registry, devices) is None:

@@ -24,7 +24,10 @@ from edge.trust import Ledger, recovery, succession
 
 
 class DecryptionKey(Struct, frozen=True, kw_only=True):
-    """The private encryption key of a listed operator, such as the recovery file's."""
+    """A private key with which to decrypt secrets, other than this machine's operator key.
+
+    It belongs to an entry in the list of trusted operators, such as that of the recovery file.
+    """
 
     public: str
     """The operator's public signing key, to which the copies are addressed."""
@@ -32,7 +35,11 @@ class DecryptionKey(Struct, frozen=True, kw_only=True):
 
 
 def fetch_values(fleet: Fleet, ledger: Ledger | None = None, prefix: str = "") -> list[StoredValue]:
-    """Fetch the secret values in this operator's scope, without adding them to the trust store."""
+    """Fetch and verify the newest secret values in this operator's scope, still encrypted.
+
+    ``prefix`` limits them to names that begin with it. They are verified against ``ledger``, by
+    default the fleet's current one, and are not added to the trust store.
+    """
     ledger = ledger or fleet.snapshot.documents(*ENROLMENT_PREFIXES, "deployment/", warn=False)
     signatures = fleet.store.signatures
     listing = signatures.check_ahead(fleet.hub.list_signed_documents(f"secret/{prefix}"))
@@ -119,7 +126,12 @@ def _valid_copy(value: StoredValue, operator_key: str) -> SecretCopy | None:
 def _encrypt(
     fleet: Fleet, value: StoredValue, operators: Iterable[Operator], key: DecryptionKey | None
 ) -> tuple[Secret, ...]:
-    """Encrypt a secret for these operators, except those with a conflicting copy already."""
+    """Return new signed copies of a secret, encrypted for each of these operators.
+
+    The value is decrypted with this operator's key, or else with ``key``; the result is empty if
+    neither has a valid copy. Operators who already have a copy of this or a later version are
+    skipped, because a second one would be refused.
+    """
     if source := _valid_copy(value, fleet.operator_public_key):
         opener = fleet.operator_key.opener
     elif key and (source := _valid_copy(value, key.public)):

@@ -49,10 +49,12 @@ def affected_writers(
     writers: set[str],
     rolled_back: Sequence[ReplicaRow],
 ) -> set[str]:
-    """Return the workloads in ``writers`` whose data a failed revision may have changed.
+    """Return those ``writers`` (workloads with volumes) whose data a failed update may affect.
 
-    ``earlier`` has the revisions since the last one that ran. A client can migrate the data of a
-    workload that it needs, so that data counts until the client's old revision works on it.
+    ``earlier`` are the revisions from the rollback target up to the failed one, and ``rolled_back``
+    the replicas that return to an earlier revision. A changed workload may have migrated the data
+    of another, such as its database. So other workloads' data counts too, until the changed
+    workloads are healthy again on their old revision. A changed job may have affected any data.
     """
     changed = _changed_workloads(failed, earlier)
     if not changed or any(each.run for each in changed):  # a job may connect to anything
@@ -79,7 +81,12 @@ def _changed_workloads(failed: Deployment, earlier: Sequence[Deployment]) -> lis
 def has_spared_leaders(
     failed: Deployment, earlier: Sequence[Deployment], rolled_back: Sequence[ReplicaRow]
 ) -> bool:
-    """Return whether a revision changed only ``leader`` workloads, and restarted no leader."""
+    """Return whether a failed revision ran only on standbys of ``leader`` workloads.
+
+    That is so if it changed no other workload, has no run-once job, and each site's leader has been
+    running since before it was signed. ``earlier`` are the revisions to compare it with, and
+    ``rolled_back`` the replicas that return to an earlier revision.
+    """
     changed = _changed_workloads(failed, earlier)
     has_job = any(each.run and each.run.is_once for each in failed.workloads)
     if has_job or not all(each.leader for each in changed):
@@ -103,7 +110,7 @@ def untouched_volumes(deployment: Deployment, affected: set[str]) -> frozenset[s
 
 
 def at_reached_sites(rows: Iterable[ReplicaRow], rollout: RolloutRow) -> list[ReplicaRow]:
-    """Return the replicas at the sites that a rollout has reached, or all if there are none."""
+    """Return the replicas at the sites that a rollout has reached, or else all replicas."""
     reached = {
         unit.node
         for unit in rollout.units
@@ -121,7 +128,11 @@ def reported_data(name: str, nodes: Iterable[NodeRow]) -> list[tuple[NodeRow, Da
 
 
 def expecting_points(nodes: Sequence[NodeRow]) -> list[NodeRow]:
-    """Return the devices that can have restore points: with a local copy, or with a neighbour."""
+    """Return the devices for which restore points can be expected.
+
+    Restore points are made from a copy of the data. So the device needs a local copy, or another
+    device at its site.
+    """
     sizes = Counter(node.site for node in nodes)
     return [
         node
@@ -179,10 +190,13 @@ def find_update_points(
 def since_healthy_revision(
     points: UpdatePoints, rolled_back: Sequence[ReplicaRow], healthy_until: int
 ) -> UpdatePoints:
-    """Return an update's restore points, narrowed to the last one if its data was known to work.
+    """Choose the restore point to recommend when the last of several updates in a row has failed.
 
-    It worked if the deployment was healthy until that revision. It also did if a revision from
-    within the series of updates works on the present data.
+    By default, that is the point before the first update, and ``points`` is returned unchanged. The
+    point before the last update is chosen instead if the data was still good then. That is known if
+    the deployment was healthy when the last update began; ``healthy_until`` is then that update's
+    revision, and otherwise 0. It is also known if the ``rolled_back`` replicas now run the revision
+    before it without problems.
     """
     first = points.first
     last = points.last

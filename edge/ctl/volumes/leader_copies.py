@@ -15,7 +15,10 @@ REPLACES_OTHERS = "the other devices set their copies aside, and copy this data;
 
 
 def is_listed(row: ReplicaRow) -> bool:
-    """Return whether a replica is online, and its copy has every acknowledged write."""
+    """Return whether a ``leader`` workload's replica is online and on the in-sync list.
+
+    Its data then has every acknowledged write.
+    """
     role = conditions.find(row, conditions.ROLE)
     return role is not None and row.state != "unknown" and bool(role.values.get("listed"))
 
@@ -29,7 +32,10 @@ def leader_fence(row: ReplicaRow) -> str:
 
 
 def mark_roles(listing: FleetVolumes, replicas: Iterable[ReplicaRow]) -> FleetVolumes:
-    """Mark the volumes of each replica with ``leader`` as current or outdated."""
+    """Return the volume listing with a note on each volume of a ``leader`` workload.
+
+    The note says whether the volume is the leader's data, a standby's current copy, or outdated.
+    """
     reasons = {row.slot: _describe_role(row) for row in replicas}
 
     def mark(row: VolumeRow) -> VolumeRow:

@@ -107,7 +107,7 @@ class PointRow(Struct, frozen=True, kw_only=True):
 
 
 class BackupRow(Struct, frozen=True, kw_only=True):
-    """One volume of a backup, which the device ``node`` can restore."""
+    """A row of `edgectl volumes` for one volume in a backup; the device ``node`` can restore it."""
 
     deployment: str
     volume: str

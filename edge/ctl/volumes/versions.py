@@ -43,7 +43,11 @@ def require_complete(row: VersionRow, problem: str) -> None:
 
 
 def standby_source(row: VersionRow) -> VolumeVersion | None:
-    """Return the request field that selects a copy, restore point or backup; None for a volume."""
+    """Return the reference by which a device finds this copy, restore point or backup.
+
+    It is sent in a request as the source of the data. An ordinary volume needs none, and gives
+    None.
+    """
     if isinstance(row, BackupRow):
         return VolumeVersion(kind="backup", id=row.key)
     if isinstance(row, PointRow):
@@ -129,9 +133,11 @@ def _is_complete(row: VersionRow) -> bool:
 def standby_warning(
     node: NodeRow, deployment: str, unit: Collection[str], promoted: Collection[str] = ()
 ) -> str:
-    """Warn if an older device would get too many diverged volumes to be a standby, or return "".
+    """Return a warning if setting data aside would keep ``node`` from being a standby, or "".
 
-    ``promoted`` names the device's volumes that become current.
+    An older edge-node does not act as a standby once it has too many diverged volumes. ``unit``
+    names the volumes that are replicated together. ``promoted`` are the device's diverged volumes
+    that become current, and so no longer count.
     """
     stored = (each for each in node.volumes or () if each.volume not in promoted)
     count = 1 + data_moves.count_diverged(stored, deployment, unit)
