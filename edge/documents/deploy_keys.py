@@ -38,7 +38,11 @@ class RestrictedKey(model.Value, frozen=True):
 
     @property
     def is_support(self) -> bool:
-        """Return whether this is a support key: read-only, plus the `edge.remote.support` calls."""
+        """Return whether this is a support key.
+
+        Such a key is read-only, but may also read logs, restart replicas, reboot devices and run
+        scheduled jobs (`edge.remote.support`).
+        """
         return self.role == "read-only" and self.quota == SUPPORT_QUOTA
 
     @property

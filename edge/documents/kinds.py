@@ -155,9 +155,10 @@ def streams_for(recipients: Recipients, subject: str = "") -> list[str]:
 
 
 def with_site_stops(streams: Iterable[str], site: str) -> Iterator[str]:
-    """Yield these document names, with each deployment preceded by its stop order for a site.
+    """Yield the document names in ``streams``, adding a site's stop order before each deployment.
 
-    In this order, a device never has a revision that it could start without knowing of the stop.
+    A stop order is the document that `edgectl stop --site` signs. A device that gets it first
+    cannot start a revision's workloads before it learns that they are stopped.
     """
     for stream in streams:
         kind, _, name = stream.partition("/")

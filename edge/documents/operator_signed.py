@@ -141,7 +141,10 @@ class Tombstone(Document, frozen=True, tag="tombstone"):
 
 
 class Emergency(model.Value, frozen=True):
-    """The revision and secrets for which ``--now`` skips update windows and `busy` probes."""
+    """An operator's permission (``--now``) to apply a revision or new secrets at once.
+
+    The updates that it names wait neither for an update window nor for a `busy` probe.
+    """
 
     revision: Digest | Literal[""] = ""
     """The digest of the freed revision, or "" for none.
@@ -284,7 +287,7 @@ class Maintenance(SettingsDocument, frozen=True, tag="maintenance"):
 
     @property
     def stream(self) -> str:
-        """Return the name of the revision history of this site's maintenance."""
+        """Return the document name that all versions of this site's maintenance period share."""
         return f"maintenance/{self.site}"
 
     def is_in_force(self, now: float, /) -> bool:

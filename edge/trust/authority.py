@@ -104,10 +104,11 @@ def verified_restricted_key(
 
 
 def are_restricted_keys_authorised(ledger: Ledger) -> bool:
-    """Return whether a current root key signed the stored list of restricted keys.
+    """Return whether the current root keys signed the stored list of restricted keys.
 
-    A rotation of the root keys signs the genuine list again. A list that was signed with a stolen
-    former key therefore fails this check.
+    That list has the deploy keys, read-only operators and support keys. When the root keys are
+    rotated, the genuine list is signed again. A list that was signed with a stolen former root key
+    therefore fails this check.
     """
     return meets_signature_threshold(ledger.roots[-1], ledger.restricted_keys_signers)
 

@@ -1,12 +1,13 @@
 """Gates each rollout wave on signed health reports from devices of earlier waves.
 
-A hub can hide a report, but cannot forge one. So a device in a later wave trusts a
-revision once enough devices have reported it healthy themselves: half of the devices
-that the previous wave names, at most `PROOFS_MAX`, or one if that wave is a percentage.
+A hub can hide a report, but cannot forge one. So a device in a later wave trusts a revision only
+once enough devices have themselves reported it healthy. It needs reports from half of the devices
+that the previous wave names, but at most `PROOFS_MAX`. If that wave is a percentage, one is enough.
 
-A device that has nothing to test *abstains*: the revision changes none of its replicas, or they
-wait for hardware. That is no proof, but it leaves fewer devices to take the half of. A wave needs
-no proof at all only if its own reports show that nothing in it can change.
+A device *abstains* if it has nothing to test: the revision changes none of its replicas, or they
+wait for hardware. It is then left out when that half is computed, but at least one healthy report
+is still needed. The only exception is a wave whose reports show that the revision can change
+nothing on any of its devices.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -54,7 +55,10 @@ def seen(report: Report, deployment: str, version: int) -> Seen | None:
 
 
 def is_proof(status: ReplicaStatus) -> bool:
-    """Return whether a replica passed its health checks, and its revision changed it."""
+    """Return whether a replica's status shows that its revision works.
+
+    The replica must have passed its bake time, and the revision must have changed its settings.
+    """
     return status.proved and not conditions.unchanged_code(status)
 
 
@@ -73,7 +77,11 @@ def replica_abstention(status: ReplicaStatus) -> str:
 
 
 def widest(codes: Iterable[str]) -> str:
-    """Return the strongest of the codes for having nothing to test; "" if there is none."""
+    """Return the abstention code that covers the most, or "" if ``codes`` has none.
+
+    Each code says where a revision changes nothing. From narrowest to widest, that is in the
+    device's replicas, in all workloads with ``every`` that it may run, or in its whole wave.
+    """
     known = (each for each in codes if each in ABSTENTION_CODES)
     return max(known, key=ABSTENTION_CODES.index, default="")
 
@@ -107,10 +115,11 @@ def is_enough(
 
 
 def _has_nothing_to_test(deployment: str, rollout: Rollout, wave: int, codes: list[str]) -> bool:
-    """Return whether the previous wave's reports show that the revision changes nothing there.
+    """Return whether the revision changes nothing in the wave before ``wave``.
 
-    The waves before that one need no check here. A device gets the revision only after it has
-    verified that its own wave is open.
+    ``wave`` may then start without any healthy report. ``codes`` has the abstention code of each
+    earlier device whose report counts. Waves further back need no check here: those devices got the
+    revision only after verifying that their own wave could start.
     """
     named = _named(deployment, rollout, wave - 1)
     unchanged_waves = codes.count(UNCHANGED_WAVE)
@@ -122,7 +131,12 @@ def _has_nothing_to_test(deployment: str, rollout: Rollout, wave: int, codes: li
 def pick_abstentions(
     deployment: str, rollout: Rollout, wave: int, abstentions: Abstentions
 ) -> list[str]:
-    """Choose the devices with nothing to test whose reports the hub forwards to a later wave."""
+    """Choose the abstaining devices whose reports the hub forwards to the devices of ``wave``.
+
+    A device abstains if it has nothing to test, and its report lowers the number of healthy reports
+    that ``wave`` needs. At most `ABSTENTIONS_MAX` are chosen, beginning with those that show the
+    most to be unchanged.
+    """
     counts_from = _counting(deployment, rollout, wave)
     counted = sorted(node for node in abstentions if counts_from(node) >= 0)
     counted.sort(key=lambda node: -ABSTENTION_CODES.index(abstentions[node]))

@@ -50,7 +50,7 @@ def authorising_keys(revision: Deployment, signers: frozenset[str]) -> frozenset
 
 
 def mount_target(workload: str, path: str) -> str:
-    """Return the name by which a deploy key's grant or release refers to a mounted image."""
+    """Return ``WORKLOAD:PATH``, the name of a mounted image in a deploy key's grant or release."""
     return f"{workload}:{path}"
 
 

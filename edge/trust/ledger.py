@@ -94,10 +94,14 @@ class Approval(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 class Ledger:
     """The store of verified documents, against which new documents are checked.
 
-    Only `record` adds to it. ``anchor`` is the fingerprint of the root keys where verification
-    starts. On a device, those are its join file's, so it differs between the devices of a fleet.
-    ``me`` is the device's id on a device, and "" elsewhere. ``counts_uses`` is set on the hub,
-    which sees every device that uses a join token.
+    Only `record` adds to it.
+
+    ``anchor`` is the fingerprint of the root keys from which verification starts. A device takes it
+    from its join file, so devices that joined before and after a key rotation have different
+    anchors.
+
+    ``me`` is the device's ID on a device, and "" elsewhere. ``counts_uses`` is true on the hub,
+    which alone sees every device that uses a join token, and so can count them.
     """
 
     fleet: str
@@ -187,7 +191,10 @@ class Ledger:
         return self.newest(Control)
 
     def is_emergency(self, name: str, version: int) -> bool:
-        """Return whether a revision is the newest, and an operator has signed ``--now`` for it."""
+        """Return whether revision ``version`` of a deployment skips update windows and busy probes.
+
+        It does if it is the newest revision, and an operator has signed ``--now`` for it.
+        """
         control = self.controls.get(name)
         head = self.heads.get(f"deployment/{name}")
         if control is None or control.emergency is None or head is None or not head.digest:
@@ -195,7 +202,10 @@ class Ledger:
         return (head.counter[0], head.digest) == (version, control.emergency.revision)
 
     def is_emergency_secret(self, name: str, version: int) -> bool:
-        """Return whether an operator has signed ``--now`` for this version of a secret value."""
+        """Return whether this version of a secret skips update windows and busy probes.
+
+        It does if an operator has signed ``--now`` for it. ``name`` includes the deployment.
+        """
         control = self.controls.get(deployment_of(name))
         emergency = control.emergency if control else None
         return emergency is not None and emergency.secrets.get(name) == version

@@ -1,8 +1,9 @@
 """Lets a rollout continue after its canary has failed over or moved to a device of a later wave.
 
-- A pass of a moved replica counts as the report of a first-wave device at the same site, if one
-  report is all that the second wave needs. So a device has always tested the revision, and the
-  signed sites limit which one. With waves of sites, it counts as one report of its site's wave.
+- If the moved replica passes its bake time, its new device may report in place of a first-wave
+  device at the same site. This applies only if the second wave needs just one report. A device has
+  thus always tested the revision, and it is one that an operator has put at the canary's site.
+- If the waves consist of sites, such a report counts as one report of its site's wave.
 - A deployment with a single replica or group is its own canary wherever it has moved, because no
   other replica waits for its result.
 """
@@ -15,9 +16,11 @@ from edge.trust import evidence
 
 
 def canaries_by_site(deployment: Deployment, sites: Mapping[str, str]) -> dict[str, str]:
-    """Return, for each site, the canary device in whose place a moved replica may report.
+    """Map each site to one of its canary devices, for crediting the report of a moved replica.
 
-    ``sites`` maps each device to its site.
+    If a replica has moved within the site and passes its bake time, that counts as a report of this
+    canary. Sites where the module's rules do not allow this are left out. ``sites`` maps each
+    device to its site.
     """
     rollout = deployment.rollout
     if rollout is None or not rollout.waves[1:]:
@@ -30,10 +33,10 @@ def canaries_by_site(deployment: Deployment, sites: Mapping[str, str]) -> dict[s
 
 
 def reports_itself(deployment: Deployment, node: str, canary: str) -> bool:
-    """Return whether one wave names both ``node`` and ``canary``.
+    """Return whether the devices ``node`` and ``canary`` are listed in the same rollout wave.
 
-    The report of ``node`` then already counts for that wave, and must not count again for
-    ``canary``.
+    If a replica has moved from ``canary`` to ``node``, the report of ``node`` then already counts
+    for that wave. It must not count a second time, in place of the report of ``canary``.
     """
     waves = deployment.rollout.waves if deployment.rollout else ()
     return any(node in each.nodes and canary in each.nodes for each in waves)

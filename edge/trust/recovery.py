@@ -1,8 +1,13 @@
 """How a recovery file appears in the fleet's list of trusted keys.
 
-The file appears as a spare root key, and as an operator that never expires and whose signing key
-was discarded. edgectl encrypts each secret for all operators, so even older releases include the
-file. The operator's name contains the start of the root key. That links the two without a new
+A recovery file is kept offline. If the other keys are lost, it controls the fleet and decrypts its
+secrets. It has two entries in the list:
+
+- A spare root key.
+- An operator that never expires, and whose signing key was discarded. edgectl encrypts each secret
+  for all operators, so even its older releases encrypt for the recovery file.
+
+The operator's name contains the start of the root key. That links the two entries without a new
 field, which older releases would reject.
 """
 

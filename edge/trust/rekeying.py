@@ -1,7 +1,8 @@
 """Finds the hub keys and CAs that `edge-hub rekey` has retired, and that may have been stolen.
 
-That command marks the serial number of its CA. The mark is therefore in the fleet's signed key
-lists, where it survives the loss of the hub's database, and every release can read those lists.
+That command creates a CA certificate whose serial number has a fixed prefix. The certificate is in
+the fleet's signed key lists, so the keys of all earlier lists can be recognised as retired. This
+survives the loss of the hub's database, and needs no new field that older releases would reject.
 """
 
 import base64
@@ -20,7 +21,10 @@ def count_retired_lists(chain: Sequence[Trust]) -> int:
 
 
 def is_retired(chain: Sequence[Trust], key: str, ca: str) -> bool:
-    """Return whether a rekey has replaced this signing key or this CA certificate."""
+    """Return whether `edge-hub rekey` has retired this hub signing key or this CA certificate.
+
+    ``chain`` has every version of the fleet's key list, oldest first.
+    """
     retired = chain[: count_retired_lists(chain)]
     keys = {hub.key for each in retired for hub in each.hubs}
     cas = {hubkeys.ca_certificate(each.ca).strip() for each in retired}

@@ -1,9 +1,9 @@
 """Verification rules for releases: revisions that a deploy key signed.
 
-A release must be the revision that an operator granted, except for the images of workloads that
-name a deploy key. Each such image must be signed by a key that its own workload names. Here, a
-mounted image counts as a workload of its own (`grants.release_targets`).
-docs/adr/0026-deploy-keys.md gives the reasons.
+An operator's grant names the revision on which releases are based. A release may differ from that
+revision only in the images of workloads that have `deploy_keys`. Each such image must be signed by
+one of its own workload's keys. Here, a mounted image counts as a workload of its own
+(`grants.release_targets`). docs/adr/0026-deploy-keys.md gives the reasons.
 """
 
 import re

@@ -1,9 +1,12 @@
 """The root keys that a fleet has had, and the fingerprints with which people identify them.
 
 An operator's new machine downloads every version of the fleet's key list, and checks them against
-the fleet's fingerprint. That covers the current root keys, so that a former key cannot sign a rival
-history. It also covers the first ones, so that a hub cannot invent earlier versions with operators
-of its own. A new device needs no earlier version, so a join file pins only the current keys
+the fleet's fingerprint. The fingerprint is a hash of two things:
+
+- The current root keys, so that a former key cannot sign a different history.
+- The first root keys, so that a hub cannot invent earlier versions with operators of its own.
+
+A new device needs no earlier version, so a join file pins only the current keys
 (`edge.trust.ledger.root_fingerprint`).
 """
 
@@ -16,7 +19,11 @@ from edge.trust.ledger import Ledger, root_fingerprint
 
 
 def fingerprint(anchor: str, root: KeySet) -> str:
-    """Return the fleet's fingerprint for these root keys; for the first keys it is ``anchor``."""
+    """Return the fingerprint that identifies the fleet while ``root`` are its root keys.
+
+    ``anchor`` is the fingerprint of the fleet's first root keys. It is returned unchanged for those
+    keys, and is hashed together with any later ones.
+    """
     current = root_fingerprint(root)
     if current == anchor:
         return anchor

@@ -1,13 +1,15 @@
 """Starts a rollout wave only after the workloads in ``fail_on`` have passed in an earlier one.
 
-`edge.trust.evidence` accepts a report in which any replica has passed. A healthy database could
-thus open the next wave for an untested camera workload. So each ``fail_on`` workload must itself
-have passed, on half of the wave's devices that run it.
+`edge.trust.evidence` accepts a device's report if any of its replicas has passed the bake time. A
+healthy database could thus start the next wave for an untested camera workload. So each workload
+with a rule in ``fail_on`` must itself have passed, on half of the wave's devices that run it.
 
-The operator signs on how many devices of each wave the revision changes the workload, and only
-their results count. A deploy key's release has no such numbers of its own. But a new image changes
-a workload on every device or on none, so there an unchanged replica shows that there is nothing to
-test.
+For each wave, the signed revision states on how many devices it changes each workload. Only the
+results of changed replicas count towards that number.
+
+A deploy key's release has no such numbers of its own, so unchanged replicas count there too. This
+is safe, because a new image changes a workload on every device or on none. An unchanged replica
+thus shows that there is nothing to test.
 """
 
 from collections.abc import Collection, Iterator, Mapping
@@ -42,9 +44,10 @@ class Hosts(NamedTuple):
     """Whether the revision is known to change the workload on them."""
 
     def includes(self, wave: int, *, is_unchanged: bool) -> bool:
-        """Return whether a replica that has passed in ``wave`` counts towards these devices.
+        """Return whether a replica that passed in ``wave`` counts for the expected devices.
 
-        An unchanged replica does not count if the revision is known to change the workload on them.
+        It must be in the same wave as they are. If the revision is known to change the workload on
+        them, a replica that it has left unchanged does not count.
         """
         return wave == self.wave and not (is_unchanged and self.are_changed)
 
@@ -78,7 +81,11 @@ def find_passes(
 
 
 def _needs_no_test(status: ReplicaStatus) -> bool:
-    """Return whether a replica passed its checks, or is unchanged and lacks its hardware."""
+    """Return whether a rollout need not wait any longer for this replica's health.
+
+    Either the replica has passed its bake time, or the revision did not change it and it cannot
+    start because hardware that it needs is unplugged.
+    """
     kinds = {each.kind for each in status.conditions}
     return conditions.has_passed(status) or kinds >= {conditions.UNCHANGED, conditions.HARDWARE}
 
@@ -89,9 +96,10 @@ def _watched_workloads(deployment: Deployment) -> set[str]:
 
 
 def expected_hosts(deployment: Deployment, wave: int) -> dict[str, Hosts]:
-    """Return the expected devices of each workload that a revision may change in a wave.
+    """Map each workload that a revision may change in ``wave`` to its number of devices there.
 
-    The result is empty if the rollout has no ``fail_on``.
+    The numbers come from the signed rollout settings. The result is empty if the rollout has no
+    ``fail_on``.
     """
     if deployment.rollout is None or not deployment.rollout.fail_on:
         return {}
@@ -105,9 +113,10 @@ def expected_hosts(deployment: Deployment, wave: int) -> dict[str, Hosts]:
 
 
 def needed(deployment: Deployment, wave: int) -> dict[str, Hosts]:
-    """Return the devices on which each ``fail_on`` workload must pass before ``wave`` starts.
+    """Return, for each ``fail_on`` workload, the earlier wave that must test it before ``wave``.
 
-    They are those of the last earlier wave that tests the workload.
+    That is the last earlier wave in which the revision may change the workload. Each `Hosts` has
+    that wave's index, and the number of its devices that run the workload.
     """
     watched = _watched_workloads(deployment)
     earlier = (expected_hosts(deployment, index) for index in range(wave))

@@ -25,5 +25,8 @@ def routes(hubs: Sequence[HubSite], *, has_proxy: bool) -> tuple[HubSite, ...]:
 
 
 def api_urls(hubs: Sequence[HubSite], *, has_proxy: bool) -> tuple[str, ...]:
-    """Return the URLs of the API, including the spare ones, in the order to try them."""
+    """Return all API URLs in the fleet's list of hubs, in the order in which to try them.
+
+    The main and the shared-port address come first (`routes`), followed by any other entries.
+    """
     return tuple(dict.fromkeys(each.url for each in (*routes(hubs, has_proxy=has_proxy), *hubs)))

@@ -1,10 +1,13 @@
 """Rules for taking over the devices of an operator who was removed or has expired (lapsed).
 
-A new machine rejects what such an operator signed, and so does not recognise the older devices.
-A device that was offline rejects the deletions and rollout commands that it missed. Most of these
-documents can be signed again as new versions. A join token has only one version, and enrolment
-records refer to it for ever, and a secret's new version would restart containers. So these two keep
-their content, and only get other signatures.
+A newly set up device or `edgectl` rejects what such an operator signed, and so does not recognise
+the devices that they enrolled. A device that was offline rejects the deletions and rollout commands
+that it missed. A current operator must therefore sign those documents again.
+
+Most are signed as a new version. Two kinds keep their content, and only get new signatures:
+
+- Join tokens, because enrolment records refer to a token's only version for ever.
+- Secrets, because a new version would restart containers.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -36,8 +39,8 @@ def lapsed_documents(
 ) -> dict[str, list[CountersignedDocument]]:
     """Return the documents in use whose signer was removed or has expired, by the signer's name.
 
-    They need a current operator's countersignature. Of a fleet's deletions and unused join tokens,
-    only those in ``others`` are checked.
+    They need a current operator's countersignature. Deletions and unused join tokens do not count
+    as in use; pass any that should be checked too in ``others``.
     """
 
     @cache  # thousands of devices share a few signers
@@ -167,9 +170,10 @@ def adoptable_tokens(ledger: Ledger, now: float) -> Iterator[Voucher]:
 
 
 def closed_tokens(ledger: Ledger, operator: str, now: float) -> Iterator[Voucher]:
-    """Yield the countersigned join tokens that admit no devices because of this former operator.
+    """Yield the countersigned join tokens that still cannot enrol devices because of ``operator``.
 
-    They still carry that operator's signature, whose key was removed or has expired.
+    That operator was removed or has expired, and a token enrols no devices while it carries their
+    signature. Tokens that are used up, expired or revoked are left out.
     """
     for token in unspent_tokens(ledger, now):
         signers = ledger.signed.get(token.stream, frozenset())
@@ -184,7 +188,10 @@ def _lapsed_names(ledger: Ledger, signers: frozenset[str], now: float) -> list[s
 def is_valid_as_new(
     document: Voucher | Secret, signers: frozenset[str], ledger: Ledger, now: float
 ) -> bool:
-    """Return whether a new machine, which has no earlier copy, would accept these signatures."""
+    """Return whether a join token or secret with these signers would be accepted if it were new.
+
+    That is how a newly set up device or `edgectl` sees it, which has no earlier copy to rely on.
+    """
     context = VerificationInput(
         document=document, digest="unseen", signers=signers, ledger=ledger, now=now
     )
@@ -194,10 +201,14 @@ def is_valid_as_new(
 def accept_countersignature(
     verdict: Known, stored: bytes, ledger: Ledger, now: float | None
 ) -> Accepted | Known:
-    """Accept a known join token or secret again, if new signatures make it valid once more.
+    """Decide whether a countersigned join token or secret replaces the copy that is stored.
 
-    ``stored`` is the signed copy that is already stored. If the new signatures are not accepted,
-    the result is `Known` with that copy. ``now`` is None when stored documents are loaded again.
+    ``verdict`` has the received copy, whose content is already known. ``stored`` is the stored copy
+    with its signatures. The result is `Accepted` if the new signatures make the document valid once
+    more, and otherwise `Known`, which keeps the stored copy.
+
+    ``now`` is None while documents are reloaded from storage, which skips the checks that depend on
+    time.
     """
     document = verdict.document
     if not isinstance(document, Voucher | Secret) or verdict.envelope == stored:
