@@ -149,9 +149,11 @@ class _Fleet(msgspec.Struct, frozen=True, kw_only=True):
         return max(nodes, key=lambda name: (nodes[name], name), default=None)
 
     def returns_to_data(self, slot: Slot, group: _Group) -> bool:
-        """Return whether a replica should move back to the device on which it left its volumes.
+        """Return whether a replica should move back to another device that has its volumes.
 
-        This applies after a manifest edit, and only to a workload's single replica.
+        This happens if its replicated data is at another site. It also happens after a manifest
+        edit that adds a named volume, or groups replicas that run on different devices. It never
+        applies to one of several numbered replicas, or to a per-device replica.
         """
         ask = group.ask
         if not (ask.beside or ask.workload.volumes) or slot_kinds.is_per_device(ask.workload):
@@ -192,10 +194,12 @@ def assign(
 ) -> Placement:
     """Schedule the replicas of ``requests`` on ``nodes``.
 
-    ``current`` is the present placement. Deployments in it that are not in ``requests``
-    keep their resources and are not part of the result. A replica that is no longer
-    requested (fewer replicas, a removed label) reserves nothing, but the new replicas of the
-    deployments in ``first`` get its resources before any others do.
+    ``current`` is the present placement. Deployments in it that are not in ``requests`` keep their
+    resources and are not part of the result. A replica that is no longer requested (fewer replicas,
+    a removed label) frees its resources.
+
+    ``first`` names the deployments whose new replicas are placed before all others, so that they
+    get such freed resources.
     """
     by_name = {node.name: node for node in sorted(nodes, key=lambda node: node.name)}
     loads = {name: Load() for name in by_name}

@@ -49,7 +49,11 @@ def drain_moves_data(
 
 
 def is_moved_by_device(node: NodeView, group: Collection[Workload]) -> bool:
-    """Return whether a drained device is healthy and will move these workloads' data itself."""
+    """Return whether a drained device will hand these workloads' data over to another device.
+
+    The drain must be one that moves their data. The device must be online and not sick, and must
+    report its replication status.
+    """
     is_able = node.is_working and node.data is not None
     return is_able and drain_moves_data(node.scheduling, node.labels, group)
 
@@ -114,9 +118,11 @@ def is_excluded_from_backup(deployment: Request | None, volume: str) -> bool:
 
 
 def backup_names(deployment: Request | None, volume: VolumeStatus) -> frozenset[str]:
-    """Return the names under which a volume's backups are recorded; none without ``backup``.
+    """Return the volume names under which to look for a backup of ``volume``.
 
-    A volume for an image's ``VOLUME`` path is stored with the named volumes of its unit.
+    A named volume is recorded under its own name. An anonymous volume (an image's ``VOLUME`` path)
+    is saved with its unit's named volumes, so their names are returned. The result is empty if no
+    ``backup`` table covers the volume.
     """
     if deployment is None:
         return frozenset()

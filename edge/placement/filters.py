@@ -123,9 +123,10 @@ def reason(ask: Ask, node: NodeView, load: Load) -> str | None:
 
 
 def _changes_only_other_values(ask: Ask, node: NodeView) -> bool:
-    """Return whether an update leaves a workload the same on this device.
+    """Return whether an update changes a workload only for other devices or sites.
 
-    Only the placeholder values or holds of other devices and sites may differ.
+    Such an update changes their ``@{key}`` values, or what `edgectl rollout hold` keeps for them.
+    The workload that results for ``node`` stays the same.
     """
     if ask.was is None:
         return False

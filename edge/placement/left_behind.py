@@ -208,9 +208,11 @@ def _has_own_data(node: NodeView, slots: Sequence[str]) -> bool:
 def _unassigned_successor(
     volume: VolumeStatus, owners: Iterable[Workload], assigned: Collection[Slot]
 ) -> Slot:
-    """Return the unassigned replica that needs a volume after its workload was renamed, or "".
+    """Return the replica that inherits a volume after a rename, if it has no device yet; or "".
 
-    It has the same number or site as the replica that last used the volume.
+    ``owners`` are the workloads that now own the volume, and ``assigned`` the replicas that have a
+    device. The inheriting replica has the same number or site as the replica that last used the
+    volume.
     """
     _, separator, suffix = parts_of(volume.slot)
     for workload in owners:
@@ -227,10 +229,11 @@ def _per_device_successor(
     replicas: Iterable[Sequence[Slot]],
     nodes: Mapping[NodeName, NodeView],
 ) -> Slot:
-    """Return the per-device replica that now needs a volume after an edit of ``every``, or "".
+    """Return the replica that inherits a volume after its workload became per-device, or "".
 
-    Only a volume of the first replica (of the fleet or of a site) counts. The edit may have removed
-    the other replicas on purpose.
+    ``node`` stores the volume, and ``replicas`` has the replica IDs of each workload that owns it.
+    Only the volume of replica number 1 (of the fleet or of a site) is inherited, because the edit
+    of ``every`` may have removed the other replicas on purpose.
     """
     if not slot_kinds.is_first_replica(volume.slot):
         return Slot("")

@@ -1,16 +1,16 @@
 """Data locality: finds the device that has the volumes of a replica being scheduled.
 
-A volume can exist on several devices, for example after a failover. The first match
-wins:
+A volume can exist on several devices, for example after a failover. The first match wins:
 
-1. the device that `edgectl volumes reattach` named;
-2. for replicated volumes, the current original and then the copies (`edge.placement.replicated`);
-3. the device of a renamed workload that mounted the same volume until now;
-4. the device that the replica ran on last, or the one to which that device handed its data,
-   unless the replica went there while its named volumes were not mounted;
-5. a device with a volume that this replica used earlier;
-6. a device with a volume of that name that no replica of this workload used, or only one from
-   before an edit of ``every``.
+1. The device that `edgectl volumes reattach` named.
+2. For replicated volumes, the current original and then the copies (`edge.placement.replicated`).
+3. The device of a renamed workload that mounted the same volume until now.
+4. The device that the replica ran on last, or the one to which that device handed its data. If the
+   replica moved there at a time when it did not mount its named volumes, the device that still has
+   those volumes comes first.
+5. A device with a volume that this replica used earlier.
+6. A device with an unclaimed volume of the same name. Either no replica of this workload has used
+   it, or only a replica whose ID an edit of ``every`` has since removed.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -99,7 +99,10 @@ class VolumeIndex:
 
     @cached_property
     def _by_user(self) -> dict[tuple[str, ...], list[tuple[NodeName, VolumeStatus]]]:
-        """Index the volumes by deployment, last workload and site. The site "" has them all."""
+        """Index the named volumes by deployment, the workload that last used them, and site.
+
+        Each volume is also listed under the site "", for a search of the whole fleet.
+        """
         index: dict[tuple[str, ...], list[tuple[NodeName, VolumeStatus]]] = {}
         for (name, deployment), stored in self._named.items():
             for volume, site in product(stored, {"", self._nodes[name].site}):
@@ -182,10 +185,10 @@ class VolumeIndex:
         return next((each.node for each in self._replicated(_members(ask, slot))), None)
 
     def stranded_data_location(self, ask: Ask, slot: Slot, device: NodeName) -> NodeName | None:
-        """Return the device with a replica's replicated data, if that is at another site.
+        """Return the device with a replica's replicated data, if that data is only at another site.
 
-        Return None if the site of ``device`` has the data. Data does not move between sites, so the
-        replica would otherwise wait on ``device`` for ever.
+        ``device`` is where the replica is assigned now; the result is None if its site has the
+        data. Data does not move between sites, so the replica must move, or it would wait for ever.
         """
         members = _members(ask, slot)
         if not (_replicated_volumes(members) and self._is_online(device)):
@@ -207,18 +210,19 @@ class VolumeIndex:
         return own[0][0] if own else None
 
     def remounted_data_location(self, ask: Ask, slot: Slot) -> NodeName | None:
-        """Return the device that has a replica's unreplicated volumes, if it may run there.
+        """Return the device on which a replica has left unreplicated volumes that it mounts again.
 
-        Return None if the replica's last device already has one of them.
+        Return None if the replica may not run there, or if its last device has one of the volumes.
         """
         name = self._find_device_with_volumes(_members(ask, slot))
         return name if name and _is_allowed(ask, self._nodes[name]) else None
 
     def _find_device_with_volumes(self, members: Members) -> NodeName | None:
-        """Return the device that stores this group's named volumes.
+        """Return the device on which a group of replicas has left its named volumes, or None.
 
-        Return None if the volumes are replicated or were handed over. Also return None if the
-        group's last device already has one of them. Its anonymous volumes do not count.
+        ``members`` are the replicas that run together. Nothing is left behind if the volumes are
+        replicated or were handed over, or if the group's last device has one of them. Anonymous
+        volumes on that device do not count.
         """
         if _replicated_volumes(members):
             return None

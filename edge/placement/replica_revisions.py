@@ -31,8 +31,9 @@ def replica_settings(
 ) -> FailoverSettings | None:
     """Return the revision whose failover settings apply to a replica; None if it is unknown.
 
-    ``recorded`` has each replica's revision. A replica uses the settings of its `together` group,
-    except that it needs a lease while its own revision is ``strict``.
+    ``recorded`` maps each replica ID to the number of the revision that it runs. A member of a
+    `together` group normally uses the group's revision (`unit_revision`). But while its own
+    revision is ``strict`` and the group's is not, it keeps its own, and so still needs a lease.
     """
     unit = unit_revision(slot, recorded, revisions, newest)
     if unit is None:
@@ -57,9 +58,11 @@ def replica_settings(
 def _with_secrets_in_use(
     group: Deployment, slot: str, recorded: Mapping[str, int], revisions: RevisionsByKey
 ) -> Deployment:
-    """Return a group's revision in which each member has the secrets of the revision it runs.
+    """Return a copy of the revision ``group`` that lists the secrets which its members use now.
 
-    A member's update may still be waiting for a new secret.
+    Each workload gets the secrets of the revision that its replica runs, according to ``recorded``.
+    A member may be behind its group, because its update waits for a new secret. ``slot`` is the ID
+    of any member.
     """
     _, separator, suffix = parts_of(slot)
     workloads = []
@@ -75,9 +78,11 @@ def unit_revision(
 ) -> Deployment | None:
     """Return the revision of a replica, or of its `together` group; None if it is unknown.
 
-    ``recorded`` has each replica's revision. A group's members are updated one by one, and the
-    group has the highest of their revisions. If that is not the newest revision, the result is None
-    unless ``recorded`` has every member, because the hub may have dissolved the group.
+    ``recorded`` maps each replica ID to the number of the revision that it runs. A group's members
+    are updated one by one, and the group counts as being on the highest of their revisions.
+
+    A group that is not on ``newest`` is unknown if ``recorded`` lacks one of its members, because
+    the hub may have dissolved that group.
     """
     if not newest.fallback:
         return newest if slot in recorded else None
@@ -122,11 +127,11 @@ def is_superseded(version: int, newest: Deployment | None) -> bool:
 
 
 def oldest_accepted(newest: Deployment) -> int:
-    """Return the oldest revision that a device stores when its site's failover plan lists it.
+    """Return the number of the oldest revision that a device accepts from its failover plan.
 
-    That is normally the rollback target. If sites can delay their updates, it is any revision. This
-    is safe, because a takeover runs an old revision only if a neighbour has recorded that it ran
-    it.
+    That is normally the rollback target of ``newest``. If sites can delay their updates, a
+    neighbour may be far behind, so the result is 1. This is safe, because a takeover starts an old
+    revision only if a neighbour has recorded that the replica ran that revision.
     """
     return 1 if newest.fallback and newest.lets_sites_wait else newest.fallback
 
@@ -134,6 +139,10 @@ def oldest_accepted(newest: Deployment) -> int:
 def superseded_in_plan(
     entries: Iterable[PlanSlot], newest: Mapping[str, Deployment]
 ) -> set[tuple[str, int]]:
-    """Return the superseded revisions in a site's failover plan, which its standbys need too."""
+    """Return the superseded revisions in a site's failover plan, as (deployment, number) pairs.
+
+    A superseded revision is older than the newest, and is not its rollback target. A replica still
+    runs it, so the standbys need it for a takeover.
+    """
     planned = {(deployment_of(each.slot), each.version) for each in entries}
     return {(name, each) for name, each in planned if is_superseded(each, newest.get(name))}

@@ -93,7 +93,10 @@ def _unit(deployment: Request, slot: str) -> Sequence[Workload]:
 
 
 def may_have_data(slot: str, node: str) -> bool:
-    """Return whether a device can have a replica's data; a per-device replica's is only on one."""
+    """Return whether the device ``node`` can have the data of the replica ``slot``.
+
+    The data of a per-device replica (``shop/till@n1``) can only be on that replica's own device.
+    """
     return slot.partition("@")[2] in {"", node}
 
 
@@ -122,8 +125,9 @@ def may_have_copy(
 ) -> bool:
     """Return whether a device may have a complete copy of a ``leader`` workload's volumes.
 
-    A device reports no replication status just after a boot, or while it has no replica. Its list
-    of stored volumes decides then.
+    ``names`` are the volumes of the replica ``slot``. The answer comes from ``data``, the device's
+    replication status. A device reports none just after a boot, or while it has no replica. It is
+    then enough that ``stored``, its list of volumes, has one of them.
     """
     if statuses := [each for each in data if describes(each, slot, names)]:
         return not all(each.is_blank for each in statuses)

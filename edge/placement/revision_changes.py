@@ -1,9 +1,9 @@
 """Compares two revisions as one device runs them. The hub and the devices both apply these rules.
 
-- A replica is *unaffected* if an update leaves it as it runs. It takes no turn, needs no window and
-  has no bake time.
-- A replica is *unchanged* if the rollback target has the same settings for it. Its pass says
-  nothing about the new revision (`edge.trust.evidence`).
+- A replica is *unaffected* if an update changes nothing about how it runs. It does not wait for the
+  disruption limits or an update window, and has no bake time.
+- A replica is *unchanged* if the rollback target has the same settings for it. Its good health then
+  does not show that the new revision works (`edge.trust.evidence`).
 """
 
 from collections.abc import Collection
@@ -54,10 +54,10 @@ def is_unchanged_in_wave(old: Deployment, new: Deployment, name: str, wave: Wave
 
 
 def _wave_settings(workload: Workload, wave: Wave) -> Workload:
-    """Return a workload's settings as they apply to one wave, for comparing revisions.
+    """Return a workload's settings as they apply to one rollout wave, for comparing revisions.
 
-    Holds are removed, because held sites are in no wave. So are the placeholder values of other
-    waves.
+    What `edgectl rollout hold` keeps for some sites is removed, because those sites are in no wave.
+    If the wave consists of sites, the ``@{key}`` values of other sites and devices are removed too.
     """
     own = _replica_settings(workload.with_program(None))
     if not wave.sites:
@@ -79,7 +79,11 @@ def _table_in_wave(table: ValueTable, wave: Wave) -> ValueTable:
 
 
 def _replica_settings(workload: Workload) -> Workload:
-    """Return a workload with the settings reset that do not change a running replica."""
+    """Return a copy of a workload without the settings that do not affect a running replica.
+
+    The replica count, the placement rules, the ``busy`` probe and the deploy keys are cleared, so
+    that a comparison of two revisions ignores them.
+    """
     return replace(
         workload,
         replicas=0,
@@ -113,10 +117,11 @@ def is_unaffected(
 
 
 def is_carried_over(old: Deployment, new: Deployment, device: LabelledDevice) -> bool:
-    """Return whether a revision only adds a hold or a stop to a rollout that is under way.
+    """Return whether a replica's health result from revision ``old`` also counts for ``new``.
 
-    It must change nothing that runs on the device. A replica that has passed the old revision's
-    health checks is then unaffected, even if it is a run-once job.
+    It does if ``new`` was signed during the rollout of ``old``, to stop workloads or to change the
+    sites under `edgectl rollout hold`. The workloads that still run must be unchanged on the
+    device. A replica that has passed is then not tested again, and a run-once job is not repeated.
     """
     if not new.fallback or old.fallback != new.fallback:
         return False
@@ -132,7 +137,7 @@ def active_workloads(revision: Deployment) -> set[str]:
 
 
 def has_same_checks(old: Deployment, new: Deployment) -> bool:
-    """Return whether two revisions have the same rollout settings, apart from their schedule.
+    """Return whether two revisions have the same rollout settings, apart from waves and window.
 
     A replica that has passed the bake time of one has then passed that of the other.
     """

@@ -22,7 +22,10 @@ def replica_id_separator(workload: Workload) -> str:
 
 
 def is_first_replica(slot: str) -> bool:
-    """Return whether an ID names the first replica of the fleet or of a site."""
+    """Return whether a replica ID has the number 1, either in the fleet or within its site.
+
+    Examples are ``shop/web.1`` and ``shop/db~north``. A per-device replica is never the first.
+    """
     _, separator, suffix = parts_of(slot)
     return site_and_number(slot)[1] == 1 if separator == "~" else (separator, suffix) == (".", "1")
 

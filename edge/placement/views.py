@@ -83,7 +83,10 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         return self.reporting and not self.has_resigned
 
     def is_serving(self, slots: Iterable[str]) -> bool:
-        """Return whether the device is online and can still run any of these replicas."""
+        """Return whether the device can still run at least one of the replicas ``slots``.
+
+        It must be online. If it is sick, one of those replicas must still be working on it.
+        """
         return self.is_working or (self.reporting and any(e in self.kept_slots for e in slots))
 
     @property

@@ -5,9 +5,11 @@ from edge.rollout.shapes import Rollout
 
 
 def watched_rules(rollout: Rollout | None, workload: Workload) -> tuple[str, ...]:
-    """Return the names of a workload's rules that can fail a rollout.
+    """Return the names of a workload's alert rules that fail the rollout if they fire.
 
-    An undo keeps the newest rollout settings, so ``fail_on`` may name a rule that is missing.
+    These are the rules in ``fail_on`` that have an ``above`` or ``below`` limit. A name that the
+    workload lacks is ignored: `rollout undo` restores old workloads, but keeps the newest
+    ``fail_on``.
     """
     named = rollout.fail_on if rollout else ()
     return tuple(

@@ -32,7 +32,10 @@ def clash(workload: Workload, rollout: Rollout) -> str:
 
 
 def rolls_back_start_first(old: Workload, new: Workload, rollout: Rollout) -> bool:
-    """Return whether a rollback may start the ``old`` container before ``new`` stops."""
+    """Return whether a rollback may start the restored container before it stops the failed one.
+
+    ``old`` is the workload to which the rollback returns, and ``new`` is the one that has failed.
+    """
     if old.run or new.run or old.replication or old.failover == "strict":
         return False
     return not (strategies.get_strategy(rollout.strategy).has_two_sets or clash(new, rollout))

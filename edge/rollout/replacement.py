@@ -30,8 +30,9 @@ msgspec omits only that object when encoding, and containers are identified by t
 def can_keep_container(old: Workload, new: Workload, device: LabelledDevice | None = None) -> bool:
     """Return whether an update from ``old`` to ``new`` can keep the running containers.
 
-    The new image may support additional architectures. Holds and placeholders are compared as
-    ``device`` resolves them; without one, a change for any device counts.
+    An image that only gains architectures counts as the same. With ``device``, the workloads are
+    compared as that device runs them, after its ``@{key}`` values and any `edgectl rollout hold`
+    are applied. Without it, a change for any device counts.
     """
     if device is not None:
         old = workload_on_device(old, device)

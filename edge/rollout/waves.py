@@ -60,7 +60,8 @@ def finder(deployment: str, rollout: Rollout) -> Callable[..., int]:
 def is_pair(wave: Wave) -> bool:
     """Return whether a wave has exactly two devices, and is not limited to one site.
 
-    The next wave then starts as soon as the revision has passed on either of them.
+    The next wave needs health reports from half of a wave's devices. So either device of such a
+    pair is enough, and the other is a spare canary.
     """
     return len(wave.nodes) == 2 and len(wave.sites) != 1  # noqa: PLR2004 - a pair
 

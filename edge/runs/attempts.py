@@ -13,9 +13,10 @@ DIGITS_PER_RUN = 14
 
 
 def run_id(name: str) -> int:
-    """Return the number that identifies a job run: its revision or its scheduled time.
+    """Return the number under which the attempts of a job run are counted, given the run's name.
 
-    Return 0 for a run that never becomes due again.
+    It is the revision of a run-once job (3 for ``shop/migrate@r3``), or the Unix time of a
+    scheduled run. It is 0 for any other run, such as one that a message has triggered.
     """
     suffix = name.partition("@")[2]
     is_revision = suffix.startswith("r") and suffix[1:].isdecimal()
@@ -24,10 +25,11 @@ def run_id(name: str) -> int:
 
 
 def merge(counts: Iterable[RunAttempts]) -> tuple[RunAttempts, ...]:
-    """Merge attempt counts, keeping the highest for each job run that may become due again.
+    """Merge several lists of a job's attempt counts, keeping one count for each run.
 
-    These are the last scheduled run, and the likely targets of a rollback: the last revision that
-    succeeded, and the newest revisions.
+    A count that records the run as done wins, and otherwise the highest. Only runs that a device
+    might start again are kept: the last scheduled run, and the runs of the revisions to which a
+    rollback is likely to return. Those are the last one that succeeded, and the newest ones.
     """
     ordered = sorted(counts, key=lambda each: (each.run, each.is_done, each.attempts))
     runs = {each.run: each for each in ordered if each.run and each.attempts}.values()
@@ -50,7 +52,11 @@ def decode_digits(text: str) -> Iterator[RunAttempts]:
 
 
 def encode_names(slot: str, counts: Iterable[RunAttempts]) -> list[str]:
-    """Encode a job's attempt counts as reserved entries of `Assignment.former_deployments`."""
+    """Encode a job's attempt counts as names, for the hub to send to the job's new device.
+
+    The names go into `Assignment.former_deployments`, because older releases would reject a new
+    field. Each has a reserved prefix with a hash of the replica ID ``slot``.
+    """
     return [_name_prefix(slot) + encode_digits([each]) for each in merge(counts)]
 
 

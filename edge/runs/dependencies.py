@@ -133,7 +133,11 @@ def is_run_once_job(name: str, workloads: Mapping[str, Workload]) -> bool:
 
 
 def may_run_until_stopped(name: str, workloads: Mapping[str, Workload]) -> bool:
-    """Return whether a job may be a daemon: it runs once, with retries and without a timeout."""
+    """Return whether the job ``name`` may really be a long-running service.
+
+    That is assumed of a run-once job with retries and without a timeout. While it runs,
+    `edgectl restart` treats such a job like a service.
+    """
     run = workloads[name].run if name in workloads else None
     return bool(run and run.retries and not run.has_timeout and is_run_once_job(name, workloads))
 
@@ -141,11 +145,14 @@ def may_run_until_stopped(name: str, workloads: Mapping[str, Workload]) -> bool:
 def is_port_wanted_by_dependency(
     ports: Iterable[Port], name: str, workloads: Mapping[str, Workload], local: Iterable[str] = ()
 ) -> bool:
-    """Return whether a dependency of the named workload publishes one of these host ports.
+    """Return whether a workload's old container blocks a host port that a dependency needs.
 
-    If the workload's old container has that port, waiting for the dependency would deadlock. A
-    port that the workload keeps does not count, because its update would not free that. A
-    dependency in ``site_needs`` counts only if it is among the device's ``local`` workloads.
+    The update of the workload ``name`` must then not wait for that dependency, or both would wait
+    for ever. ``ports`` are the old container's, and ``workloads`` are the new revision's.
+
+    A port that the workload still publishes in the new revision does not count, because the update
+    would not free it. A dependency in ``site_needs`` counts only if it is in ``local``, the
+    workloads on this device.
     """
     held = {(each.host, each.protocol) for each in ports}
     held -= {(each.host, each.protocol) for each in workloads[name].ports}
@@ -229,7 +236,10 @@ def split_site_needs(workload: Workload, workloads: Mapping[str, Workload]) -> W
 
 
 def _is_local(workload: Workload, needed: Workload) -> bool:
-    """Return whether a dependency must run on the workload's own device; a leader need not."""
+    """Return whether the dependency ``needed`` must run on the same device as ``workload``.
+
+    A dependency with ``leader`` never must, because its leader may be on any device of the site.
+    """
     return is_colocated(workload, needed) and needed.leader is None
 
 

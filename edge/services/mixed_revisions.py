@@ -1,9 +1,11 @@
 """Service names, ports and permissions while a deployment runs in several revisions.
 
-The result is a `Deployment` for `edge.services.policy` alone; no container is created from it.
+The revisions are merged into one `Deployment`. Only `edge.services.policy` uses it; no container is
+created from it.
 
 - A workload has the newest revision's ports and permissions, plus those of the revisions it runs.
-- A name that two workloads have in different revisions leads to the one that is present.
+- If two revisions give one service name to different workloads, the name resolves to the workload
+  that has a reachable replica.
 - No caller from another deployment is accepted unless the newest revision accepts it.
 """
 
@@ -24,8 +26,11 @@ def merge_revisions(
 ) -> Deployment:
     """Return the newest revision, with the ports and permissions that older replicas still need.
 
-    ``running`` has each workload's revision numbers. ``present`` names the workloads that have a
-    replica within reach; it only decides between equal names, so it may come from the hub.
+    ``running`` maps each workload to the numbers of the revisions that its replicas run.
+
+    ``present`` names the workloads that have a reachable replica. It only decides which workload
+    gets a service name that two of them claim. It grants no permission, so it may come from the
+    hub.
     """
     revisions = [*sorted(older, key=lambda each: -each.version), newest]
     definitions: dict[str, list[Workload]] = {}
@@ -48,7 +53,11 @@ def merge_revisions(
 
 
 def _merge_workload(definitions: Sequence[Workload]) -> Workload:
-    """Combine a workload's definitions. In a conflict, the earlier one wins."""
+    """Merge one workload's definitions from several revisions into one with all their ports.
+
+    The services that it may call and its extra host names are merged too. Where definitions
+    conflict, the one that comes first in the list wins.
+    """
     backwards = definitions[::-1]
     serves = {(e.port, e.protocol): e for each in backwards for e in each.serves}
     site_wide = [each for each in backwards if each.publish == "site"]

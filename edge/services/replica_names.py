@@ -35,10 +35,11 @@ class ReplicaNames:
     def reachable_names(
         self, deployment: str, workload: str, deployments: Mapping[str, Deployment] | None = None
     ) -> tuple[ServiceRecord, ...]:
-        """Return the services and replicas that a workload may call, sorted by name.
+        """Return the services and single replicas that a workload may call, sorted by name.
 
-        A name that a service, an alias or any other workload has is never given to a replica.
-        Pass ``deployments`` if this workload sees other revisions than the device does.
+        A replica gets no record if a service, an alias or another workload already has its name.
+        ``deployments`` replaces the device's own view of the deployments. It is needed during a
+        rollout, when other revisions may apply to this caller.
         """
         deployments = deployments or self._deployments
         services = policy.reachable_services(deployments, deployment, workload)

@@ -1,7 +1,8 @@
 """Finds the ``strict`` workloads that a revision may have renamed.
 
-A lease belongs to a replica ID, which changes with the workload's name and with ``every``. Two
-workloads may be the same program if neither one's revision has the other.
+A lease belongs to a replica ID, which changes with the workload's name and with ``every``. The old
+and the new replica could thus each get a lease, and run at once. A rename is assumed if the old
+revision lacks the new workload, and the new revision lacks the old one.
 """
 
 from binascii import crc32
@@ -40,9 +41,11 @@ def outline_revision(revision: Deployment, workload: Workload) -> RevisionOutlin
 def exclude_each_other(
     first: tuple[str, RevisionOutline], second: tuple[str, RevisionOutline]
 ) -> bool:
-    """Return whether two ``strict`` replicas at a site may be one program under two names.
+    """Return whether two ``strict`` replicas may be one replica before and after a rename.
 
-    A rename pairs the replicas by their numbers. After a change of ``every``, any two are a pair.
+    They must then not run at once. Each argument is a replica ID with a summary of its revision. If
+    both IDs have the same form, their number, site or device must match. If ``every`` has changed
+    the form, any old replica may correspond to any new one.
     """
     slot, outline = first
     other, other_outline = second

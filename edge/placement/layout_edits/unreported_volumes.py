@@ -19,7 +19,11 @@ from edge.placement.views import Held, NodeView
 def find_unreported(
     requests: Mapping[str, Request], nodes: Collection[NodeView], old: Mapping[Slot, Held]
 ) -> dict[Slot, Held]:
-    """Return the ``old`` replicas that are renamed, and whose volumes no device has reported."""
+    """Return the renamed replicas whose volumes no device has reported yet.
+
+    ``old`` is the placement before the rename, and the result is a part of it. A replica counts
+    only if a workload in ``requests`` still mounts one of its named volumes.
+    """
     inherited = {
         slot: names
         for slot, held in old.items()
@@ -57,7 +61,11 @@ def with_assumed_volumes(
 
 
 def _inherited_volumes(request: Request, slot: Slot, held: Held) -> frozenset[str]:
-    """Return the volumes that other workloads take over after a rename or a change of ``every``."""
+    """Return the named volumes of a removed replica that the new revision still mounts.
+
+    ``slot`` and ``held`` are the replica's ID and its last placement. The result is empty unless a
+    rename or a change of ``every`` has removed that ID, and always for a per-device replica.
+    """
     name, separator, _ = parts_of(slot)
     if separator == "@" or not held.workload.volumes:
         return frozenset()
