@@ -120,5 +120,5 @@ class Alerts(Struct, frozen=True, kw_only=True):
 
     @property
     def active(self) -> tuple[AlertRow, ...]:
-        """Return the active alerts, followed by the advisory ones."""
+        """Return all active alerts. Advisories, which never fail `edgectl status`, come last."""
         return (*self.alerts, *self.advisories)

@@ -27,12 +27,12 @@ class AuditPage(Struct, frozen=True, kw_only=True):
 
 
 class ExportRecords(Struct, frozen=True, kw_only=True):
-    """An operator's statements that they export secrets."""
+    """A request to record an export of secrets in the audit log, signed by the operator."""
 
     records: Annotated[tuple[str, ...], doc("a signed audit record for each value")]
 
 
 class LoggedExports(Struct, frozen=True, kw_only=True):
-    """How many entries the hub has stored."""
+    """The response to `ExportRecords`: how many audit log entries the hub has stored."""
 
     count: Counter

@@ -10,7 +10,10 @@ from edge.names import Counter
 
 
 class InventoryImage(Struct, frozen=True, kw_only=True, gc=False):
-    """An image that a replica runs. The last three fields are empty if the hub cannot tell."""
+    """An image that a replica runs.
+
+    `image`, `tag` and `digest` are empty if the hub does not know which image that is.
+    """
 
     replica: str
     revision: Annotated[Counter, doc("the deployment's revision; 0 if it is not reported")]

@@ -69,7 +69,10 @@ class TailStatusRow(TailStatus, frozen=True, forbid_unknown_fields=False):
 
 
 class HandoverRow(Handover, frozen=True, forbid_unknown_fields=False):
-    """A move of data between two devices. `accepted` means that the target has stored it."""
+    """A device's record of a planned move of replicas and their data to another device.
+
+    The state `accepted` means that the target device has taken the data over.
+    """
 
 
 class DataStatusRow(DataStatus, frozen=True, forbid_unknown_fields=False):
@@ -94,7 +97,10 @@ class LostVolume(Struct, frozen=True, kw_only=True):
 
 
 class LostVolumes(Struct, frozen=True, kw_only=True):
-    """The lost volumes that the request has marked as restored, or as accepted losses."""
+    """The lost volumes that the hub has stopped tracking, at an operator's request.
+
+    The operator has either restored them or accepted their loss.
+    """
 
     volumes: tuple[LostVolume, ...] = ()
 
@@ -178,7 +184,10 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def can_store_documents(self) -> bool:
-        """Return whether the device can save documents and votes, even if it is sick."""
+        """Return whether the device can still write signed documents and lease votes to its disk.
+
+        A sick device can, unless its fault prevents such writes.
+        """
         return sickness.can_save(sickness.cause_of(self.sickness) if self.sickness else "")
 
     @property

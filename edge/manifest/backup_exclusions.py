@@ -25,7 +25,11 @@ def parse_entry(value: object) -> str:
 
 
 def find_errors(owner: Workload, unit: Sequence[Workload], top: Place) -> Iterator[ManifestError]:
-    """Yield an error for each entry that matches no mount, and one if nothing is left to save."""
+    """Yield the errors in the ``backup.exclude`` list of the workload ``owner``.
+
+    Each entry must match a mount of ``unit``, the workloads that are backed up with it. The list
+    must not exclude every writable volume. ``top`` is the manifest's root, for locating errors.
+    """
     if not owner.excluded_from_backup:
         return
     place = top.at("workload", owner.name, "backup", "exclude")

@@ -108,7 +108,10 @@ def read_backup(workload: WorkloadTable) -> Backup | None:
 
 
 def read_draft(workload: TomlTable) -> BackupDraft | None:
-    """Return the parts of ``backup`` that need a registry or local files."""
+    """Return the image name and local files in a workload's ``backup``; None without that table.
+
+    They are resolved after parsing, because that needs a registry and the file system.
+    """
     if "backup" not in workload:
         return None
     table = workload.subtable("backup", BACKUP_KEYS)
@@ -146,7 +149,11 @@ def _has_password(address: str) -> bool:
 
 
 def _password_in_values_problem(backup: Backup) -> str:
-    """Return the error if a default or an override puts a password into the address, or ""."""
+    """Return an error message if a placeholder would put a password into the repository address.
+
+    Each ``@{key}`` is tried with its default, and with every site's and device's value. The result
+    is "" if none does.
+    """
     for key, table in backup.value_tables.items():
         for text in {table.default or "", *table.site_overrides.values(), *table.node.values()}:
             if _has_password(substitution.substitute_labels(backup.repository, {key: text})):
@@ -171,7 +178,11 @@ def _parse_keep(value: object) -> float:
 
 
 def _conflicts(backup: Backup, table: TomlTable) -> Iterator[ManifestError]:
-    """Yield an error for each variable or file that would get two values."""
+    """Yield an error for each clash between the ``env``, ``secrets`` and ``files`` of ``backup``.
+
+    A variable must not be set twice, or be one that Tutti sets for restic. No file may cover the
+    password file. A secret must not be the repository's password, or be put into a volume.
+    """
     variables = {name: table.place.at("env", name) for name in backup.env}
     files = {each.target: each.place for each in config_files.read_files(table)}
     for name, target in backup.secrets.items():
@@ -197,7 +208,12 @@ def _conflicts(backup: Backup, table: TomlTable) -> Iterator[ManifestError]:
 
 
 def check_repositories(workloads: Sequence[Workload], top: Place, *, is_together: bool) -> None:
-    """Raise `ManifestError` if a backup repository is shared, or would change after a move."""
+    """Raise `ManifestError` unless each backed-up set of volumes has one repository of its own.
+
+    Two workloads must not share a repository, nor must two sites or devices with separate data. The
+    address must not change when a replica moves, or contain a password. A `together` deployment may
+    have only one ``backup`` table.
+    """
     owners: dict[str, str] = {}
     for workload in workloads:
         if workload.backup is None:

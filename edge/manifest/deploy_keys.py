@@ -13,9 +13,11 @@ def read_deploy_keys(table: TomlTable) -> tuple[str, ...]:
 
 
 def read_uploads(table: TomlTable, workload: TomlTable | None = None) -> bool:
-    """Return whether deploy keys may upload images, which is needed for an image on the hub.
+    """Return the ``deploy_key_uploads`` setting of a workload or of a mounted image.
 
-    If ``table`` is a mount, ``workload`` is the table that it is in.
+    It lets a deploy key upload images to the hub. Raises `ManifestError` if it does not fit
+    ``deploy_keys`` or the image's source. For a mounted image, ``table`` is the mount's table and
+    ``workload`` is its workload's.
     """
     may_upload = table.read("deploy_key_uploads", scalars.parse_bool, default=False)
     has_keys = bool(table.content.get("deploy_keys"))

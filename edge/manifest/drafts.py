@@ -33,7 +33,7 @@ class FileDraft:
 
 @dataclass(frozen=True, slots=True)
 class ImageMountDraft:
-    """An image to mount into a workload, by its name."""
+    """A mounted image as the manifest names it, before that name is resolved to a digest."""
 
     target: str
     image: str
@@ -87,7 +87,7 @@ class Build:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BackupDraft:
-    """The image and files of a ``backup`` table, as written. The fields are as in `Draft`."""
+    """The image name and local files of a ``backup`` table, before they are resolved and read."""
 
     image: str
     files: tuple[FileDraft, ...] = ()

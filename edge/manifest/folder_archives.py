@@ -75,7 +75,10 @@ def archive_folder(folder: Folder) -> tuple[Folder, ImageIndex, bytes]:
 
 
 def folder_index(tar_digest: str, size: int) -> ImageIndex:
-    """Return the image whose only layer is a folder's tar."""
+    """Describe a container image whose only layer is a folder's tar archive.
+
+    The result has the image's configuration and the layer's ``size`` in bytes.
+    """
     rootfs = {"type": "layers", "diff_ids": [tar_digest]}
     config = {"architecture": "", "os": "linux", "config": {}, "rootfs": rootfs}
     return ImageIndex(msgspec.json.encode(config), (size,))

@@ -22,7 +22,10 @@ MAX_TAG_CHARS = 32  # with the longest repository, a name has at most 256 charac
 
 
 def read_image_mounts(table: TomlTable) -> dict[str, ImageMount]:
-    """Return a workload's mounted images by path, with placeholders for the images."""
+    """Return a workload's mounted images, by their path in the container.
+
+    Each ``image`` field is `UNRESOLVED_IMAGE` until the image's digest has been looked up.
+    """
     return {
         path: ImageMount(
             image=UNRESOLVED_IMAGE,

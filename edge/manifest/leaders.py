@@ -34,7 +34,10 @@ def read_leader(table: TomlTable) -> Leader | None:
 
 
 def check_leaders(workloads: Sequence[Workload], root: TomlTable, *, is_together: bool) -> None:
-    """Raise `ManifestError` if a workload cannot have its ``leader``."""
+    """Raise `ManifestError` if a workload's ``leader`` conflicts with other settings.
+
+    Examples are ``together = true``, ``replicate`` and the rollout strategy ``all-at-once``.
+    """
     for workload in (each for each in workloads if each.leader):
         at = root.place.at("workload", workload.name)
         if is_together:

@@ -53,7 +53,11 @@ def read_replicate(table: TomlTable) -> Replicate | None:
 
 
 def check_replication(workloads: Sequence[Workload], root: TomlTable, *, is_together: bool) -> None:
-    """Raise `ManifestError` if a workload cannot have its ``replicate`` or ``backup``."""
+    """Raise `ManifestError` if ``replicate`` or ``backup`` conflicts with the other settings.
+
+    Each workload with one of these keys is checked together with the workloads that share its data:
+    its `together` group, or else the jobs that mount its volumes.
+    """
     for owner in (each for each in workloads if each.replicate or each.backup):
         jobs = (each for each in workloads if volumes.services_sharing_volume((owner,), each))
         unit = workloads if is_together else (owner, *jobs)
@@ -95,9 +99,11 @@ def _workload_kind_errors(
 def _job_errors(
     owner: Workload, unit: Sequence[Workload], workloads: Sequence[Workload], top: Place
 ) -> Iterator[ManifestError]:
-    """Yield an error if only jobs use the replicated volumes.
+    """Yield an error if only jobs use the volumes that ``owner`` replicates or backs up.
 
-    A single scheduled job is allowed if it has only ``backup``.
+    ``unit`` has ``owner`` and the workloads that share its data; ``workloads`` has all of the
+    manifest's. One case is allowed: a scheduled job that shares no volume, and has ``backup`` but
+    not ``replicate``.
     """
     if not all(each.run for each in unit):
         return

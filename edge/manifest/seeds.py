@@ -24,10 +24,10 @@ FolderReader = Callable[[str], FolderContents]
 
 
 def read_seeds(table: TomlTable) -> tuple[FileDraft, ...]:
-    """Return a workload's seeds (the initial contents of volumes), each with its volume as target.
+    """Return a workload's seeds: the local folders that provide its volumes' initial contents.
 
-    The source "" is an empty seed, which only sets the volume's owner. It exists because an empty
-    folder cannot be stored in Git.
+    In each draft, the target is the volume's name and the source is the folder. The source "" gives
+    an empty volume and only sets its owner; it exists because Git cannot store an empty folder.
     """
     volumes = {each.source for each in mounts.read_volumes(table) if "/" not in each.source}
     drafts = []

@@ -1,8 +1,11 @@
-"""Parses ``@{key}`` in the settings that differ by site, and validates it for every site.
+"""Parses ``@{key}`` placeholders in the settings that may differ by site, and validates them.
 
-They are alert limits, ``hours``, ``collect``, a job's schedule and the rollout's window.
-Each key needs a default, so that a site which joins later has valid settings too. The signed fields
-hold the defaults, and `edge.substitution.workload_at_site` fills in the templates beside them.
+These settings are alert limits, ``hours``, the time zones of ``collect``, a job's schedule and the
+rollout's window. Each key needs a default, so that a site which joins later has valid settings too.
+
+A *template* is a setting's text with its placeholders. The signed workload stores both the template
+and the setting with the defaults filled in. `edge.substitution.workload_at_site` later fills in the
+template with one site's values.
 """
 
 import dataclasses
@@ -38,7 +41,10 @@ Templates = Mapping[KeyPath, str]
 
 
 def with_defaults(table: TomlTable, values: Mapping[str, ValueTable]) -> TomlTable:
-    """Return a workload's table with defaults filled into the placeholders of per-site settings."""
+    """Return a workload's table with each ``@{key}`` in a per-site setting replaced by its default.
+
+    The ordinary parsers can then read these settings. ``values`` is the manifest's ``[values]``.
+    """
     return _fill_in_defaults(table, dict(_find_templates(table, _workload_paths(table))), values)
 
 
@@ -56,7 +62,11 @@ def _fill_in_defaults(
 
 
 def with_templates(draft: Draft, table: TomlTable, values: Mapping[str, ValueTable]) -> Draft:
-    """Return a draft with its per-site settings' templates and values, checked for each site."""
+    """Return a workload's draft with what is needed to fill in its per-site settings later.
+
+    That is the original text of each setting in ``table`` that has a ``@{key}``, and the ``values``
+    of those keys. Raises `ManifestError` if any site's values make a setting invalid.
+    """
     templates = dict(_find_templates(table, _workload_paths(table)))
     if not templates:
         return draft
@@ -73,7 +83,11 @@ def _read_workload_settings(table: TomlTable) -> None:
 def read_rollout(
     root: TomlTable, workloads: Sequence[Workload], values: Mapping[str, ValueTable]
 ) -> RolloutDraft | None:
-    """Return the ``[rollout]`` table, with the templates and the values of its window."""
+    """Parse the ``[rollout]`` table, whose update window may have ``@{key}`` placeholders.
+
+    The window's fields get the defaults. Its original texts and the ``values`` that they use are
+    stored with it, so that each site can compute its own window.
+    """
     templates = dict(_find_templates(root, WINDOW_PATHS))
     draft = rollout.read_rollout(_fill_in_defaults(root, templates, values), workloads)
     if not (templates and draft and draft.template.window):
@@ -96,7 +110,11 @@ def _check_sites(
     values: Mapping[str, ValueTable],
     read: Callable[[TomlTable], None],
 ) -> dict[str, ValueTable]:
-    """Validate the templates with each site's values, and return the values that they use."""
+    """Check that the settings with placeholders are valid at each site that overrides a value.
+
+    ``read`` parses ``table`` once a site's values are filled in, and raises `ManifestError` if it
+    is invalid. Return the entries of ``values`` that the ``templates`` refer to.
+    """
     used = {key: values[key] for key in substitution.referenced_labels(templates.values())}
     if len(used) > PLACEHOLDERS_MAX:
         keys = ", ".join(sorted({f"`{path[0]}`" for path in templates}))
@@ -185,7 +203,11 @@ def _check_site(
 
 
 def _check_numeric_cron(filled: TomlTable, templates: Templates) -> None:
-    """Raise for names such as ``mon-fri`` in a template's result, which devices cannot read."""
+    """Raise `ManifestError` if a cron expression with placeholders is not numeric once filled in.
+
+    Devices fill in these expressions themselves, and cannot read names such as ``mon-fri``.
+    ``filled`` is the table with the placeholders replaced.
+    """
     for path in (each for each in templates if each[-1] in CRON_KEYS):
         text = reduce(getitem, path, cast("Any", filled.content))
         place = filled.place.at(*path)

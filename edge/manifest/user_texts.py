@@ -1,6 +1,7 @@
-"""Lists every text that a user wrote into a workload. All of them are signed, but not encrypted.
+"""Lists the string values in a workload's manifest table, to search them for credentials.
 
-The Compose converter and `edgectl import` search these texts for credentials.
+These values are signed but not encrypted, so a password does not belong in them. The Compose
+converter and `edgectl import` do the search.
 """
 
 from collections.abc import Iterator, Mapping
@@ -33,7 +34,10 @@ UNSIGNED_KEYS = frozenset({"build"})
 
 
 class UserText(Struct, frozen=True):
-    """One text of a workload's table. For a file or folder, it is the local path."""
+    """One string value in a workload's manifest table, with its key path and its kind.
+
+    For a file or folder, ``text`` is the local path and not the contents.
+    """
 
     path: KeyPath
     kind: TextKind
@@ -41,7 +45,10 @@ class UserText(Struct, frozen=True):
 
 
 def text_kind(path: KeyPath) -> TextKind:
-    """Return the kind of the texts at or below a path in a workload's table."""
+    """Return what the strings under a key of a workload's table are used for.
+
+    They are environment variables, files, commands or addresses. Any other is a ``setting``.
+    """
     keys = tuple(step for step in path if isinstance(step, str))
     if keys[2:] and keys[0] == "mounts" and keys[1].startswith("/"):  # a key of a mounted image
         return "setting"
@@ -49,7 +56,11 @@ def text_kind(path: KeyPath) -> TextKind:
 
 
 def find_user_texts(value: object, path: KeyPath = ()) -> Iterator[UserText]:
-    """Yield the texts of a workload's table, or of its part at ``path``. A command is one text."""
+    """Yield every string value in a workload's manifest table, at any depth.
+
+    ``value`` is that table, or the part of it at ``path``. A command's list of arguments is joined
+    into one string. ``build`` is skipped, because it is not part of the signed deployment.
+    """
     if path and path[0] in UNSIGNED_KEYS:
         return
     kind = text_kind(path)

@@ -66,7 +66,11 @@ def read_values(root: TomlTable) -> dict[str, ValueTable]:
 
 
 def _site_patterns(key: str, overrides: Mapping[str, str], place: Place) -> dict[str, str]:
-    """Return a placeholder's values by site pattern; raise if two could conflict at one site."""
+    """Return the site overrides of ``@{key}`` whose site is a pattern, such as ``shop-*``.
+
+    Raises `ManifestError` if there are too many, or if one site could match two patterns with
+    different values.
+    """
     patterns = {name: text for name, text in overrides.items() if "*" in name}
     if len(patterns) > VALUE_PATTERNS_MAX:
         problem = f"cannot set {key} for {len(patterns)} patterns"
@@ -199,10 +203,11 @@ def find_literal_placeholders(value: object, place: Place) -> Iterator[tuple[str
 
 
 def with_placeholder_warnings(parsed: Manifest) -> Manifest:
-    """Return a manifest with warnings about each ``@{key}`` that will not be replaced.
+    """Return a manifest with warnings for ``@{key}`` in settings that do not support placeholders.
 
-    Only keys that the manifest defines get a warning here. Any other may be a program's own syntax,
-    so it stays in ``literal_placeholders`` to be compared with the fleet's labels.
+    Only a key that the manifest knows, as a value or a label, gets a warning here. Any other may be
+    the application's own syntax. It stays in ``literal_placeholders``, so that the caller can warn
+    if the fleet has a label of that name.
     """
     known = {SITE_LABEL, NODE_LABEL, *parsed.values}
     for workload in (each.template for each in parsed.workloads):

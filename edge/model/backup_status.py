@@ -1,4 +1,4 @@
-"""The backup status that devices report, and the hub's permits to restore a backup."""
+"""The backup status that devices report, and the hub's permission to restore a backup."""
 
 from typing import Annotated
 
@@ -44,10 +44,11 @@ class BackupStatus(Value, frozen=True):
 
 
 class RestorePermit(Value, frozen=True):
-    """The hub's permit to restore a set of volumes, given when no device in the fleet has them.
+    """The hub's permission for a device to restore a set of volumes from their backup.
 
-    Only with a permit does a device restore the volumes or create them empty. It is part of the
-    assignment, so it cannot arrive later than the replicas.
+    The hub gives it when no device in the fleet has the volumes. Without it, a device neither
+    restores them nor creates them empty. It is part of the assignment, so it cannot arrive later
+    than the replicas that need it.
     """
 
     slot: Short

@@ -1,16 +1,19 @@
 """The records of a handover, which is a planned move of replicas to another device.
 
+The source device *releases* the data: it stops the replicas and sends a last sync. The target
+device then stores a *receipt*, which says that it has made this sync the original.
+
 Invariants:
 
-- A handover of data has succeeded only if its target has stored a receipt for the last sync that
-  its source released, and the source has not used the data since. It may also end as cancelled, or
-  as failed over. Where the replicas run proves nothing.
-- The source stores its release before it announces it, so no restart changes the outcome.
-- The attempts of a ``strict`` job are counted by run, and the counts follow the job. They travel
-  through the voters within a site, and through the hub when a drain moves it to another site.
-- A unit makes one planned change at a time. It does not stop for a handover while an update
-  replaces its containers, and gets no update from that stop until it is healthy on the target.
-  A failover, a rollback, a stop and a deletion wait for neither.
+- A handover of data has succeeded only if the target has stored the receipt, and the source has not
+  used the data since its release. A handover may also end as cancelled, or as failed over. Where
+  the replicas run does not show the outcome.
+- The source saves its release to disk before it announces it, so no restart changes the outcome.
+- The attempts of a ``strict`` job are counted for each run, and the counts move with the job.
+  Within a site, the voters pass them on. If a drain moves the job to another site, the hub does.
+- A unit is never handed over and updated at once. It does not stop for a handover while an update
+  replaces its containers. Once stopped for a handover, it gets no update until it is healthy on the
+  target. Failovers, rollbacks, stops and deletions do not wait for either.
 """
 
 from typing import Annotated, Literal
@@ -61,7 +64,10 @@ class RunAttempts(Value, frozen=True):
 
 
 class ReleasedJob(Value, frozen=True):
-    """The run attempts of a job that a drain has moved off a device."""
+    """A job that a drain has moved off a device, and how often each of its runs was started.
+
+    The counts go to the job's next device, so that the move does not reset its retries.
+    """
 
     slot: Short
     runs: Annotated[tuple[RunAttempts, ...], Meta(max_length=COUNTED_RUNS_MAX)]

@@ -42,7 +42,10 @@ class Replicate(Value, frozen=True):
 
     @property
     def lag_limit(self) -> float:
-        """Return the age in seconds from which a copy counts as lagging, allowing for one sync."""
+        """Return the age in seconds from which a standby's copy counts as lagging.
+
+        It is ``max_lag``, but at least 1.5 sync intervals, as a copy always ages between two syncs.
+        """
         return max(self.max_lag, 1.5 * self.every)
 
 
@@ -68,7 +71,11 @@ class TailStatus(Value, frozen=True):
 
 
 class EpochStatus(Value, frozen=True):
-    """One period (epoch) of a replicated volume's history: its hash, and its last sync here."""
+    """One period (epoch) of a replicated volume's history, as a device reports it.
+
+    ``epoch`` is a hash that identifies the period. ``sync`` is the number of the last sync of that
+    period that the device's data includes.
+    """
 
     epoch: Counter
     sync: Counter = 0

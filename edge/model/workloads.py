@@ -120,7 +120,11 @@ class Image(Value, frozen=True):
 
 
 class ImageMount(Value, frozen=True):
-    """An image whose files a container sees read-only. The other fields are as in `Workload`."""
+    """An image whose files are mounted read-only into a workload's container.
+
+    ``deploy_keys`` names the deploy keys that may replace this image. With ``deploy_key_uploads``,
+    they may also upload the new image to the hub.
+    """
 
     image: Image
     deploy_keys: Annotated[tuple[Name, ...], Meta(max_length=16)] = ()
@@ -384,14 +388,21 @@ class ValueTable(Value, frozen=True, gc=True, dict=True):
     """The texts of the sites that `site` lacks. All patterns that match one site agree."""
 
     def for_site(self, site: str) -> str | None:
-        """Return the value that a site overrides the default with, or None if it has none."""
+        """Return this placeholder's value for one site, or None if the site has no override.
+
+        An override under the site's own name takes precedence over a pattern that matches it.
+        """
         if site in self.site or not (site and self.site_patterns):
             return self.site.get(site)
         patterns = self.site_patterns
         return next((patterns[e] for e in sorted(patterns) if matches_site((e,), site)), None)
 
     def only_for_sites(self, sites: Iterable[str]) -> "ValueTable":
-        """Return the table with overrides for only these sites, and its patterns resolved."""
+        """Return a copy that keeps the site overrides of only these sites.
+
+        A value that a site gets from a pattern, such as ``shop-*``, is stored under the site's
+        name.
+        """
         texts = {site: text for site in sites if (text := self.for_site(site)) is not None}
         return structs.replace(self, site=texts, site_patterns={})
 
@@ -452,10 +463,11 @@ HELD_PROGRAMS_MAX = 8
 
 
 class HeldProgram(Value, frozen=True):
-    """The image and settings that a workload keeps at sites under `edgectl rollout hold`.
+    """An earlier revision's image and container settings, for sites under `edgectl rollout hold`.
 
-    Every field after `sites` replaces the `Workload` field of that name. Devices accept only the
-    newest revision and its rollback target, so each new revision carries this copy.
+    At those sites, every field after `sites` replaces the `Workload` field of the same name. The
+    settings are copied into each new revision, because devices accept only the newest revision and
+    its rollback target.
     """
 
     sites: Annotated[dict[Name, Counter], Meta(min_length=1, max_length=VALUE_OVERRIDES_MAX)]
@@ -666,7 +678,12 @@ class Workload(Value, frozen=True):
         return next((each for each in self.held if site in each.sites), None)
 
     def with_program(self, program: HeldProgram | None) -> "Workload":
-        """Return the workload without holds, and with the image and settings of ``program``."""
+        """Return a copy of the workload that runs the image and container settings in ``program``.
+
+        ``program`` is what `edgectl rollout hold` has kept of an earlier revision for some sites.
+        With None, the workload keeps its own image and settings. In both cases the copy's ``held``
+        list is empty, so it is the same for every site.
+        """
         fields = {name: getattr(program, name) for name in PROGRAM_FIELDS} if program else {}
         return structs.replace(self, held=(), **fields)
 
@@ -691,9 +708,10 @@ class Workload(Value, frozen=True):
     def replication(self) -> Replicate | None:
         """Return the replication settings in effect, or None if the workload has none.
 
-        ``backup`` alone means replication without standbys. So does ``leader`` with a named volume,
-        because the program makes its own copies. A workload with any such settings stays with its
-        data, and gets restore points.
+        Without ``replicate``, two kinds of workload get settings with no standbys: one with
+        ``backup``, and one with ``leader`` and a named volume, whose application copies the data
+        itself. Any workload with replication settings runs only where its data is, and gets restore
+        points.
         """
         has_copies = self.leader and any(not e.source.startswith("/") for e in self.volumes)
         return self.replicate or (WITHOUT_STANDBYS if self.backup or has_copies else None)
@@ -709,9 +727,10 @@ class Workload(Value, frozen=True):
 
     @property
     def backup_helper(self) -> "Workload | None":
-        """Return the image, environment, secrets and files of the container that runs restic.
+        """Return a `Workload` that describes this workload's restic container; None without backup.
 
-        It has this workload's name, and is never scheduled.
+        It has the image, environment, secrets and files of the ``backup`` table, and this
+        workload's name. The scheduler never places it.
         """
         backup = self.backup
         if backup is None:
@@ -734,7 +753,11 @@ class Workload(Value, frozen=True):
 
     @property
     def all_secrets(self) -> dict[str, str]:
-        """Map each secret that the container or its backups need to its ``per`` setting, or ""."""
+        """Map each secret that the container or its backups need to its ``per`` setting.
+
+        That setting is ``site`` or ``node`` if each site or device has its own value, and "" if the
+        whole fleet shares one.
+        """
         own: dict[str, str] = {name: self.secrets_per.get(name, "") for name in self.secrets}
         helper = self.backup_helper
         return own | helper.all_secrets if helper else own
@@ -752,7 +775,11 @@ class Workload(Value, frozen=True):
 
     @property
     def named_images(self) -> tuple[Image, ...]:
-        """Return the images that a manifest names, including held ones, but no folder images."""
+        """Return the images that the manifest names for the container, its mounts and its backups.
+
+        The earlier images that `edgectl rollout hold` keeps at some sites are included. The images
+        that Tutti makes from local folders (`folder_images`) are not.
+        """
         held = (image for each in self.held for image in self.with_program(each).program_images)
         return (*self.program_images, *self.backup_images, *held)
 
@@ -763,12 +790,19 @@ class Workload(Value, frozen=True):
 
     @property
     def images(self) -> tuple[Image, ...]:
-        """Return the images that the container needs, also those of large folders."""
+        """Return all images that a device must have before it can start the container.
+
+        Besides `program_images`, these are the images in which large mounted folders and seeds are
+        shipped.
+        """
         return (*self.program_images, *self.folder_images)
 
     @property
     def program_images(self) -> tuple[Image, ...]:
-        """Return the container's image, and its mounted images or a virtual machine's boot disk."""
+        """Return the container's own image, followed by the images that are mounted into it.
+
+        For a virtual machine, the image of its boot disk follows instead.
+        """
         if self.image_mounts:
             return (self.image, *(each.image for _, each in sorted(self.image_mounts.items())))
         return (self.image, self.disk) if self.disk else (self.image,)
