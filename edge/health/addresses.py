@@ -103,9 +103,10 @@ class SiteAddress(Struct, frozen=True):
 def site_address(
     site: str, address: str, devices: Iterable[NodeRow], fleet: Collection[NodeRow] = ()
 ) -> SiteAddress:
-    """Return the state of a site's floating address, given the site's approved devices.
+    """Return which device holds a site's floating address, and the state of each other device.
 
-    The other machine in a conflict is looked up among the devices of the ``fleet``.
+    ``devices`` are the site's approved devices. If one of them finds the address in use by another
+    machine, ``fleet`` (all devices) is searched to name that machine.
     """
     roles = tuple(_role(row, address, fleet) for row in devices) if address else ()
     holders = [each.name for each in roles if each.state == State.HOLDING]

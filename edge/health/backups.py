@@ -1,4 +1,4 @@
-"""Checks for backups that are overdue or fail, and for replicas that started without theirs."""
+"""Checks for overdue or failing backups, and for replicas that lack their backup's data."""
 
 from collections.abc import Iterator
 

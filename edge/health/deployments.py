@@ -127,7 +127,12 @@ def _outage(rows: FleetRows, group: Sequence[ReplicaRow], at_site: str) -> Itera
 def _missing_leader(
     rows: FleetRows, group: Sequence[ReplicaRow], at_site: str
 ) -> Iterator[Problem]:
-    """Yield an outage if a ``leader`` workload's replicas at a site have no ready leader."""
+    """Yield a problem if a workload with ``leader`` has no ready leader at one site.
+
+    ``group`` has the workload's replicas at that site, and ``at_site`` is appended to its name in
+    the message. A workload that was just deployed for the first time is reported as starting, and
+    any other as down.
+    """
     wanted = [row for row in group if leaders.is_meant_to_run(rows, row)]
     if not wanted or (state := leadership.read_leadership(wanted)).is_ready:
         return

@@ -94,9 +94,9 @@ def check_states(rows: FleetRows) -> Iterator[Problem]:
 
 
 def check_replacements(rows: FleetRows) -> Iterator[Problem]:
-    """Yield a problem for each site whose only device is waiting to be replaced.
+    """Yield a problem for each site that has no device until a replacement device joins.
 
-    Such a site has no replica that could raise an alert.
+    No other check would notice such a site, because it has no replica that could be down.
     """
     for site, name in rows.awaited_replacements.items():
         yield Problem(
@@ -171,9 +171,10 @@ def _has_own_check(row: NodeRow, fault: DeviceProblem) -> bool:
 
 
 def check_lan_faults(rows: FleetRows) -> Iterator[Problem]:
-    """Yield one problem for each fault of a device's LAN link, whichever device reports it.
+    """Yield a problem for each device whose LAN link has an MTU fault or a duplicate address.
 
-    A current report takes precedence over the last report of a device that has lost the hub.
+    The device itself or a neighbour may report the fault; it is yielded only once. Reports of
+    connected devices are preferred to the last report of a device that is offline.
     """
     problems: dict[str, Problem] = {}
     for reporter in sorted(rows.devices.values(), key=lambda row: (not row.reporting, row.name)):
@@ -195,7 +196,10 @@ def check_lan_faults(rows: FleetRows) -> Iterator[Problem]:
 
 
 def _lan_fault_device(kind: str) -> str:
-    """Return the name of the device whose link has the fault, or "" for other kinds of problem."""
+    """Return the device that a LAN problem's ``kind`` (``CAUSE:DEVICE``) names, or "".
+
+    The result is "" unless the cause is an MTU fault or a duplicate address.
+    """
     cause, _, name = kind.partition(":")
     return name if cause in {MTU_PROBLEM, DUPLICATE_ADDRESS_PROBLEM} else ""
 

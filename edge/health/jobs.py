@@ -45,7 +45,12 @@ def check_runs(rows: FleetRows) -> Iterator[Problem]:
 
 
 def is_tolerated_failure(row: ReplicaRow, rows: FleetRows) -> bool:
-    """Return whether a replica is a function whose few failures follow a recent success."""
+    """Return whether a function's latest runs have failed, but too few to report a problem.
+
+    A function is a workload that runs on request, so a caller's bad input can make it fail. Up to
+    `FUNCTION_FAILURES_TOLERATED` consecutive failures are tolerated if a run has succeeded in the
+    last `FUNCTION_SUCCESS_AGE_MAX` seconds.
+    """
     deployment = rows.ledger.deployments.get(row.deployment)
     if not (deployment and row.job and 0 < row.job.failures <= FUNCTION_FAILURES_TOLERATED):
         return False

@@ -1,4 +1,7 @@
-"""Checks that ``leader`` workloads have enough copies; `deployments` reports a missing leader."""
+"""Checks that each workload with ``leader`` has enough standbys and voters to fail over.
+
+A site that has no leader at all is reported by `edge.health.deployments`.
+"""
 
 from collections.abc import Iterator, Sequence
 

@@ -180,7 +180,11 @@ class Kind(Enum):
 
     @property
     def alerts(self) -> tuple[AlertKind, ...]:
-        """Return the kinds of alert for this problem: the current one, and an earlier release's."""
+        """Return the kinds of alert that the hub raises for this problem.
+
+        There is usually at most one. If an earlier release raised the problem under another kind,
+        that kind is raised as well, so that programs which expect it keep working.
+        """
         return tuple(each for each in (self.value.alert, self.value.former_alert) if each)
 
     @property

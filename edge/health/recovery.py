@@ -38,9 +38,11 @@ def is_interrupted(rows: FleetRows, row: ReplicaRow) -> bool:
 
 
 def recovery_time(rows: FleetRows, row: ReplicaRow) -> float:
-    """Return the seconds that an interrupted replica may need to recover by itself.
+    """Return how many seconds a replica may need to run again without an operator's help.
 
-    Return 0 if it needs an operator. The time grows once the replica is starting.
+    It is meant for a replica that has lost its device, its lease or its data. The estimate covers
+    the wait for a takeover and the takeover itself. It includes a start time if the replica is
+    already starting, or has dependencies. The result is 0 if no automatic recovery is expected.
     """
     own_wait = _wait(rows, row)
     if own_wait > WAIT_MAX or not _can_recover(rows, row):
@@ -75,8 +77,8 @@ def failover_delay(rows: FleetRows, row: ReplicaRow) -> float:
 def is_original_lost(rows: FleetRows, row: ReplicaRow) -> bool:
     """Return whether a replica's device is offline, and a connected standby has its data.
 
-    This does not wait for the neighbours to report the device as dead. After a power cut of the
-    whole site, they have not seen it since their boot, and never would report that.
+    The hub's view of the device is enough; its neighbours need not report it as dead. After a power
+    cut of the whole site they never would, because they have not seen the device since they booted.
     """
     device = rows.devices.get(row.node)
     if device is None or device.state != "offline":

@@ -63,7 +63,11 @@ def check_states(rows: FleetRows) -> Iterator[Problem]:
 
 
 def awaits_delayed_update(rows: FleetRows, row: ReplicaRow) -> bool:
-    """Return whether a job or a new replica waits for a dependency whose update is delayed."""
+    """Return whether a replica waits to start only because a dependency's update is delayed.
+
+    The delay is deliberate, such as a closed update window or a ``busy`` probe. The result is false
+    if any dependency is neither healthy nor waiting.
+    """
     if row.state != "waiting" or not conditions.find(row, conditions.HOLD, "needs"):
         return False
     needed = [each for group in recovery.needed_replicas(rows, row) for each in group]
@@ -101,7 +105,12 @@ def _check_healthy(row: ReplicaRow, now: float) -> Iterator[Problem]:
 
 
 def check_conditions(rows: FleetRows) -> Iterator[Problem]:
-    """Yield problems for failed log forwarding, unfinished ``strict`` edits, and downgrades."""
+    """Yield the problems that are recorded in the replicas' conditions.
+
+    - A replica's logs do not all reach their collector.
+    - A replica was changed to ``strict`` failover, but an old copy without a lease may still run.
+    - A device was downgraded, and runs a deployment as Tutti 0.2.0 would.
+    """
     downgraded = defaultdict(set)
     for row in (each for each in rows.replicas if each.conditions):
         if cause := conditions.find_value(row, conditions.LOG_FORWARDING, "problem"):

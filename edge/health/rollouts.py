@@ -52,7 +52,11 @@ def check_progress(rows: FleetRows) -> Iterator[Problem]:
 
 
 def check_verification(rows: FleetRows) -> Iterator[Problem]:
-    """Yield a problem for each replica that failed when an untested revision first ran."""
+    """Yield a problem for each replica that failed at its first run after a rollout updated it.
+
+    This concerns replicas that the rollout could not test, for example because they were outside
+    their operating hours.
+    """
     for row in rows.current_replicas:
         if row.wanted and conditions.unverified_code(row) == "failed":
             yield Problem(

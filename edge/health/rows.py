@@ -172,7 +172,11 @@ class FleetRows(Struct, frozen=True, kw_only=True, dict=True):
 
     @cached_property
     def awaited_replacements(self) -> Mapping[str, str]:
-        """Return, for each site without a device, the name that awaits a replacement device."""
+        """Map each site that has no device to the name of the device that is being replaced there.
+
+        A replacement is awaited while the join token of `edgectl node replace` is neither used nor
+        revoked. Only the hub knows which tokens are used, so the result is empty elsewhere.
+        """
         ledger = self.ledger
         if not ledger.counts_uses:  # only the hub sees every use
             return {}
@@ -185,7 +189,10 @@ class FleetRows(Struct, frozen=True, kw_only=True, dict=True):
         }
 
     def _has_newer_device(self, name: str, issued_at: float) -> bool:
-        """Return whether a token issued at ``issued_at`` or later has replaced device ``name``."""
+        """Return whether a replacement for the device ``name`` has joined the fleet.
+
+        Only a replacement whose join token was issued at ``issued_at`` or later counts.
+        """
         ledger = self.ledger
         later = (e for e in ledger.vouchers.values() if e.issued_at >= issued_at)
         return any(each.replaces == name and ledger.uses.get(each.id) for each in later)
@@ -215,7 +222,10 @@ class FleetRows(Struct, frozen=True, kw_only=True, dict=True):
 
     @cached_property
     def replicas_at_site(self) -> Mapping[tuple[str, str], Sequence[ReplicaRow]]:
-        """Return the replicas of `workloads`, by ``deployment/workload`` and site."""
+        """Return the current replicas, grouped by ``deployment/workload`` and site.
+
+        Only the replicas of verified deployments are included.
+        """
         groups: dict[tuple[str, str], list[ReplicaRow]] = {}
         for row in (each for workload in self.workloads for each in workload.replicas):
             groups.setdefault((row.full_workload_name, row.site), []).append(row)

@@ -136,9 +136,10 @@ def _check_quorum(
 
 
 def check_redundancy(rows: FleetRows) -> Iterator[Problem]:
-    """Yield a problem for each down or sick device that leases or replicated data depend on.
+    """Yield a problem for each down or sick device without which its site has less redundancy.
 
-    The device's own problem already needs attention, so these only add the consequence.
+    The device is a voter, has replicated data, or is needed for a takeover of such data. The outage
+    itself is reported by another check, so this problem has a low severity.
     """
     down = [
         row
@@ -193,9 +194,10 @@ def _lacks_standby(rows: FleetRows, sick: NodeRow, deployment: str) -> bool:
 
 
 def _is_needed_for_takeover(rows: FleetRows, down: NodeRow) -> bool:
-    """Return whether one more failure would leave too few of a site's devices for a takeover.
+    """Return whether, without the device ``down``, one more failure would prevent a takeover.
 
-    A takeover of replicated data needs at least half of them.
+    A takeover of replicated data needs at least half of the site's devices. The result is false if
+    the site has no replicated data that can fail over, or fewer than two running devices.
     """
     site = rows.devices_by_site[down.site]
     running = [each for each in site if each.state not in DOWN_STATES and each is not down]

@@ -155,7 +155,10 @@ def _lacks_current_copy(rows: FleetRows, site: str, deployment: str, volume: str
 
 
 def _stale_originals(rows: FleetRows) -> Iterator[Problem]:
-    """Yield a problem for each primary that runs while an offline device has later writes."""
+    """Yield a problem for each primary that runs on outdated data, as after a restore of its disk.
+
+    The data is outdated if an offline device of the site last reported newer writes.
+    """
     for site, devices in rows.devices_by_site.items():
         reports = [(device, status) for device in devices for status in device.data or ()]
         for device, status in reports:

@@ -31,7 +31,10 @@ class DeviceData(Struct, frozen=True, kw_only=True):
     """The replicas that still work on a sick device."""
 
     def can_serve(self, status: DataStatus) -> bool:
-        """Return whether this device can run replicas on its copy of some replicated data."""
+        """Return whether this device can run the replicas whose data ``status`` describes.
+
+        It must be online. If it is sick, one of those replicas must still be working on it.
+        """
         is_kept = any(slot in self.kept_slots for slot in status.slots)
         return self.is_reporting and (is_kept or not self.is_sick)
 
@@ -95,10 +98,14 @@ def find_replicated_units(
 ) -> Iterator[ReplicatedUnit]:
     """Yield the state of each set of replicated volumes (unit), as its primary reports it.
 
-    ``places`` maps each replica to its assigned device. After a failover, it shows that the failed
-    device's last report is out of date. ``previous`` has the old revision of each unfinished
-    rollout, which counts for the replicas that are still assigned. A sick standby does not count.
-    A unit that has never had a standby is left out if it has a backup.
+    ``places`` maps each replica to its assigned device. A report from any other device is ignored,
+    because it dates from before a failover.
+
+    ``previous`` has the old revision of each unfinished rollout. A unit that only this revision
+    replicates is included as long as its replica is assigned.
+
+    Copies on sick devices are not counted. A unit that has never had a standby is left out if it
+    has a backup.
     """
     sick = {each.name for each in devices if each.is_sick}
     for device in devices:

@@ -195,7 +195,7 @@ def format_max_unavailable(value: Limit) -> str:
 
 
 def format_retention(seconds: float) -> str:
-    """Format ``backup.keep``."""
+    """Format how long backups are kept (``backup.keep``), such as ``30d``; 0 gives ``all``."""
     if not seconds:
         return "all"
     days, rest = divmod(seconds, units.DAY)

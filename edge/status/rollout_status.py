@@ -35,7 +35,11 @@ def diagnose_blocked_devices(rollout: RolloutRow) -> tuple[str, str]:
 
 
 def format_health(healthy: int, unverified: int, total: int) -> str:
-    """Format a count such as ``2/3 replicas healthy``; ``healthy`` excludes unverified ones."""
+    """Format a rollout's progress, such as ``2/3 replicas healthy, 1 not verified``.
+
+    ``unverified`` counts the updated replicas that could not be tested, for example outside their
+    operating hours. They are not included in ``healthy``.
+    """
     if unverified and not healthy:
         return f"{unverified}/{total} replicas not verified"
     text = f"{healthy}/{total} replicas healthy"
@@ -55,7 +59,11 @@ def replicas_awaiting_readings(rollout: RolloutRow) -> list[UnitRow]:
 
 
 def lacks_rule_reports(newest: Deployment, wave: int, units: Iterable[UnitRow]) -> bool:
-    """Return whether ``fail_on`` would keep a wave closed even if all these replicas passed."""
+    """Return whether too few of these replicas run a ``fail_on`` workload for ``wave`` to start.
+
+    Each workload with a rule in ``fail_on`` must first pass on enough devices of an earlier wave.
+    This check assumes that all of ``units`` will pass, so waiting for them would not help.
+    """
     passes = [rule_evidence.WorkloadPass(workload_of(e.slot), e.node, e.wave - 1) for e in units]
     return bool(rule_evidence.untested_workloads(rule_evidence.needed(newest, wave), passes))
 
@@ -80,7 +88,13 @@ def has_empty_wave(newest: Deployment, status: RolloutRow | None) -> bool:
 
 
 def needs_other_waves(newest: Deployment, status: RolloutRow | None) -> bool:
-    """Return whether a rollout's current wave is empty, or has no device left that can test it."""
+    """Return whether a rollout is stuck unless it is deployed again with different waves.
+
+    It is stuck if its current wave is empty. It is also stuck if every replica that it waits for
+    has failed, is offline or cannot be tested. With waves by site, one such replica at each awaited
+    site is enough. The last wave, and a rollout that an operator has paused, are not stuck in this
+    second way.
+    """
     if has_empty_wave(newest, status):
         return True
     if not (newest.rollout and status):

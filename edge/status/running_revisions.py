@@ -1,4 +1,4 @@
-"""Decides which revision a replica really runs, and names it by its image tags and its note."""
+"""Finds the revision that a replica really runs, with its image tags and its ``--note`` text."""
 
 from collections.abc import Iterator, Mapping
 
@@ -37,7 +37,11 @@ def container_revision(status: ReplicaStatus) -> int:
 
 
 def find_running(row: ReplicaRow, kept: KeptRevisions) -> RunningRevision | None:
-    """Return the revision, tags and note that a replica runs; at a held site, the held ones."""
+    """Return the number, image tags and note of the revision that a replica runs, or None.
+
+    ``kept`` has the revisions that the hub still stores. At a site under `edgectl rollout hold`,
+    the result describes the earlier revision on which the site is kept.
+    """
     if not row.running_revision:
         return None
     revision = kept.get(row.running_revision)
@@ -51,15 +55,21 @@ def find_running(row: ReplicaRow, kept: KeptRevisions) -> RunningRevision | None
 
 
 def find_note(kept: KeptRevisions, number: int) -> str:
-    """Return the note of a revision, or of an earlier one with the same programs, or ""."""
+    """Return the ``--note`` text that describes revision ``number``, or "".
+
+    A revision without a note inherits that of an earlier one with the same images and container
+    settings.
+    """
     noted = find_noted_revision(kept, number)
     return noted.note if noted else ""
 
 
 def find_noted_revision(kept: KeptRevisions, number: int) -> Deployment | None:
-    """Return the last revision up to ``number`` with a note and the same images and settings.
+    """Return the revision whose ``--note`` text describes revision ``number``, or None.
 
-    Commands such as `scale` and `undo` sign earlier programs again, without their note.
+    It is the newest one up to ``number`` that has a note, and the same images and container
+    settings. Commands such as `scale` and `undo` create revisions that run the same software as an
+    earlier one, but do not copy its note.
     """
     if number not in kept:
         return None

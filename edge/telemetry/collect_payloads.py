@@ -114,10 +114,10 @@ def _find_nested(document: object, path: str) -> object:
 
 
 def find_items(document: object, path: str) -> Iterator[tuple[ItemKeys, object]]:
-    """Yield the keys and value of each item that a path with ``*`` selects in a document.
+    """Yield each value that a dotted path with ``*`` wildcards selects in a JSON document.
 
-    If the path matches nothing, `ABSENT` is yielded as the value, so that the caller can count
-    that.
+    Each value comes with the object keys or list indexes that the wildcards matched. Where the path
+    matches nothing, the value is `ABSENT`, so that the caller can count the miss.
     """
     before, wildcard, after = path.partition("*")
     parent = find_field(document, before.removesuffix(".") or WHOLE_PAYLOAD)
@@ -146,7 +146,12 @@ def to_number(value: object, words: Mapping[str, float]) -> float | None:
 
 
 def to_time(value: object, zone_name: str, now: float) -> float:
-    """Return the Unix time of a number or of an ISO 8601 text; raise ValueError with the reason."""
+    """Convert a message's timestamp to Unix seconds; raise ValueError with the reason.
+
+    A number may be in seconds, milliseconds, microseconds or nanoseconds. ISO 8601 text without an
+    offset is read in the time zone ``zone_name``. If that local time occurs twice, at the end of
+    daylight saving time, the one nearer to ``now`` is chosen.
+    """
     if value is ABSENT:
         raise ValueError("is missing")
     if isinstance(value, str):

@@ -48,7 +48,7 @@ class ReceiptTime(NamedTuple):
 
 
 class CollectedValue(NamedTuple):
-    """One reading extracted from a message, before it is assigned to a metric source."""
+    """One reading extracted from an MQTT message: a sensor, a metric, its value and its time."""
 
     sensor: str
     metric: str
@@ -92,9 +92,11 @@ def packet_max(entries: Iterable[Collect]) -> int:
 def apply_entry(
     entry: Collect, topic_name: str, document: object, time: ReceiptTime
 ) -> Iterator[list[CollectedValue | CollectFault]]:
-    """Apply a ``collect`` entry to a message, yielding each item's readings and faults.
+    """Extract the readings that a ``collect`` entry selects from one MQTT message.
 
-    The caller can pause between the items.
+    ``document`` is the decoded payload. An item is a part of the message that the entry's ``each``
+    path selects. One list of readings and faults is yielded for each item, so that the caller can
+    pause within a large message.
     """
     count = 0
     for keys, content in collect_payloads.find_items(document, entry.each):
@@ -181,7 +183,11 @@ def _read_fields(
 
 
 def _name_sensor(entry: Collect, item: _Item) -> str:
-    """Return an item's sensor name; raise LookupError with the path of a missing part."""
+    """Return the sensor name for one item of a message, built as the entry's ``sensor`` specifies.
+
+    By default, the name consists of the topic's name and the keys that lead to the item. If
+    ``sensor`` refers to a field that the message lacks, raise LookupError with that field's path.
+    """
     parts: list[object] = []
     if not entry.sensor:  # with `time`, a list is one sensor's history
         parts = [item.topic_name, *(e for e in item.keys if isinstance(e, str) or not entry.time)]

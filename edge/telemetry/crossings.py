@@ -1,4 +1,8 @@
-"""The times at which readings crossed a limit, which a window's minimum and maximum do not show."""
+"""The exact times at which a sensor's readings crossed an alert limit.
+
+Readings are aggregated into windows, whose minimum and maximum do not show how long a value was
+beyond the limit.
+"""
 
 from collections.abc import Iterable
 from itertools import groupby
@@ -46,7 +50,11 @@ def newest_time(crossings: Crossings) -> float:
 
 
 def _prune(crossings: Iterable[Crossing]) -> list[Crossing]:
-    """Limit a list of crossings: drop repeated states, then the shortest inner excursions."""
+    """Return the limit crossings in time order, reduced to at most `CROSSINGS_MAX`.
+
+    A crossing in the same direction as the previous one is dropped. If there are still too many,
+    the shortest periods beyond the limit are dropped, but never the first or the last crossing.
+    """
     ordered = sorted(crossings, key=lambda each: each[0])
     kept: list[Crossing] = []
     for _, repeats in groupby(ordered, lambda each: each[1]):

@@ -1,10 +1,14 @@
-"""Finds excursions: the periods in which a series was beyond a limit. Hub and device share this.
+"""Finds excursions: the periods in which a series was beyond an alert rule's limit.
 
-- Without ``for``, any reading beyond the limit starts one. With it, all readings must be beyond
-  the limit for that long, and a window's last value holds until the next point or until stale.
-  That time counts from crossing to crossing, or in whole windows if the device reported none.
-- Only a reading within the limit ends one. Silence does not.
-- Excursions at most `REPEAT_INTERVAL` apart are one, so a value at the limit causes no flood.
+The hub and the devices share these rules:
+
+- If the rule has no ``for``, any reading beyond the limit starts an excursion.
+- With ``for``, all readings must be beyond the limit for that long. The last value of an
+  aggregation window is assumed to continue until the next point, or until it is stale. The duration
+  is measured between the exact crossings that the device reported, or else in whole windows.
+- Only a reading within the limit ends an excursion. A lack of readings does not.
+- Excursions at most `REPEAT_INTERVAL` apart are merged, so that a value which hovers at the limit
+  does not cause a flood of alerts.
 """
 
 from collections.abc import Iterator, Sequence
@@ -119,8 +123,13 @@ class ExcursionTracker(Struct):
     ) -> None:
         """Add a series' next point, and start, extend or end its excursion beyond the limit.
 
-        ``may_hold`` is false if points before it may be missing. ``is_notified`` keeps an excursion
-        that begins in this window, however short it was.
+        ``crossings`` has the exact times at which readings crossed a limit in the point's window.
+
+        Pass ``may_hold=False`` if points before this one may be missing. The previous value is then
+        not assumed to have continued through the gap.
+
+        Pass ``is_notified=True`` if a notification was already sent for an excursion that begins in
+        this window. That excursion is then kept, however short the crossings show it to be.
         """
         self.advance(point.at, may_hold=may_hold)
         if self.known_until(may_hold=may_hold) < point.at:

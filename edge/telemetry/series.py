@@ -133,8 +133,8 @@ def is_sensor_name(name: str) -> bool:
 def normalise_sensor_name(name: str) -> str:
     """Return a sensor name in Unicode NFC, without spaces and NULs around its path segments.
 
-    Devices do not apply this before they send a name. The hub needs the original to match it with a
-    series that an earlier release has stored.
+    Devices send their names without this normalisation. An earlier release may have stored a series
+    under the raw name, and the hub needs that name to find it.
     """
     parts = (part.strip("\0").strip().strip("\0") for part in _restore_padding(name).split("/"))
     trimmed = "/".join(parts)
@@ -146,7 +146,11 @@ def normalise_sensor_name(name: str) -> str:
 
 
 def _restore_padding(name: str) -> str:
-    """Undo `collect_payloads.to_sensor_name` if it has only replaced NULs or cut out padding."""
+    """Recover the original of a sensor name that `collect_payloads.to_sensor_name` has rewritten.
+
+    This works only if the rewrite just replaced NULs or removed trailing padding; the checksum in
+    the name confirms the result. Any other name is returned unchanged.
+    """
     match = _SHORTENED_NAME.fullmatch(name)
     if match is None:
         return name
