@@ -81,9 +81,10 @@ class FaultInjector:
         os.kill(self._pid(name, title), signal.SIGCONT)
 
     def start_cpu_hog(self, name: str, loops: int, seconds: float = CPU_HOG_SECONDS) -> None:
-        """Run busy loops on a lab machine, at normal priority, to load the host's CPUs.
+        """Run ``loops`` busy loops on a lab machine for ``seconds``, at normal priority.
 
-        The host's load does not slow a board down, so each of its CPU groups gets that many loops.
+        A machine with the `board` profile has cgroups with their own CPU limits, which load on the
+        host does not affect. Each of those cgroups therefore gets ``loops`` loops.
         """
         self._controller.stop_process(name, CPU_HOG_PROCESS_NAME)
         scripts = cgroups.busy_loop_scripts(self._lab.machine(name)) * loops
@@ -96,9 +97,10 @@ class FaultInjector:
         device_faults.inject(self._lab, self._lab.machine(name), fault)
 
     def heal(self, name: str, title: str) -> None:
-        """End the injected faults of a lab machine, but do not power it back on.
+        """End the injected faults of the lab machine ``name``, but do not power it back on.
 
-        A read-only disk and a damaged Podman remain.
+        ``title`` names the machine's program that is resumed if it was frozen. A read-only disk and
+        a damaged Podman are not repaired.
         """
         machine = self._lab.machine(name)
         device_faults.heal(self._lab, machine)

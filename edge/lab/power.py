@@ -117,7 +117,11 @@ def list_mounts(*below: Path) -> list[str]:
 
 
 def _release_blocked_writers(machine: LabMachine, containers: frozenset[str]) -> None:
-    """Suspend a machine's processes and thaw its hung disk, so that they can be killed."""
+    """Unfreeze a machine's hung disk, because a process that is blocked on it cannot be killed.
+
+    The machine's processes and those of its ``containers`` are suspended first, so that they do not
+    continue to run.
+    """
     network = processes.namespace_id(machine.namespace_path)
     if network is not None and network != processes.namespace_id(switch.HOST_NETNS):
         processes.suspend_matching_processes(processes.match_network_namespace(network))

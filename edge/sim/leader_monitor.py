@@ -1,8 +1,10 @@
-"""Runs the programs of workloads with ``leader``, and checks what their clients would see.
+"""Runs the simulated applications of workloads with ``leader``, and checks leader election.
 
-* ``two-leaders``: a program was promoted while another one at its site still led.
-* ``lost-write``: a program was promoted although it lacks an acknowledged write.
-* ``listed-without-write``: a copy on a leader's list lacks an acknowledged write.
+It reports these violations:
+
+* ``two-leaders``: a replica became leader while another one at its site still led.
+* ``lost-write``: a replica became leader although it lacks an acknowledged write.
+* ``listed-without-write``: a copy on the leader's in-sync list lacks an acknowledged write.
 * ``disagreement``: two connected devices name different leaders for too long.
 """
 
@@ -25,7 +27,7 @@ Election = tuple[str, str]
 
 @dataclass(slots=True, kw_only=True, repr=False)
 class LeaderMonitor:
-    """Checks the leader election invariants, and adds any violations to the data oracle's."""
+    """Checks the invariants of leader election, and reports each violation to ``oracle``."""
 
     oracle: DataOracle
     nodes: Mapping[str, SimDevice]
@@ -52,12 +54,18 @@ class LeaderMonitor:
         self.oracle.kernel.after(0.0, program.step)
 
     def leader(self, site: str, workload: str) -> LeaderProgram | None:
-        """Return the program that leads ``DEPLOYMENT/WORKLOAD`` at a site."""
+        """Return the simulated application that is the leader at a site, or None.
+
+        ``workload`` has the form ``DEPLOYMENT/WORKLOAD``.
+        """
         programs = self._programs.get((site, workload), {}).values()
         return next((each for each in programs if each.is_leading), None)
 
     def allow_loss(self, node: str) -> None:
-        """Allow a device to become leader once with missing writes, as after a promotion."""
+        """Report no ``lost-write`` violation the next time that the device ``node`` becomes leader.
+
+        A test calls this when the loss is expected, as after `edgectl volumes promote`.
+        """
         self._promoted.add(node)
 
     def on_disk_restored(self, node: str) -> None:
@@ -117,7 +125,10 @@ class LeaderMonitor:
         return node.is_working and not any(each.is_revoked(node.spec.id) for each in ledgers)
 
     def _disagreements(self, election: Election) -> Iterator[tuple[str, str]]:
-        """Yield the connected devices that name different leaders, which they could both reach."""
+        """Yield each pair of devices that name different leaders for one workload at one site.
+
+        A pair counts only if both devices and the leaders that they name can all reach each other.
+        """
         site, workload = election
         named = {}
         for name, node in sorted(self.nodes.items()):

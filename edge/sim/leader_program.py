@@ -76,7 +76,11 @@ class LeaderProgram:
         return self.device.environment.kernel.now
 
     def step(self) -> None:
-        """Act on the daemon's last role answer, report to it, and schedule the next step."""
+        """Run one step of the simulated application, and schedule the next.
+
+        It acts as leader or standby, whichever role the daemon last gave it on the leader socket.
+        It then reports its state to the daemon.
+        """
         if not self.run.is_running:
             return
         self.device.environment.kernel.after(STEP_INTERVAL, self.step)
@@ -128,7 +132,11 @@ class LeaderProgram:
         self._fetched[copy.copy] = (len(copy.rows), self._now)
 
     def _find_leader(self, answer: RoleAnswer | None) -> "LeaderProgram | None":
-        """Return the leader's program named in a role answer, if it leads and is reachable."""
+        """Return the leader from which this standby can fetch rows, or None.
+
+        ``answer`` is the daemon's last response on the leader socket, which names the leader's
+        device. The application there must really lead, be reachable and have a readable disk.
+        """
         name = answer.leader.node if answer and answer.leader else ""
         leader = self.find_program(self.key, name)
         if leader is None or not (leader.is_leading and leader.files.copy):
@@ -179,7 +187,11 @@ class LeaderProgram:
         )
 
     def _wanted_copies(self, answer: RoleAnswer) -> frozenset[str]:
-        """Return the standbys that the leader wants in sync: those streaming or about to."""
+        """Return the copy IDs of the standbys that the leader wants on its in-sync list.
+
+        These are the running standbys that have fetched rows recently. For `RECONNECT_TIMEOUT`
+        after a promotion, those already on the list count too, so that they have time to reconnect.
+        """
         running = {each.copy for each in answer.replicas}
         streaming = {k for k, (_, at) in self._fetched.items() if self._now < at + STREAM_TIMEOUT}
         if self._now < (self.promoted_at or 0.0) + RECONNECT_TIMEOUT:

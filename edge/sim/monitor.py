@@ -72,7 +72,10 @@ class InvariantMonitor:
             seen[slot] = owner.term
 
     def _is_unleased(self, node: SimDevice, slot: str, terms: range) -> bool:
-        """Return whether a ``strict`` replica never ran with a lease in any of these terms."""
+        """Return whether a ``strict`` replica never ran with a lease in any of these terms.
+
+        A device may then lower its stored term below them, without violating an invariant.
+        """
         runs = [each for each in node.environment.container_runs if each.slot == slot]
         revisions = (v for k, v in self.signed.items() if k[0] == deployment_of(slot))
         workloads = (w for each in revisions for w in each.workloads if w.name == workload_of(slot))

@@ -72,7 +72,11 @@ def render_package_spdx(package: SbomEntry, entries: Iterable[SbomEntry], epoch:
 def _render(
     name: str, root: dict[str, Any], build: str, listed: list[SbomEntry], epoch: int
 ) -> str:
-    """Return a document in which ``root`` contains the entries; ``build`` makes its URL unique."""
+    """Return an SPDX document, as JSON, which says that ``root`` contains the ``listed`` packages.
+
+    ``root`` is the SPDX entry of the image or Debian package itself. ``build`` is hashed into the
+    document's namespace URL to make it unique. ``epoch`` is the creation time, in Unix time.
+    """
     created = datetime.fromtimestamp(epoch, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     digest = hashlib.sha256(render_purl_list(listed).encode() + build.encode()).hexdigest()
     document = {

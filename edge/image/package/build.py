@@ -75,7 +75,10 @@ def main() -> None:
 
 
 def add_release_files(folder: Path, key: str | None) -> None:
-    """Add the other release files to a folder of packages; a key makes it an apt repository."""
+    """Add the hub's container files, the dependency list and checksums to a folder of packages.
+
+    With a gpg ``key``, also sign the checksums and make the folder a signed apt repository.
+    """
     for name in CONTAINER_FILES:
         shutil.copyfile(SOURCE_ROOT / "hub" / "container" / name, folder / name)
     dependency_list.write_dependency_list(folder)

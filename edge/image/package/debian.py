@@ -148,9 +148,10 @@ def render_control(package: DebianPackage, version: str, architecture: str, kibi
 
 
 def render_downgrade_check(proxy_schema: int) -> FileSpec:
-    """Return the apt hook that refuses a downgrade to a release without proxy support.
+    """Return the apt hook that refuses a downgrade to a release without HTTP proxy support.
 
-    It applies only while a proxy is set. ``proxy_schema`` is the first schema with that support.
+    The hook refuses only while the device has a proxy configured. It compares the package's
+    ``Tutti-Schema`` field with ``proxy_schema``, the first schema version that supports a proxy.
     """
     text = DOWNGRADE_CHECK.format(proxy_file=PROXY_FILE, field=SCHEMA_FIELD, schema=proxy_schema)
     return FileSpec(path=APT_HOOK_SCRIPT, text=text, mode=0o755)

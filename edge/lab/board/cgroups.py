@@ -67,16 +67,20 @@ def exec_prefix(machine: LabMachine, group: CpuGroup) -> tuple[str, ...]:
 
 
 def busy_loop_scripts(machine: LabMachine) -> list[str]:
-    """Return a shell script that keeps a CPU busy; on a board, one for each CPU group."""
+    """Return the shell scripts that keep a lab machine's CPUs busy.
+
+    An ordinary machine needs one. A machine with the `board` profile has several cgroups with their
+    own CPU limits, and gets one script for each.
+    """
     if not machine.is_board:
         return [BUSY_LOOP]
     return [join_script(machine, group) + BUSY_LOOP for group in limits.CPU_CORES]
 
 
 def move_daemon_children(machine: LabMachine) -> None:
-    """Move the daemon's child processes to their own group, as if they ran on another core.
+    """Move the daemon's child processes to their own cgroup, as if they ran on another core.
 
-    A busy loop stays, because it is there to compete with the daemon.
+    A busy loop that the lab has injected stays in the daemon's cgroup, to compete for its CPU time.
     """
     with suppress(OSError, ValueError):  # a process or the machine is just starting or stopping
         # In this order, because a new daemon writes its PID before it joins.

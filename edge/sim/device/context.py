@@ -58,9 +58,11 @@ class DaemonContext:
     """Returns the fraction of packets that the network loses now."""
 
     def recall_time(self, simulated: float) -> float | None:
-        """Convert a stored simulated time to seconds since boot; None if the clock is unusable.
+        """Convert a stored simulated time to seconds since this boot; negative if it is earlier.
 
-        As in the replication service, only the wall clock dates what happened before the boot.
+        Like the real replication service, a device without NTP time must use its wall clock for an
+        event before the boot. The result is None while it still waits for NTP, or if that clock
+        puts the event in the future.
         """
         if simulated >= self.booted_at or self.has_ntp_time():
             return simulated - self.booted_at

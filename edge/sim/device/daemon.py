@@ -128,7 +128,10 @@ class SimDaemon:
         self.thread.after(HOUSEKEEPING_INTERVAL, self._housekeeping)
 
     async def _watch_podman(self) -> None:
-        """Check Podman after each failed container listing, and report it, as `HostChecks` does."""
+        """Probe Podman whenever listing the containers fails, and update the device's sickness.
+
+        The probe repeats until Podman works again. This simulates the real daemon's `HostChecks`.
+        """
         while True:
             if self.agent.sickness.podman_problem:
                 await asyncio.sleep(PODMAN_RECHECK_INTERVAL)

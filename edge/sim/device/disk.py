@@ -216,7 +216,7 @@ class SimDisk(StateStore):
         self.content.files.pop(name, None)
 
     def has_free_space(self) -> bool:
-        """Return whether a write succeeds."""
+        """Return whether a write would succeed: the disk is neither full nor read-only."""
         try:
             self._require_space()
         except StoreError:

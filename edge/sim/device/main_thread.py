@@ -70,7 +70,11 @@ class SimMainThread(SimAsyncLoop):
     def run_in_executor(
         self, executor: object, func: Callable[..., Any], *args: object
     ) -> asyncio.Future[Any]:
-        """Call the function at once. If its write hangs, only the caller waits for the disk."""
+        """Simulate a worker thread by calling ``func`` at once.
+
+        If it writes to a hung disk, the returned future stays pending until the disk responds. The
+        main thread keeps running meanwhile.
+        """
         if not self._sickness.is_disk_hung or self._disk.has_hung_write:
             return super().run_in_executor(executor, func, *args)
         value = func(*args)

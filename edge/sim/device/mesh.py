@@ -123,7 +123,11 @@ class SimMesh:
             self._perform(each)
 
     def in_thread(self, seconds: float, action: Callable[[], None]) -> None:
-        """Run ``action`` after a delay, in a thread that does not wait for the daemon's disk."""
+        """Run ``action`` after ``seconds``, as a background thread of the daemon would.
+
+        It runs even while the main thread is blocked on a hung disk. It waits while the whole
+        daemon is frozen, and is dropped if the daemon has ended.
+        """
 
         def run() -> None:
             if self.is_ended:

@@ -409,7 +409,10 @@ class SimDevice:
         )
 
     def _finish_hung_write(self, run: ContainerRun) -> None:
-        """Complete a write that has waited for the disk, even if its process was killed."""
+        """Complete a container's write to its volumes, which a hung disk had blocked.
+
+        As with a real disk, the write takes effect even if the container was killed meanwhile.
+        """
         if run.is_running:
             self._write_rows(run)
         elif self.sickness.can_write:

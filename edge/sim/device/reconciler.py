@@ -44,7 +44,7 @@ class SimReconciler:
 
     @property
     def health_checks(self) -> SimpleNamespace:
-        """Return the prober for the ``busy`` probes."""
+        """Return a fake of the daemon's health checker, which can only run ``busy`` probes."""
 
         async def probe(container: Container, _w: object, _p: object, context: ProbeContext) -> str:
             return "" if self.runtime.ask_if_busy(container.id, context) else "idle"

@@ -89,7 +89,12 @@ class SimDriver(OptionalService):
             self._after_step(partial(self._begin_job, unit, order, perform))
 
     def _begin_job(self, unit: Unit, order: Order, perform: Callable[[], None]) -> None:
-        """Perform a replication order; on a sick device, make it wait or fail instead."""
+        """Call ``perform`` to carry out a replication order, unless a device fault prevents it.
+
+        The order fails on a read-only disk. It waits while the disk hangs, or while it needs a
+        Podman that does not work. A sync to another device starts even on a hung disk, and stalls
+        later.
+        """
         sickness = self.context.sickness
         is_remote_sync = isinstance(order, SendOrder) and not order.local
         retry = partial(self._begin_job, unit, order, perform)

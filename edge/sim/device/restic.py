@@ -1,4 +1,4 @@
-"""A backup server, and a fake restic that stores simulated copies there."""
+"""A simulated backup server, and a fake restic that backs simulated volumes up to it."""
 
 import asyncio
 import hashlib
@@ -155,7 +155,11 @@ class SimRestic:
     async def _request(
         self, seconds: tuple[float, float] = QUERY_SECONDS, within: int = QUERY_TIMEOUT
     ) -> None:
-        """Simulate one request to the backup server: wait, then retry until it answers."""
+        """Simulate one request to the backup server, which takes a random time in ``seconds``.
+
+        While the server is unreachable, retry for up to ``within`` seconds, then raise
+        `BackupError`.
+        """
         await asyncio.sleep(self._host.rng.uniform(*seconds))
         error = BackupError("unreachable", "the server does not answer")
         for attempt in range(within // RETRY_INTERVAL):

@@ -105,7 +105,10 @@ class ContainerRun:
 
     @property
     def has_lease(self) -> bool:
-        """Return whether the container may need a lease, in which case Podman never restarts it."""
+        """Return whether the container is ``strict`` or has ``leader``, and so depends on leases.
+
+        Podman's restart policy never restarts such a container.
+        """
         return self.is_strict or bool(self.workload and self.workload.leader)
 
 

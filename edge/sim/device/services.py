@@ -107,7 +107,11 @@ class SimFailoverService(FailoverService):
 
 
 class SimServices(ServiceRegistry):
-    """The daemon's optional services; those that need files run only with a real folder."""
+    """The optional services of a simulated daemon.
+
+    Replication, the floating address and ``busy`` probes are always available. The services that
+    need real files, such as upgrades, run only if the test gives the device a real state folder.
+    """
 
     def __init__(self, daemon: DaemonParts, context: DaemonContext, thread: SimMainThread) -> None:
         super().__init__(daemon, context.exchange)

@@ -93,7 +93,7 @@ class SimSickness:
         self._waiting.clear()
 
     def record_failure(self) -> None:
-        """Record that the daemon has run into a fault."""
+        """Record in `noticed_at` when the faults first made one of the daemon's operations fail."""
         if self.noticed_at is None:
             self.noticed_at = self.kernel.now
 
@@ -105,7 +105,10 @@ class SimSickness:
             action()
 
     async def reach_podman(self) -> None:
-        """Return when Podman performs a request; raise `RuntimeFailure` if the request fails."""
+        """Simulate a request to Podman, which succeeds at once if Podman works.
+
+        Otherwise wait for Podman to recover, and raise `RuntimeFailure` when the request times out.
+        """
         deadline = self.kernel.now + self._podman_delay
         while not self.has_podman:
             if self.kernel.now >= deadline:

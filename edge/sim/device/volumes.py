@@ -124,7 +124,10 @@ class SimStorage:
         return DiskCheck(order=order, sent=sent, base=base, emptied=tuple(sorted(emptied)))
 
     def compare(self, unit: Unit, order: CompareOrder) -> Snapshot | None:
-        """Return the order's snapshot if the volumes are equal to it."""
+        """Check whether a unit's volumes still have the files of the sync that ``order`` names.
+
+        Return that sync's snapshot if they do, and None if they differ.
+        """
         files = {
             k: v.files for k, v in self.find_volumes(unit.deployment, unit.all_volumes).items()
         }

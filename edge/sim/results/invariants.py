@@ -131,13 +131,16 @@ def find_wrong_replica_counts(
 
 
 def find_repeated_jobs(history: Iterable[ContainerRun], signed: SignedRevisions) -> list[str]:
-    """Report job runs that were started too often, or again after success.
+    """Report job runs that were started more often than their retries allow, or after success.
 
-    If a device dies before it reports a finished run, another device may use up the retries. A job
-    with ``failover = "available"`` may be started again by the device that takes it over. So may
-    a run-once job with a volume, which it has to fill whenever it changes device. Without failover,
-    an unfinished run begins again on the device to which an operator moves it. That device learns
-    only of the last finished run, so a rollback repeats the one before it.
+    These repeats are allowed:
+
+    - If a device dies before it reports a finished run, another device may use up the retries.
+    - The device that takes over a job with ``failover = "available"`` may start its run again.
+    - A run-once job with a volume runs again whenever it changes device, to fill that volume.
+    - If an operator moves a job without failover, an unfinished run begins again on the new device.
+    - That new device learns only of the last finished run. After a rollback, it therefore repeats
+      the earlier revision's run.
     """
     starts: dict[str, list[ContainerRun]] = {}
     by_slot: dict[str, list[ContainerRun]] = {}
@@ -167,13 +170,20 @@ def find_repeated_jobs(history: Iterable[ContainerRun], signed: SignedRevisions)
 
 
 def _may_repeat(start: ContainerRun, signed: SignedRevisions) -> bool:
-    """Return whether an attempt was unsuccessful, and began while the job was ``available``."""
+    """Return whether another device may repeat this attempt of a job without a violation.
+
+    It may if the attempt did not succeed, and its revision had ``failover = "available"``.
+    """
     workload = _workload(start, signed)
     return start.exit_code != 0 and workload is not None and workload.failover == "available"
 
 
 def _is_moved_rollback(start: ContainerRun, earlier: Iterable[ContainerRun]) -> bool:
-    """Return whether a job has succeeded in a later revision on another device."""
+    """Return whether ``start`` is the run of a job that was moved and then rolled back.
+
+    That is so if one of the ``earlier`` containers succeeded on another device, in a newer
+    revision.
+    """
     elsewhere = (each for each in earlier if each.node != start.node and each.exit_code == 0)
     return any(each.version > start.version for each in elsewhere)
 
