@@ -8,7 +8,7 @@ The shared rules that need no package of their own include:
 
 * `names`: the names of devices and replicas, and site patterns.
 * `conditions`: the typed facts about a replica. `sickness`: why an online device cannot work.
-* `substitution`: a workload as one site or device runs it, with its placeholders and its hold.
+* `substitution`: the settings with which one site or device runs a workload.
 * `control_labels`: the labels in which `edgectl scale`, `stop` and `start` record their requests.
 * `site_features`: whether all devices of a site are new enough for a feature.
 * `backups`: backup settings. `audit`: the records of the audit log.

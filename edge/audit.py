@@ -30,7 +30,10 @@ READ_ONLY_CALLS = STATUS_CALLS | {"journal", "log", "logs"}
 
 
 class AuditRecord(Value, frozen=True):
-    """An operator's statement that they made a remote call, or sealed or exported a secret."""
+    """An audit log entry, signed by the operator whose action it records.
+
+    The action is a remote call (exec, logs…), or the encryption or export of a secret.
+    """
 
     fleet: Name
     action: Short

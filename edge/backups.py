@@ -15,12 +15,15 @@ OLD_PASSWORD_WARNING = (
 
 
 def password_secrets(deployment: str, workloads: Iterable[Workload]) -> set[str]:
-    """Return the full names of the secrets that encrypt repositories."""
+    """Return the secrets that hold the workloads' backup passwords, as ``deployment/secret``."""
     return {f"{deployment}/{each.backup.password_secret}" for each in workloads if each.backup}
 
 
 def access_settings(backup: Backup) -> object:
-    """Return the settings that decide whether a device can open the repository."""
+    """Return the settings that a device needs to open a backup repository, as one opaque value.
+
+    `edgectl` compares this value between revisions, to find the repositories to test again.
+    """
     password = (backup.password_secret, backup.secrets_per)
     return backup.repository, password, backup.env, backup.secrets, backup.files, backup.calls
 
@@ -31,7 +34,7 @@ def find_owner(unit: Iterable[Workload]) -> Workload | None:
 
 
 def with_helpers(workloads: Iterable[Workload]) -> Iterator[Workload]:
-    """Yield each workload, followed by its backup container's workload if it has one."""
+    """Yield each workload and, if it has ``backup``, a `Workload` for its restic container."""
     for workload in workloads:
         yield workload
         if helper := workload.backup_helper:
@@ -39,7 +42,11 @@ def with_helpers(workloads: Iterable[Workload]) -> Iterator[Workload]:
 
 
 def helper_on_device(owner: Workload, device: LabelledDevice) -> Workload:
-    """Return a workload's backup container, with one device's values and secret names."""
+    """Return the settings of the restic container that backs up ``owner`` on one device.
+
+    Its ``@{key}`` placeholders are filled in for that device. A secret that differs by site or
+    device is named by the value that this device uses.
+    """
     helper = owner.backup_helper
     assert helper is not None  # noqa: S101 - an invariant
     helper = substitution.workload_on_device(helper, device)
@@ -52,7 +59,10 @@ def repository_on_device(owner: Workload, device: LabelledDevice) -> str:
 
 
 def missing_placeholder(owner: Workload, device: LabelledDevice) -> str:
-    """Return the key of a placeholder in ``backup`` that has no text on a device, or ""."""
+    """Return the first ``@{key}`` in a workload's ``backup`` that has no value on a device.
+
+    The result is the key alone, or "" if every placeholder has a value.
+    """
     helper = owner.backup_helper
     if helper is None:
         return ""

@@ -186,7 +186,11 @@ def find_value(replica: HasConditions, kind: str, name: str) -> str:
 
 
 def delay_code(replica: HasConditions) -> str:
-    """Return the code for why a replica's update is delayed (`DELAY_HOLDS`), or ""."""
+    """Return the code for why a replica's site delays its update, or "" if it does not.
+
+    The code is ``window`` (the update window is closed), ``busy`` (a ``busy`` probe succeeds) or
+    ``copies`` (a workload with ``leader`` waits for its standbys).
+    """
     holds = (each.code for each in replica.conditions if each.kind == HOLD)
     return next(filter(DELAY_HOLDS.__contains__, holds), "")
 
@@ -211,13 +215,22 @@ def suggested_command(replica: HasConditions) -> str:
 
 
 def unverified_code(replica: HasConditions) -> str:
-    """Return the code of a replica's condition `UNVERIFIED`, or ""."""
+    """Return why a replica has never been healthy with its present settings, or "".
+
+    The result is the code of its `UNVERIFIED` condition, such as ``hours`` if it was updated
+    outside its operating hours. It is "" if the replica has no such condition.
+    """
     condition = find(replica, UNVERIFIED)
     return condition.code if condition else ""
 
 
 def unchanged_code(status: ReplicaStatus) -> str:
-    """Return the code of a replica's condition `UNCHANGED`, or "" if it has none."""
+    """Return a code if a replica has the same settings as in the rollback target, or else "".
+
+    The code says how much else the revision leaves unchanged: from only this replica
+    (`UNCHANGED_REPLICA`) to its whole rollout wave (`UNCHANGED_WAVE`). If the report has no
+    conditions, the code is read from the end of the reason text.
+    """
     if condition := find(status, UNCHANGED):
         return condition.code
     _, mark, code = status.reason.rpartition(UNCHANGED_MARK)
@@ -225,10 +238,11 @@ def unchanged_code(status: ReplicaStatus) -> str:
 
 
 def with_unchanged_mark(status: ReplicaStatus) -> ReplicaStatus:
-    """Return a status with its `UNCHANGED` condition also recorded in its reason text.
+    """Return a replica's status with ``[unchanged: CODE]`` appended to its reason, if that applies.
 
-    A report may be sent without conditions. The text then still shows that the revision did not
-    change the replica, so its health does not count as a test of the revision.
+    It applies to a replica that has passed its bake time in a revision that did not change it. Its
+    health must not count as a test of that revision. The `UNCHANGED` condition says so too, but a
+    report may be sent without conditions.
     """
     if not (status.proved and find(status, UNCHANGED)):
         return status
@@ -237,7 +251,11 @@ def with_unchanged_mark(status: ReplicaStatus) -> ReplicaStatus:
 
 
 def fail_on_rules(replica: HasConditions, code: str) -> tuple[str, ...]:
-    """Return the rules in a replica's condition `FAIL_ON` with this code."""
+    """Return the alert rules of ``[rollout] fail_on`` that are in one state for a replica.
+
+    ``code`` selects the state: `RULES_AWAITED` if the rule still needs readings, or `RULES_IGNORED`
+    if it was firing before the update. Each rule is named ``workload/rule``.
+    """
     condition = find(replica, FAIL_ON, code)
     return tuple(condition.values.get("rules", "").split()) if condition else ()
 
@@ -257,7 +275,11 @@ def is_leader(replica: HasConditions) -> bool:
 
 
 def has_passed(status: ReplicaStatus) -> bool:
-    """Return whether a replica stayed healthy for its bake time, even at a held site."""
+    """Return whether a replica has stayed healthy for its bake time.
+
+    Unlike ``status.proved``, this includes a replica that `edgectl rollout hold` keeps on an
+    earlier revision's image and settings.
+    """
     return status.proved or find(status, HELD_PROGRAM, "passed") is not None
 
 
@@ -267,9 +289,11 @@ def is_restoring(replica: HasConditions) -> bool:
 
 
 def has_restarted_recently(restarts: int, since: float, at: float) -> bool:
-    """Return whether a replica has restarted, and has since run for less than `STABLE_UPTIME`.
+    """Return whether a replica has restarted, and was not yet stable again at the time ``at``.
 
-    It may then be in a crash loop, although it is healthy at the time ``at``.
+    It may then be in a crash loop, even if it is healthy now. It is stable `STABLE_UPTIME` seconds
+    after ``since``, the time of its last start. If that is 0 (unknown), any restart counts as
+    recent.
     """
     return restarts > 0 and (not since or at - since < STABLE_UPTIME)
 

@@ -1,8 +1,10 @@
-"""Image keys: an image ID, or ``repository@ID`` if the image must come from that repository.
+"""The keys by which a device looks up whether it already has a workload's image.
 
-A deploy key can sign any image ID, including that of another deployment's private image. So a
-workload or mount with `deploy_keys` treats its image as missing until it was pulled from the
-signed repository, even if an image with that ID is stored.
+A key is the image ID, or ``repository@ID`` if the image must come from that repository.
+
+The second form is for a workload or mount with `deploy_keys`. A deploy key can sign any image ID,
+including that of another deployment's private image. So the image counts as missing until it was
+pulled from the signed repository, even if an image with that ID is stored.
 """
 
 from collections.abc import Iterable

@@ -23,9 +23,10 @@ LEASE_NAME_MAX = 160
 
 
 def lease_name(deployment: str, workload: str, site: str) -> Slot:
-    """Return the name of a workload's lease at a site: ``shop/db~shop-7``.
+    """Return the name of a workload's leader lease at a site, such as ``shop/db~shop-7``.
 
-    It has the form of a replica ID, but no replica of that workload has it.
+    The name looks like a per-site replica ID. It cannot clash with one, because a workload with
+    ``leader`` has only per-device replicas.
     """
     return site_slot(deployment, workload, site)
 
@@ -48,5 +49,9 @@ def matching_devices(workload: Workload, nodes: Iterable[NodeView]) -> list[Node
 
 
 def min_copies(settings: Leader, copies: int) -> int:
-    """Return how many copies must have each write, at a site with ``copies`` devices."""
+    """Return how many replicas of a ``leader`` workload must store each write.
+
+    ``copies`` is the number of devices that run the workload at the site. Unless the manifest sets
+    ``min_copies``, the result is 2 with more than `MIN_DEVICES` devices, and otherwise 1.
+    """
     return settings.min_copies or (2 if copies > MIN_DEVICES else 1)

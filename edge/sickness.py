@@ -60,7 +60,10 @@ _UNKNOWN_TEXTS = ("it cannot run containers", "see `edgectl logs --system {node}
 
 
 def describe(cause: str, node: str, detail: str = "") -> DeviceProblem:
-    """Return the problem of a sick device. The cause may be one that a later release has added."""
+    """Return the `DeviceProblem` that explains why the device ``node`` is sick, with a remedy.
+
+    An unknown ``cause``, such as one that a later release reports, gets a generic text.
+    """
     summary, advice = _TEXTS.get(cause, _UNKNOWN_TEXTS)
     return DeviceProblem(
         kind=f"{SICK_PROBLEM_PREFIX}{cause}",

@@ -29,7 +29,11 @@ def are_transitions_supported(features_by_device: Iterable[Container[str]]) -> b
 
 
 def mark_plan(plan: Plan, features_by_device: Iterable[Container[str]]) -> Plan:
-    """Return a failover plan, marked if all its site's devices support recorded transitions."""
+    """Return a site's failover plan, with `TRANSITIONS_MARK` added if its devices are new enough.
+
+    ``features_by_device`` has the feature list of each device at the site, and all must include
+    ``transitions``. The mark lets them rely on each other's records of renames and handovers.
+    """
     if not plan.members or not are_transitions_supported(features_by_device):
         return plan
     first, *others = plan.members

@@ -1,11 +1,14 @@
-"""Resolves a signed workload for one site or device: its held program, and its placeholders.
+"""Computes the settings with which one site or device runs a signed workload.
+
+A site under `edgectl rollout hold` first gets its earlier image and container settings. The
+``@{key}`` placeholders are then filled in.
 
 For ``@{key}`` in env and files, the first of these applies: the device's value, its site's value,
-its label, the default. Operators sign all of them, so a hub cannot change the result. ``@{site}``
-and ``@{node}`` are always defined. ``@@{`` is the escape for a literal ``@{``.
+the device's label, the default. Operators sign all of them, so a hub cannot change the result.
+``@{site}`` and ``@{node}`` are always defined. ``@@{`` is the escape for a literal ``@{``.
 
 Alert limits, hours, schedules, update windows and the zones of ``collect`` use only the site's
-value and the default, so that a failover keeps them.
+value and the default, so that they stay the same after a failover.
 """
 
 import re
@@ -107,12 +110,19 @@ def device_values(workload: Workload, device: LabelledDevice) -> dict[str, str]:
 
 
 def with_site_program(workload: Workload, site: str) -> Workload:
-    """Return a workload as a site runs it, with the held image and settings if it is held."""
+    """Return a workload with the image and container settings that one site runs.
+
+    If `edgectl rollout hold` keeps the site on an earlier revision, they are that revision's.
+    Placeholders are not filled in.
+    """
     return workload.with_program(workload.held_program(site)) if workload.held else workload
 
 
 def setting_values(workload: Workload, site: str) -> dict[str, str]:
-    """Return the text of each placeholder in a workload's alert limits and hours at a site."""
+    """Return a site's value for each ``@{key}`` in a workload's per-site settings.
+
+    These settings are its alert limits, hours, schedule and the time zones of ``collect``.
+    """
     return site_texts(workload.site_values, site)
 
 
@@ -123,7 +133,13 @@ def site_texts(tables: Mapping[str, ValueTable], site: str) -> dict[str, str]:
 
 
 def workload_at_site(workload: Workload, site: str) -> Workload:
-    """Return a workload as one site runs it: with its hold, and its per-site settings filled in."""
+    """Return a workload with the settings that apply at one site.
+
+    If `edgectl rollout hold` keeps the site on an earlier revision, the workload gets that
+    revision's image and container settings. The site's values replace ``@{key}`` in alert limits,
+    ``collect``, ``hours`` and the schedule. Placeholders in env and files are left for
+    `workload_on_device`.
+    """
     workload = with_site_program(workload, site)
     if not workload.site_values:
         return workload
@@ -139,12 +155,20 @@ def workload_at_site(workload: Workload, site: str) -> Workload:
 
 
 def fill_in_settings(settings: SettingsT, texts: Mapping[str, str]) -> SettingsT:
-    """Return the settings with each field that has a template filled in from ``texts``."""
+    """Return an alert rule, ``collect`` entry, hours or schedule with its placeholders filled in.
+
+    ``settings.templates`` has the original text of each field that contains a ``@{key}``, and
+    ``texts`` has each key's value. If a result is invalid, all fields keep their defaults.
+    """
     return replace(settings, templates={}, **fill_in_fields(settings.templates, texts))
 
 
 def fill_in_fields(templates: Mapping[FieldT, str], texts: Mapping[str, str]) -> dict[str, object]:
-    """Return each templated field with its placeholders filled in; {} if any is invalid."""
+    """Fill in the ``@{key}`` placeholders of several fields, and parse each to the field's type.
+
+    ``templates`` maps field names to their texts, and ``texts`` maps keys to their values. The
+    result is empty if any field cannot be parsed.
+    """
     try:
         return {
             name: SETTING_PARSERS.get(name, str)(substitute_labels(template, texts))

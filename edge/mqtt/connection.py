@@ -250,9 +250,9 @@ class MqttConnection:
             self._perform(lambda: self._client.ack(received.packet, received.qos))
 
     async def disconnect(self) -> None:
-        """Send a DISCONNECT that makes the broker publish the last will, and close.
+        """Send a DISCONNECT that makes the broker publish the last will, and close the connection.
 
-        A client that is about to reconnect does so too, because it may fail before it is back.
+        The will is wanted even before a planned reconnect, because the client may never come back.
         """
         if self.ended.done():
             return
@@ -294,10 +294,10 @@ class MqttConnection:
         self._received_at = now
 
     def _fatal_silence(self) -> float:
-        """Return the seconds that the connection was idle, if a proxy may have closed it for that.
+        """Return the connection's idle seconds, if a proxy's idle timeout may have ended it.
 
-        The result is 0 without a proxy, or if the connection has already survived as long an idle
-        time.
+        The result is 0 if no proxy is used, or if this connection has survived an equally long idle
+        period before.
         """
         if self._settings.proxy is None or not self._is_answered:
             return 0.0

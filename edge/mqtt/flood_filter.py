@@ -44,11 +44,11 @@ class FloodFilter:
         on_overload: Callable[[], None] = lambda: None,
         on_oversize: Callable[[str], None] = lambda _: None,
     ) -> None:
-        """Set the size limit and the callbacks.
+        """Set the size limit of a packet, in bytes, and the callbacks.
 
-        ``on_flood`` gets a topic that exceeds its budget, at most once in a period. ``on_overload``
-        is called for each QoS 1 message beyond the budget. ``on_oversize`` gets the topic of each
-        message above ``packet_max``.
+        ``on_flood`` gets a topic that exceeds its rate limit, at most once in each `PERIOD`.
+        ``on_overload`` is called for each QoS 1 message beyond the rate limit of such messages.
+        ``on_oversize`` gets the topic of each message larger than ``packet_max``.
         """
         self.is_limiting = False
         """Whether the current period has excess messages, so that `feed` must be called again."""
@@ -113,7 +113,11 @@ class FloodFilter:
         return deferred
 
     def _find_body(self, data: bytes, start: int) -> tuple[int, int] | None:
-        """Return where the body of the packet at ``start`` begins and ends, once that is known."""
+        """Return the start and end offsets of the body of the packet at ``data[start]``.
+
+        Return None if its length field has not fully arrived. Raise ValueError if the length is
+        malformed, or if a packet other than a PUBLISH exceeds the size limit.
+        """
         length = shift = 0
         body = start + 1
         for byte in data[body : body + LENGTH_BYTES_MAX]:

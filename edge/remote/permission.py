@@ -58,7 +58,8 @@ def verify_signed_command(
 ) -> VerifiedCommand:
     """Verify that operators or a support key signed a command for this device and this call.
 
-    ``nonce`` and ``key`` are the call's two ephemeral keys. Raises `TrustError`.
+    ``nonce`` is the device's ephemeral public key for the call, and ``key`` is the caller's. The
+    command must name both, so that it cannot be replayed. Raises `TrustError`.
     """
     try:
         sealed = envelope.decode(data)

@@ -31,9 +31,11 @@ def request_problem(call: str, body: str) -> str:
 
 
 def workload_problem(call: str, workload: Workload | None) -> str:
-    """Return why a support key may not start a workload, or ""; None is an unknown workload.
+    """Return why a support key may not ``restart`` or ``run`` a workload, or "" if it may.
 
-    A restart of a job repeats its run, such as a migration, so it follows the rule for a run.
+    It may not start a job that has no schedule, such as a migration. That includes a restart, which
+    would repeat the job. ``workload`` is None if its revision is unknown, which is refused too. For
+    any other ``call``, the result is "".
     """
     if call not in {"restart", "run"}:
         return ""

@@ -48,7 +48,11 @@ def value_on_device(secret: str, per: str, site: str, node: str) -> str:
 def needed_values(
     deployment: str, workloads: Iterable[Workload], site: str, node: str
 ) -> frozenset[str]:
-    """Return the full names of the secret values that a device needs for these workloads."""
+    """Return the names of the secrets that the device ``node`` needs for these workloads.
+
+    Each name is ``deployment/secret``. If the secret differs by site or by device, the name also
+    has the suffix of this ``site`` or this device (`value_name`).
+    """
     return frozenset(
         value_on_device(f"{deployment}/{name}", per, site, node)
         for workload in workloads

@@ -1,8 +1,14 @@
-"""The type that marks a manifest's notice as a warning; the public API has only strings."""
+"""Distinguishes warnings from other messages about a manifest.
+
+A warning is a subclass of `str`, because the public API returns all these messages as strings.
+"""
 
 
 class WarningLine(str):
-    """A notice that every deploy prints. Other notices are printed only while they are new."""
+    """A warning about a manifest, which `edgectl deploy` prints every time.
+
+    Any other message about a manifest is normally printed only the first time that it appears.
+    """
 
     __slots__ = ()
 

@@ -71,7 +71,7 @@ def unreachable_error(proxy: ProxySetting, cause: Exception) -> ProxyError:
 
 
 def inspection_error(proxy: ProxySetting, host: str) -> ProxyError:
-    """Return the error for a tunnel in which a server other than the hub answers."""
+    """Return the error for a proxy that intercepts TLS and replaces the hub's certificate."""
     problem = f"the proxy {proxy.address} inspects TLS: the certificate of {host} is not the hub's"
     advice = f"ask its administrator to exempt {host} from TLS inspection"
     return ProxyError("proxy-tls", problem, advice)
