@@ -252,9 +252,10 @@ def _revert_causeless_moves(
 def _needs_taken_port(
     desired: DesiredPlacement, current: CurrentPlacement, place: ReplicaPlace, node: DeviceStatus
 ) -> bool:
-    """Return whether a replica's host port conflicts with another replica on its device.
+    """Return whether a replica's newest revision needs a host port that is taken on its device.
 
-    Only a replica that is due for an update, or already waits for a port, is checked.
+    The ports of the rest of its ``together`` group count as its own. Only a replica that is due for
+    an update, or already waits for a port, is checked.
     """
     spec = moves.find_replica_spec(desired.deployments, Slot(place.slot))
     if spec is None or place.slot not in desired.places:

@@ -68,10 +68,11 @@ def replicas_drained_by_peers(inputs: DrainInput, now: float) -> frozenset[Slot]
 def targets_of_removed_replicas(
     inputs: DrainInput, places: Mapping[Slot, NodeName]
 ) -> dict[Slot, NodeName]:
-    """Choose a new device for each replica of a drained device that a rollout will remove.
+    """Choose a neighbour for each replica that is on a drained device and that a rollout removes.
 
-    Only an outgoing revision has such a replica, so the scheduler does not place it. ``places`` are
-    the scheduler's devices for all other replicas.
+    The replica must keep running until the rollout reaches it. The scheduler does not place it,
+    because the newest revision lacks it. ``places`` has the scheduler's result for all other
+    replicas, which is needed to find a neighbour with room.
     """
     drained = {name for name, each in inputs.statuses.items() if each.scheduling == "drained"}
     if not (drained and inputs.outgoing):
@@ -114,9 +115,10 @@ def _is_draining(inputs: DrainInput, status: DeviceStatus, now: float) -> bool:
 
 
 def _spec_for(inputs: DrainInput, slot: Slot, holder: DeviceStatus) -> moves.WorkloadSpec | None:
-    """Return the deployment and workload of a replica on a drained device.
+    """Return the deployment and workload of a replica on the drained device ``holder``.
 
-    Return None if its site has begun an update that removes the replica.
+    If a rollout has not updated the replica yet, they come from its old revision. Return None if
+    the newest revision removes the replica and its site has already begun that update.
     """
     spec = moves.find_replica_spec(inputs.deployments, slot)
     plan = inputs.plans.get(holder.site)

@@ -24,7 +24,9 @@ from hub.placement.layout_edits import failover_changes, predecessor_fencing
 class FencedPlacement(Struct, frozen=True, kw_only=True):
     """The replicas that may be assigned now, and the ``strict`` ones that must wait.
 
-    The fields other than ``places`` are those of `AssignmentChanges`.
+    ``places`` has the device of each replica that may be assigned. ``waiting`` has the future
+    device of each other replica, and the reason why it waits. `AssignmentChanges` describes the
+    remaining fields.
     """
 
     places: dict[Slot, NodeName]
@@ -43,10 +45,11 @@ def fence_replicas(
     owners: ReplicaOwners,
     places: dict[Slot, NodeName],
 ) -> FencedPlacement:
-    """Decide which ``strict`` replicas must stay unassigned, so that none runs twice.
+    """Decide which ``strict`` replicas must stay unassigned for now, so that none runs twice.
 
-    A replica waits while it may still run on its previous device, or under its name from before a
-    rename.
+    ``places`` has the device on which each replica should run, and ``previous`` the devices to
+    which it was last assigned. A replica waits while it may still run on its previous device, or
+    under its name from before a rename.
     """
     places = predecessor_fencing.drop_predecessors(desired, current, previous, places)
     fenced_terms = predecessor_fencing.still_fenced_terms(current, previous, owners, places)
@@ -70,10 +73,10 @@ def fence_replicas(
 def _follows_data(
     desired: DesiredPlacement, current: CurrentPlacement, slot: Slot, node: NodeName
 ) -> bool:
-    """Return whether a replica in a rollout has stopped, and its data was handed to ``node``.
+    """Return whether a replica in a rollout moves to ``node`` because its data was handed there.
 
-    Such a replica is assigned to ``node`` at once. If it were unassigned in between, the hub would
-    lose track of its revision.
+    Its old device has then stopped it, so it is assigned to ``node`` without the usual wait for a
+    ``strict`` replica. If it were unassigned in between, the hub would lose track of its revision.
     """
     owner = current.slot_owners.get(slot) if slot in desired.versions else None
     if owner is None or owner.node == node:
@@ -132,7 +135,11 @@ def _with_colocated(
     places: Mapping[Slot, NodeName],
     waiting: dict[Slot, tuple[NodeName, str]],
 ) -> dict[Slot, tuple[NodeName, str]]:
-    """Extend ``waiting`` to the ``together`` group members that move with a waiting replica."""
+    """Return ``waiting`` plus the ``together`` group members that must wait with those replicas.
+
+    ``waiting`` has the ``strict`` replicas that may not move yet, each with its target device and
+    the reason. Members that would arrive on a new device wait too, so that the group moves as one.
+    """
     if not waiting:
         return waiting
     arriving = {s: node for s, node in places.items() if s not in owners or owners[s].node != node}
@@ -146,10 +153,12 @@ def _has_failed(
     owner: ReplicaOwner,
     node: NodeName,
 ) -> bool:
-    """Return whether a replica's move is blocked only by its old device being unreachable.
+    """Return whether a replica's move to ``node`` is blocked only by an unreachable old device.
 
-    The result is False unless the replica stays at one site, and all devices there are upgraded. It
-    is also False if the old device last reported the replica in a revision without failover.
+    The hub then waits for the lease to expire, instead of for a confirmation from that device
+    (``owner``). This applies only to a move within a site whose devices all support
+    `edge.site_features`. It does not apply if the old device last reported the replica in a
+    revision without failover.
     """
     if not fencing.is_within_upgraded_site(fences, owner.node, node):
         return False
@@ -194,10 +203,12 @@ def _own_lease(
     slot: Slot,
     node: NodeName,
 ) -> dict[Slot, float]:
-    """Return a moving ``strict`` replica's lease length, if the hub must wait for it to expire.
+    """Return ``{slot: lease length}`` if a ``strict`` replica's move to ``node`` must wait.
 
-    The result is empty if the replica stays ``strict`` within an upgraded site, because the site's
-    voters then prevent a second copy.
+    The length is the longest in any revision that the old device may run. The result is empty if
+    the replica does not move or is not ``strict``. It is also empty if the site's voters prevent a
+    second copy by themselves: the replica stays ``strict``, within a site whose devices are all
+    upgraded.
     """
     if not _is_moving(owners, slot, node):
         return {}

@@ -91,10 +91,10 @@ def _takeover_problem(inputs: FencingInput, site: str) -> str:
 def may_have_unreported_copy(
     inputs: FencingInput, slot: Slot, before: NodeName, after: NodeName
 ) -> bool:
-    """Return whether a replica changes sites while an old copy may be running unreported.
+    """Return whether a replica that moves to another site may still run, unseen, at the old one.
 
-    That copy could be on a revoked or replaced device, or on one that has not confirmed the old
-    site's newest failover plan.
+    ``before`` and ``after`` are its old and new device. The old copy could be on a revoked or
+    replaced device, or on one that has not confirmed the old site's newest failover plan.
     """
     holder = inputs.statuses.get(before)
     successor = inputs.statuses.get(after)
@@ -139,9 +139,10 @@ def is_within_upgraded_site(inputs: FencingInput, before: NodeName, after: NodeN
 
 
 def without_lost_owner(inputs: FencingInput, slot: Slot, owner: NodeName) -> FencingInput | None:
-    """Return the fencing input without a replica's previous device, if the site has lost it.
+    """Return ``inputs`` without ``owner``, a replica's old device, if most voters cannot reach it.
 
-    Return None if that device is revoked, or may still be able to renew the replica's lease.
+    With the result, a caller can check whether anything but that device blocks the replica's move.
+    Return None if the device is revoked, or may still be able to renew the replica's lease.
     """
     holder = inputs.statuses[owner]
     if holder.is_revoked or not _is_lost(inputs, holder):
@@ -152,10 +153,10 @@ def without_lost_owner(inputs: FencingInput, slot: Slot, owner: NodeName) -> Fen
 
 
 def former_owners(inputs: FencingInput, places: Mapping[Slot, NodeName]) -> Iterator[FormerOwner]:
-    """Yield (device, status) for each moved replica that still runs on its previous device.
+    """Yield (old device, replica status) for each moved replica that still runs on its old device.
 
-    This covers only moves within an upgraded site, where the previous device is reachable and the
-    new one has not started the replica yet.
+    ``places`` has each replica's new device. This covers only moves within an upgraded site, in
+    which the voters can reach the old device and the new one has not started the replica yet.
     """
     for device in inputs.statuses.values():
         if device.is_revoked or device.site not in inputs.voters:

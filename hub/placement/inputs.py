@@ -34,7 +34,11 @@ ReplicaOwners = Mapping[Slot, ReplicaOwner]
 
 
 class FormerOwner(Struct, frozen=True, kw_only=True):
-    """A replica's previous device, whose next report shows whether it created the volumes."""
+    """A replica's previous device, which may have created the replica's volumes while offline.
+
+    The replica must not start with empty volumes elsewhere until this device reports that it lacks
+    them.
+    """
 
     node: NodeName
     device: str

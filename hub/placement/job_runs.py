@@ -15,7 +15,11 @@ def finished_runs(
     previous: PreviousPlacements,
     unassigned: Iterable[Slot],
 ) -> dict[Slot, int]:
-    """Return the last finished run of each unassigned job, for `CurrentPlacement.finished_runs`."""
+    """Return the ID of the last finished run of each job in ``unassigned`` that has one.
+
+    No device reports a job while it is between two devices. The hub therefore stores the result,
+    and passes it to the job's next device, which must not repeat that run.
+    """
     return {
         slot: ended
         for slot in unassigned

@@ -21,7 +21,9 @@ from hub.placement.moves import WorkloadSpec
 def kept_revision(slot: str, source: DeviceStatus, target: DeviceStatus, plan: Plan | None) -> int:
     """Return the revision that a replica keeps when it moves from ``source`` to ``target``.
 
-    Return 0 if the target has no record of that revision, as after a move between sites.
+    That is the revision that ``source`` reports, or else the one in the site's failover ``plan``.
+    Return 0 if ``target`` cannot have learned the revision by gossip: it is at another site, the
+    plan lacks the replica, or the site has devices with an older release.
     """
     if plan is None or source.site != target.site or not site_features.has_transitions(plan):
         return 0
@@ -47,11 +49,11 @@ def handover_target(
 def device_with_data(
     spec: WorkloadSpec | None, place: ReplicaPlace, holder: DeviceStatus, plan: Plan | None
 ) -> NodeName | None:
-    """Return the device on which a replica with data runs after a drain, or None if it has none.
+    """Return where a drain moves a replica that has data and that a rollout will remove.
 
-    This is for a replica that a rollout will remove. Only the old revision ``spec`` has it, so the
-    scheduler does not place it. It stays on ``holder`` until that device has handed the data to a
-    neighbour, and then follows the data.
+    Only the old revision (``spec``) has this replica, so the scheduler does not place it. It stays
+    on its present device, ``holder``, until that has handed the data to a neighbour. Then it
+    follows the data. Return None if the drain has no data to move.
     """
     if spec is None or holder.is_revoked or not site_features.has_transitions(plan):
         return None
@@ -75,11 +77,12 @@ def device_after_drain(
     places: Mapping[Slot, NodeName],
     current: CurrentPlacement,
 ) -> NodeName | None:
-    """Return the device on which a replica without data runs after a drain, or None.
+    """Return where a drain moves a replica that has no data and that a rollout will remove.
 
-    This is for a replica that a rollout will remove, which the scheduler does not place. It follows
-    its ``together`` group, or else moves to a suitable neighbour. An ``available`` replica needs no
-    target, because it runs until a neighbour has taken it over.
+    Only the old revision (``spec``) has this replica, so the scheduler does not place it. It
+    follows its ``together`` group, whose devices are in ``places``, or else moves to a suitable
+    neighbour of ``holder``. Return None if the hub chooses no device. An ``available`` replica, for
+    example, runs until a neighbour takes it over.
     """
     is_drained = holder.scheduling == "drained" and "@" not in slot
     is_upgraded = site_features.has_transitions(current.plans.get(holder.site))

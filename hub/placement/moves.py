@@ -135,7 +135,11 @@ def is_move_back_to_data_requested(
 def is_updated_without_data(
     spec: WorkloadSpec | None, place: ReplicaPlace, node: DeviceStatus | None
 ) -> bool:
-    """Return whether a replica is due for an update while its device still waits for its data."""
+    """Return whether a replica is due for an update while its device still waits for its data.
+
+    The replica may then leave its device, ``node``, even in the middle of a rollout. ``spec`` is
+    the revision that it should run, and ``place`` has the one that it is assigned.
+    """
     if spec is None or node is None or node.volumes is None or spec[0].version <= place.version:
         return False
     if any(volumes.replica_mounts_volume(each, place.slot, spec[1]) for each in node.volumes):
@@ -238,7 +242,12 @@ def stays_until_replaced(
 def find_released_runs(
     devices: Iterable[DeviceStatus], last_owner: Callable[[Slot], str]
 ) -> ReleasedRuns:
-    """Return each job's run attempts, as reported by drained devices and by its last owner."""
+    """Return the run attempts of the jobs that devices have given up, for their next devices.
+
+    The result maps a job's replica ID to a list of (site, attempt). Only the reports of drained
+    devices and of the job's last owner count. ``last_owner`` returns that device's name for a
+    replica ID.
+    """
     released: ReleasedRuns = {}
     for device in devices:
         if device.latest is None or device.is_revoked:
@@ -255,9 +264,11 @@ def handed_attempts(
     released: ReleasedRuns,
     last: Assignment | None,
 ) -> tuple[str, ...]:
-    """Encode the run attempts that a device's jobs made at other sites, for its assignment.
+    """Encode, for the assignment of ``target``, the attempts that its jobs made at other sites.
 
-    The voters of the device's own site do not know of those attempts.
+    A job that has moved between sites needs them, because the voters of its new site do not know of
+    them. ``places`` are the device's replicas, and ``released`` has the attempts that other devices
+    have reported. The attempts in the device's ``last`` assignment are kept.
     """
     before = last.former_deployments if last else ()
     if not (released or before) or TRANSITIONS_FEATURE not in target.features:

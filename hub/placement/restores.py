@@ -81,9 +81,11 @@ class RestorePlanner:
     def _leader_permits(
         self, device: DeviceStatus, place: ReplicaPlace, workload: Workload, names: Collection[str]
     ) -> Iterator[RestorePermit]:
-        """Yield a restore permit for a ``leader`` workload, if this device is the one chosen.
+        """Yield a permit to restore a ``leader`` workload's volumes, if ``device`` is chosen.
 
-        One device is chosen at a site where none has a copy. The other devices then copy its data.
+        Nothing is yielded while any device of the site may have a copy of the volumes ``names``.
+        Otherwise the first suitable device by name is chosen, and the others later copy the data
+        from it.
         """
         site = [each for each in self._sites[device.site] if not each.is_revoked]
         slot = place.slot

@@ -192,7 +192,11 @@ def _sites(statuses: Mapping[NodeName, DeviceStatus]) -> dict[str, list[DeviceSt
 
 
 def _deployments_in_use(inputs: FailoverPlanInput) -> dict[str, Deployment]:
-    """Return the deployments, merged with the services and calls of revisions still in use."""
+    """Return each deployment, merged with the older revisions that its rollout has yet to replace.
+
+    Replicas of those revisions still offer and call services, so the failover plan must allow for
+    them as well.
+    """
     targets = inputs.targets
     deployments = dict(targets.deployments)
     outgoing = (*targets.previous.values(), *targets.superseded.values())
@@ -272,7 +276,11 @@ def _movable(inputs: FailoverPlanInput) -> dict[str, list[PlannedReplica]]:
 def _unleased_groups(
     inputs: FailoverPlanInput, holders: Iterable[tuple[int, NodeName, ReplicaPlace]]
 ) -> Iterator[tuple[NodeName, str]]:
-    """Yield the device and key of each group that is changing from ``none`` to ``strict``."""
+    """Yield (device name, group key) for the replicas whose ``failover`` is becoming ``strict``.
+
+    Their containers still run a revision with ``failover = "none"``, and so have no lease. Replicas
+    that fail over together have the same key.
+    """
     for _, name, place in holders:
         if place.slot in inputs.reverted:
             continue
@@ -284,10 +292,11 @@ def _unleased_groups(
 
 
 def _needs_record(inputs: FailoverPlanInput, place: ReplicaPlace, site: str) -> bool:
-    """Return whether a failover plan must list a replica so that a drain can move it.
+    """Return whether a failover plan must list a replica only so that a drain can move it.
 
-    It must if only a superseded revision has the replica. A neighbour runs such a revision only if
-    it has recorded it for the replica, which needs the entry in the plan.
+    It must if the newest revision removes the replica, and the replica runs an old revision other
+    than the rollback target. A neighbour accepts such a revision only if it has learned it by
+    gossip, and it records that only for the replicas in the plan.
     """
     targets = inputs.targets
     if "@" in place.slot or (place.deployment, place.version) not in targets.superseded:

@@ -67,10 +67,11 @@ def _at_reported_revision(place: ReplicaPlace, report: Report) -> ReplicaPlace:
 def _superseded_writer(
     slot: Slot, owners: ReplicaOwners, reports: Sequence[Report], targets: DeploymentsToSchedule
 ) -> int:
-    """Return the superseded revision that a replica with replicated data still runs, or 0.
+    """Return the old revision in which a replica's owner reports it, if it has replicated data.
 
-    The other members of its group may be at an older revision, which must not open data that this
-    one has written.
+    Return 0 unless that revision is neither the newest nor the rollback target. When the replica
+    follows its group in a takeover, it keeps at least this revision. The rest of the group may be
+    at an older one, which must not open the data that this revision has written.
     """
     own = (each for each in reports if slot in owners and each.node == owners[slot].node)
     for status in (each for report in own for each in report.replicas if each.slot == slot):
@@ -110,9 +111,9 @@ def reported_failovers(
 ) -> Iterator[ReplicaStatus]:
     """Yield the replicas in a device's status report that it has validly taken over.
 
-    Only takeovers with a higher term than the hub's record are yielded. If an update switches a
-    replica's failover off, a takeover stays valid until one of the reports in ``others`` shows that
-    the update has been applied.
+    Only takeovers with a higher term than the one in ``owners``, the hub's record, are yielded.
+    ``others`` has further devices' reports. If an update switches a replica's failover off, a
+    takeover stays valid until one of those shows that the update has been applied.
     """
     for replica in report.replicas:
         if "@" in replica.slot:  # it is tied to its device

@@ -155,9 +155,11 @@ def _select_other_workloads(
     candidates: Iterable[RolloutReplica],
     stalled: Collection[str],
 ) -> frozenset[str]:
-    """Select replicas to update, except those of the workloads that have a ``stalled`` replica.
+    """Select replicas to update now, only from workloads that have no ``stalled`` replica.
 
-    The stalled replicas are not counted against the disruption limits.
+    ``stalled`` has the IDs of replicas that cannot become healthy for now, such as those that fail
+    after their rollback. They do not count against the disruption limits here, so they delay only
+    their own workload.
     """
     workloads = set(map(workload_of, stalled))
     others = (unit for unit in candidates if workload_of(unit.slot) not in workloads)
@@ -170,9 +172,9 @@ def _safe_to_revert(
 ) -> Iterable[RolloutReplica]:
     """Return the candidates that can roll back without breaking a replica that still works.
 
-    If a replica fails after its rollback, the other replicas of its workload may be all that still
-    works. Their dependencies therefore stay on the new revision. With ``together``, only the groups
-    that are already broken are rolled back.
+    This matters once a replica fails even after its rollback. The other replicas of its workload,
+    still on the new revision, may then be all that works, so their dependencies are not rolled
+    back. With ``together``, only the groups that are already broken are rolled back.
     """
     broken = scope.broken_after_rollback
     if scope.together:
@@ -218,7 +220,12 @@ def _counts_as_unavailable(
 def _select(
     inputs: RolloutInput, usage: _BudgetUsage, candidates: Iterable[RolloutReplica]
 ) -> frozenset[str]:
-    """Return the replicas that fit within the disruption limits, taking earlier waves first."""
+    """Return the IDs of the candidates that may update now within the disruption limits.
+
+    ``usage`` has the replicas that already count against the limits. Earlier waves go first. A
+    replica is skipped while a dependency is not updated, or while another device is testing its
+    workload.
+    """
     scope = inputs.scope
     unavailable = {unit.slot for unit in usage.counted}
     outdated = {e.slot for e in scope.units if not (e.bad or scope.has_new_revision(e))}

@@ -67,9 +67,10 @@ def find_delays(inputs: RolloutInput) -> Delays:
 
 
 def _is_delayed_by_device(inputs: RolloutInput, unit: RolloutReplica) -> bool:
-    """Return whether a replica's device is delaying the update that it was assigned.
+    """Return whether a replica was assigned this rollout's change, but its device is delaying it.
 
-    A delayed update to an earlier revision does not count, so the hub still assigns the new one.
+    A device delays it for an update window or a busy application, for example. A delayed update to
+    an earlier revision does not count, so that the hub still assigns the new revision.
     """
     scope = inputs.scope
     is_assigned = inputs.memory.is_rollback or scope.has_new_revision(unit)
@@ -77,7 +78,11 @@ def _is_delayed_by_device(inputs: RolloutInput, unit: RolloutReplica) -> bool:
 
 
 def reported_delay(unit: RolloutReplica, times: WindowTimes) -> Delay:
-    """Return why a device delays a replica's update. A closed update window takes precedence."""
+    """Return the cause to show for an update that a replica's device is delaying.
+
+    If the update window is closed, that is the cause, with the time at which it opens. Otherwise it
+    is the cause that the device reports.
+    """
     opens_at = times.earliest_update_time(unit)
     if opens_at == times.now:
         return Delay(cause=unit.delay)
@@ -98,9 +103,11 @@ def is_next_to_update(inputs: RolloutInput, unit: RolloutReplica) -> bool:
 
 
 def may_catch_up(inputs: RolloutInput, unit: RolloutReplica) -> bool:
-    """Return whether a replica that has missed revisions may update to the rollback target.
+    """Return whether a replica that is older than the rollback target may be updated to it.
 
-    It may while it cannot get the new revision: before its wave starts, or during a rollback.
+    Its site has missed revisions while it waited for an update window or a busy application. The
+    replica may catch up only while it cannot get the new revision: before its wave starts, or
+    during a rollback.
     """
     scope = inputs.scope
     if not (scope.lets_sites_wait and unit.is_behind(scope.fallback) and unit.can_roll_back):

@@ -98,7 +98,11 @@ class HealthReportSources(Struct, frozen=True, kw_only=True):
     _digests: dict[str, frozenset[str]] = field(default_factory=dict)
 
     def forwarded_digests(self, name: str) -> frozenset[str]:
-        """Return the digests of a rollout's selected reports and their enrolment documents."""
+        """Return the digests of the documents that prove the health of deployment ``name``.
+
+        These are the health reports that the hub forwards in its rollout, and the enrolment
+        documents with which a device verifies their signers.
+        """
         if name not in self._digests:
             documents = _documents(self, self.evidence[name].all_health_reports)
             self._digests[name] = frozenset(each.digest for each in documents)
@@ -159,9 +163,10 @@ def pick_witness_reports(
 def _relevant_rollouts(
     sources: HealthReportSources, status: DeviceStatus, assignment: Assignment | None
 ) -> list[str]:
-    """Return the deployments in a rollout for which a device needs health reports.
+    """Return the names of the deployments in a rollout for which a device needs health reports.
 
-    These are the ones that it runs or is assigned, and those in a rollback whose data it has.
+    These are the deployments that the device runs or is assigned. A deployment that is rolling back
+    also counts if the device has its replicated data.
     """
     names = {each.deployment for each in status.replicas} | _rollbacks_with_data(sources, status)
     if assignment:
@@ -176,9 +181,10 @@ def _rollbacks_with_data(sources: HealthReportSources, status: DeviceStatus) -> 
 
 
 def _standby_rollouts(sources: HealthReportSources, status: DeviceStatus) -> list[str]:
-    """Return the deployments in a rollout for which a device is a standby that needs reports.
+    """Return the deployments in a rollout of which a device could take over a neighbour's replica.
 
-    Without health reports, the device could not take a replica over at the new revision.
+    The device needs other devices' health reports in advance. Without them, it could not start the
+    new revision in a takeover.
     """
     plan = sources.ledger.plans.get(status.site)
     if plan is None or not sources.rollouts:
@@ -306,9 +312,10 @@ def _is_wave_justified(
 
 
 def _split(reports: Iterable[SignedHealthReport]) -> tuple[list[str], dict[str, str]]:
-    """Sort health reports into the devices that passed, and those that had nothing to test.
+    """Return (names of the devices that passed, devices that had nothing to test) from reports.
 
-    The second result maps each such device to the code of its reason.
+    The second item maps a device's name to the code of its reason, such as that the revision does
+    not change its replicas.
     """
     reports = list(reports)
     passed = [each.node for each in reports if not each.abstention]
@@ -373,7 +380,12 @@ def _with_rule_reports(
     selected: tuple[SignedHealthReport, ...],
     wave: int,
 ) -> tuple[SignedHealthReport, ...]:
-    """Add to ``selected`` the reports which show that the workloads in ``fail_on`` are healthy."""
+    """Return ``selected`` plus the health reports that ``wave`` needs for the ``fail_on`` rules.
+
+    Before a device of that wave updates, it needs proof that the workloads with those alert rules
+    have passed in earlier waves. Reports are added only for the workloads that ``selected`` does
+    not cover.
+    """
     needed = state.scope.rule_hosts.get(wave)
     if not needed:
         return selected
@@ -411,9 +423,10 @@ def _with_abstentions(
     selected: tuple[SignedHealthReport, ...],
     wave: int,
 ) -> tuple[SignedHealthReport, ...]:
-    """Return ``selected`` plus the reports of the devices that had nothing to test.
+    """Return the health reports in ``selected``, plus those of devices that had nothing to test.
 
-    Those reports lower the number of passed health checks that ``wave`` needs to start.
+    For example, the revision does not change such a device's replicas. These reports lower the
+    number of passing devices that a device in ``wave`` must see before it updates.
     """
     passed, known = _split(selected)
     codes = progress.abstentions_by_device(state.scope.units)
@@ -432,8 +445,10 @@ def _with_moved_canary(
 ) -> tuple[SignedHealthReport, ...]:
     """Return ``selected`` plus the health report of a canary that has moved to another device.
 
-    Devices with an older release do not accept such reports. If the rollout has any such device,
-    the reports of moved canaries are removed instead.
+    The report is added only if ``selected`` has no passing one, and it is enough to open ``wave``.
+    It counts for the device that the canary came from. Devices with an older release do not accept
+    such reports. If the rollout has any such device, the reports of moved canaries are removed
+    instead.
     """
     if state.scope.has_older_devices:
         return tuple(e for e in selected if sources.ledger.names.get(e.node) == e.device)
@@ -488,7 +503,11 @@ def _current_proofs(
 
 
 def _emergencies(ledger: Ledger, status: DeviceStatus) -> set[str]:
-    """Return a device's deployments with a signed ``--now`` order, even without a rollout."""
+    """Return the deployments on a device for which an operator has signed a ``--now`` order.
+
+    The order lets an update or new secrets skip update windows and ``busy`` probes. The device
+    needs it even if no rollout is in progress.
+    """
     return {name for name in {e.deployment for e in status.replicas} if _is_urgent(ledger, name)}
 
 

@@ -41,7 +41,11 @@ class RolloutSpec(Struct, frozen=True, kw_only=True):
     """The deployment's stops, by site."""
 
     def outgoing_spec(self, slot: str, version: int) -> moves.WorkloadSpec | None:
-        """Return a replica's old deployment and workload, at revision ``version`` if known."""
+        """Return a replica's deployment and workload from before this rollout, or None.
+
+        They come from revision ``version`` if that is one of the older revisions still in use, and
+        otherwise from the previous revision.
+        """
         return replica_spec(slot, version, self.superseded, self.previous)
 
     def is_in_superseded_revision(self, slot: str, version: int) -> bool:

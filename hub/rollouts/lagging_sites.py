@@ -16,10 +16,11 @@ from hub.rollouts.models import RolloutInput, RolloutReplica, RolloutScope
 
 
 def select_replicas_to_catch_up(inputs: RolloutInput, *, is_updating: bool) -> UpdateSelection:
-    """Select the replicas that have missed revisions and now update to the rollback target.
+    """Select the replicas to update now to the rollback target, which their sites have missed.
 
-    They are selected as if that revision were rolling out. ``is_updating`` is whether the rollout
-    itself has updates that count against the disruption limits.
+    The disruption limits apply as if that revision were rolling out. ``is_updating`` is whether the
+    real rollout has updates in progress. If so, no replica is selected, unless the limits allow all
+    replicas to be down.
     """
     scope = inputs.scope
     memory = inputs.memory
@@ -49,7 +50,11 @@ def select_replicas_to_catch_up(inputs: RolloutInput, *, is_updating: bool) -> U
 
 
 def record_previous_revisions(inputs: RolloutInput, versions: Mapping[str, int]) -> dict[str, int]:
-    """Return each updated replica's previous revision, if older than the rollback target."""
+    """Return where each updated replica that skipped the rollback target would roll back to.
+
+    That is the revision that the replica ran before. ``versions`` has the revision that each
+    replica should run now. The result includes the entries from earlier steps of this rollout.
+    """
     scope = inputs.scope
     if not scope.lets_sites_wait:
         return {}
@@ -59,10 +64,10 @@ def record_previous_revisions(inputs: RolloutInput, versions: Mapping[str, int])
 
 
 def with_previous_revisions(inputs: RolloutInput) -> RolloutScope:
-    """Return the scope with the older revision to which each lagging replica rolls back.
+    """Return the rollout's replicas with ``stays_at`` set at sites that missed the rollback target.
 
-    A site that had not reached the rollback target returns to the revision that it ran, so that its
-    replicas stay on one revision.
+    ``stays_at`` is the revision to which the replica rolls back instead: the one that it ran before
+    this rollout. All replicas of such a site thus end up on one revision.
     """
     scope = inputs.scope
     previous = inputs.memory.previous

@@ -122,12 +122,19 @@ class RolloutReplica(Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def is_proof(self) -> bool:
-        """Return whether the replica passed its health checks, and the revision changes it."""
+        """Return whether the replica shows that the new revision works.
+
+        It does if it has passed its health checks, unless the revision leaves it unchanged.
+        """
         return self.proved and not self.is_unchanged
 
     @property
     def needs_no_test(self) -> bool:
-        """Return whether the replica passed its checks, or is unchanged and lacks hardware."""
+        """Return whether the rollout need not wait for this replica's health checks.
+
+        That is so once it has passed them. It is also so if the revision leaves it unchanged and it
+        cannot run because its hardware is missing.
+        """
         return self.proved or (self.is_unchanged and self.lacks_hardware and bool(self.abstention))
 
     @property
@@ -215,7 +222,11 @@ class RolloutScope(Struct, frozen=True, kw_only=True, dict=True):
         return self.version in {unit.assigned, unit.running}
 
     def rollback_revision(self, unit: RolloutReplica) -> int:
-        """Return the revision at which a rollback ends for a replica."""
+        """Return the revision to which a replica rolls back.
+
+        That is the rollback target, or the replica's own earlier revision if its site never ran the
+        target.
+        """
         return unit.stays_at or self.fallback
 
     @cached_property
@@ -246,7 +257,10 @@ class RolloutScope(Struct, frozen=True, kw_only=True, dict=True):
 
     @property
     def broken_after_rollback(self) -> frozenset[str]:
-        """Return the rolled-back replicas that are down because they or a dependency fail."""
+        """Return the IDs of the replicas that are back on the rollback target, but still down.
+
+        Only those count that are failing themselves, or that depend on such a failing replica.
+        """
         down = [unit for unit in self.units if unit.running == self.fallback and not unit.healthy]
         affected = self.with_dependants(unit.slot for unit in down if unit.is_broken)
         return affected.intersection(unit.slot for unit in down)

@@ -49,10 +49,12 @@ def with_moved_canaries(
 
 
 def _waves_without_reporter(scope: RolloutScope, newest: Deployment) -> set[int]:
-    """Return the waves that have lost their canaries, and so need a moved replica's report.
+    """Return the numbers of the waves that no longer have a replica to test the revision.
 
-    With waves by site, a wave has lost them if no device that it names has a replica. The site's
-    other devices belong to the wave too, but their reports do not count by themselves.
+    Such a wave needs the health report of a canary that has moved to another device. Normally only
+    the first wave is checked. With waves by site, each wave but the last is checked, and only the
+    devices that it lists by name count. The reports of the site's other devices cannot open the
+    next wave by themselves.
     """
     rollout = newest.rollout
     present = [unit for unit in scope.units if unit.online or unit.proved]

@@ -54,7 +54,11 @@ def with_standbys(units: tuple[RolloutReplica, ...]) -> tuple[RolloutReplica, ..
 
 
 def _with_dependants_waves(units: Sequence[RolloutReplica]) -> tuple[RolloutReplica, ...]:
-    """Move each held or stopped replica to the earliest wave of the replicas that need it."""
+    """Return the replicas, with each exempt one in the earliest wave of the replicas that need it.
+
+    A replica is exempt from being a canary if it is stopped, or kept on a revision by `rollout
+    hold`. It is then normally in the last wave, but its dependants cannot be updated before it.
+    """
     earliest: dict[str, int] = {}
     for unit in units:
         for slot in unit.needs:

@@ -51,10 +51,11 @@ def advance_waves(inputs: RolloutInput, *, is_halted: bool) -> RolloutProgress:
 
 
 def awaits_only_sites(inputs: RolloutInput, delays: Delays) -> bool:
-    """Return whether a rollout waits only for sites' update windows and busy applications.
+    """Return whether a rollout is complete, except for sites that delay their own update.
 
-    A wait for the sensor readings of ``fail_on`` counts as such a wait too, because the site's
-    production line may be idle. For that, the workload must have passed its checks elsewhere.
+    The last wave must be open, and each remaining replica must wait for its update window or a busy
+    application. Waiting for the sensor readings of ``fail_on`` counts too, because a production
+    line may be idle, but only if the workload has passed its checks elsewhere.
     """
     memory = inputs.memory
     last = len(inputs.rollout.waves) - 1
@@ -146,11 +147,11 @@ def _revoked_wave_devices(inputs: RolloutInput) -> list[str]:
 
 
 def _start_times(inputs: RolloutInput, active: Iterable[RolloutReplica]) -> Iterable[float]:
-    """Return the times from which the progress deadline counts for the replicas being updated.
+    """Return the times from which the progress deadline counts, one for each replica in an update.
 
-    Normally that is when each update began. But if no active replica has the new revision, offline
-    ones may be using up the disruption limits. The next update can then begin only when they time
-    out, so that time is returned for them.
+    Normally that is when its update began. But if none of the ``active`` replicas has the new
+    revision, replicas that went offline during their update may be using up the disruption limits.
+    No other update can begin until those time out, so their timeout is returned instead.
     """
     scope = inputs.scope
     changing = inputs.memory.changing
@@ -355,7 +356,10 @@ def _awaits_only_readings(inputs: RolloutInput, active: Iterable[RolloutReplica]
 
 
 def _workload_passes(units: Collection[RolloutReplica]) -> list[WorkloadPass]:
-    """Return which workloads have passed their health checks on which devices."""
+    """Return a record (workload, device, wave) for each replica that has passed the new revision.
+
+    A device on which any replica has failed is left out.
+    """
     failed = {each.node for each in units if each.bad}
     passed = (each for each in units if each.needs_no_test and each.node not in failed)
     return [WorkloadPass(workload_of(e.slot), e.node, e.wave, e.is_unchanged) for e in passed]

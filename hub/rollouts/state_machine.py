@@ -62,7 +62,11 @@ def step(
 
 
 def _restart_timers(inputs: RolloutInput) -> RolloutProgress:
-    """Restart a rollout's running timers if the hub was down, or cannot receive reports."""
+    """Return the rollout's progress with its timers reset to now, if the hub could not see reports.
+
+    That is the case after the hub was down, and while it has no broker. That time must not count
+    towards the progress deadline.
+    """
     memory = inputs.memory
     now = inputs.now
     if not (memory.is_rested or math.isinf(inputs.scope.presence_known_at)):
@@ -146,11 +150,12 @@ def _step_rollback(inputs: RolloutInput) -> RolloutStep:
 
 
 def _rollback_revision(scope: RolloutScope, unit: RolloutReplica, budget: UpdateSelection) -> int:
-    """Return the revision that a replica should run during a rollback.
+    """Return the revision that a replica should run during a rollback; 0 if it must not run.
 
-    A replica on the new revision keeps it until the disruption limits allow the rollback. That
-    includes offline replicas, so that a site does not roll back all at once when it reconnects. All
-    other replicas get the old revision.
+    A replica on the new revision keeps it until ``budget`` selects it, within the disruption
+    limits. That includes offline replicas, so that a site does not roll back all at once when it
+    reconnects. A replica that is older than the rollback target may stay as it is. All others get
+    the old revision.
     """
     if not unit.can_roll_back:
         return 0
@@ -163,7 +168,11 @@ def _rollback_revision(scope: RolloutScope, unit: RolloutReplica, budget: Update
 
 
 def _must_catch_up(scope: RolloutScope, unit: RolloutReplica) -> bool:
-    """Return whether a replica is older than the rollback target, and updates to it separately."""
+    """Return whether a replica is older than the rollback target, and a rollback must leave it so.
+
+    For this replica, the target would be an update, which must wait for its site's update window.
+    `hub.rollouts.lagging_sites` schedules that update.
+    """
     is_behind = unit.is_behind(scope.fallback) and unit.assigned < scope.fallback
     return scope.lets_sites_wait and is_behind
 

@@ -23,7 +23,11 @@ from hub.rollouts.models import RolloutReplica
 def with_unchanged(
     spec: RolloutSpec, snapshot: FleetSnapshot, units: Sequence[RolloutReplica]
 ) -> tuple[RolloutReplica, ...]:
-    """Return the replicas, each marked if the revision leaves it unchanged or it lacks hardware."""
+    """Return the replicas, with flags on those that cannot test the new revision.
+
+    A replica is flagged if the revision leaves it unchanged, or if it or a dependency waits for
+    missing hardware.
+    """
     local: dict[str, set[str]] = defaultdict(set)
     for unit in units:
         local[unit.node].add(workload_of(unit.slot))

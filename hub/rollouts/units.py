@@ -133,7 +133,11 @@ def collect_rollout_replicas(
 def _lacking_port(
     spec: RolloutSpec, snapshot: FleetSnapshot, places: Mapping[Slot, NodeName]
 ) -> Iterator[Slot]:
-    """Yield the unschedulable replicas whose host port goes to another replica of the workload."""
+    """Yield the replicas to leave out of a rollout, because their host port would be taken.
+
+    The scheduler has found no device for such a replica's new revision, and has put another replica
+    of the same workload on its present device.
+    """
     unplaced = {each.slot for each in snapshot.unplaced if each.slot in places}
     if not unplaced:
         return
@@ -364,11 +368,11 @@ def _source(
 
 
 def _can_roll_back(spec: RolloutSpec, slot: Slot, status: DeviceStatus, *, is_new: bool) -> bool:
-    """Return whether the previous revision has this replica and may run on the device.
+    """Return whether the previous revision has this replica and may run on the device ``status``.
 
     If the hub has lost that revision, the result is True, because devices keep it on disk. If the
-    revision uses a placeholder without a value on the device, the result is False only for a new
-    replica. An existing one may be unable to leave its device.
+    revision uses a ``@{key}`` placeholder that has no value on the device, the result is False only
+    if the replica ``is_new``. An existing replica may be unable to leave its device.
     """
     before = spec.previous
     if before is None:

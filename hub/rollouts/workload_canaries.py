@@ -32,7 +32,11 @@ class WorkloadCanaries:
         self.add(filter(scope.has_new_revision, scope.units))
 
     def add(self, updated: Iterable[RolloutReplica]) -> None:
-        """Record that these replicas get the new revision, which may make them canaries."""
+        """Record that the ``updated`` replicas get the new revision.
+
+        For a workload that has not passed anywhere yet, the device of the first replica that can
+        test it becomes its canary.
+        """
         for unit in updated:
             is_excused = unit.bad or unit.is_untestable or unit.slot in self._ignored
             is_excused |= unit.is_canary_exempt or unit.is_unaffected

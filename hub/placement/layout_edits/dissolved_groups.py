@@ -18,9 +18,11 @@ def device_of_old_group(
     slot: Slot,
     places: Mapping[Slot, NodeName],
 ) -> NodeName | None:
-    """Return the device with the volumes of a ``together`` group that is being dissolved.
+    """Return the device on which a replica must run while a rollout ends its ``together`` group.
 
-    A member without volumes must run there until it is updated. Return None if any device will do.
+    Until it is updated, a member without volumes starts only beside the members that have volumes.
+    The result is their device in ``places``. Return None if the replica is not restricted like
+    that.
     """
     spec = target_spec(desired, slot)
     if spec is None or not spec[0].together or desired.deployments[spec[0].name].together:

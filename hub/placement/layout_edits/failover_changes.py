@@ -26,10 +26,11 @@ def waits_to_leave_strict(
     previous: PreviousPlacements,
     places: Mapping[Slot, NodeName],
 ) -> dict[Slot, tuple[NodeName, str]]:
-    """Return the moved replicas that must wait because they are leaving ``strict`` mode.
+    """Return (new device, reason) for each replica that must wait to move out of ``strict`` mode.
 
-    Each comes with its new device and the reason. The new revision needs no lease, so it must not
-    start until the previous device has stopped its copy.
+    An update both moves such a replica within its site and changes its ``failover``. The new
+    revision needs no lease, so only the hub can keep it from starting before the old device has
+    stopped its copy.
     """
     waiting = {}
     for name, replica in fencing.former_owners(fencing_input(current), places):
@@ -50,10 +51,11 @@ def unleased_group(
     holder: DeviceStatus,
     place: ReplicaPlace,
 ) -> str:
-    """Return a replica's group key if it is becoming ``strict`` and has no lease yet, or "".
+    """Return a replica's group key if the replica is becoming ``strict`` and has no lease yet.
 
     That is so while its device, ``holder``, still reports a revision with ``failover = "none"``.
-    ``last`` is the last failover plan of that device's site.
+    Otherwise the result is "". Replicas that fail over together have the same key. ``last`` is the
+    last failover plan of the device's site.
     """
     spec = targets.spec_for_replica(place.slot, place.version)
     if spec is None or spec[1].failover != "strict":

@@ -27,10 +27,12 @@ def update_former_owners(
     owners: ReplicaOwners,
     predecessors: Mapping[Slot, Slot],
 ) -> dict[Slot, FormerOwner]:
-    """Return which offline device each replica awaits a report from before creating volumes.
+    """Return, by replica, the offline device that must report before the replica gets new volumes.
 
-    The result is the next `CurrentPlacement.former_owners`. ``owners`` are the replicas' next
-    owners.
+    The result is the next `CurrentPlacement.former_owners`. An entry is added when a replica is
+    moved, updated or renamed while its device is offline. It is dropped once any device reports the
+    volumes. ``owners`` has each replica's owner after this decision, and ``predecessors`` the old
+    ID of each renamed replica.
     """
     index = NewVolumes(desired, current)
 
@@ -55,7 +57,10 @@ def update_former_owners(
 
 
 def is_report_due(current: CurrentPlacement, owners: ReplicaOwners) -> bool:
-    """Return whether a replica's former device is back, but has yet to report its volumes."""
+    """Return whether any replica waits for a report from a former device that is online again.
+
+    That report will show whether the device has the replica's volumes.
+    """
     for slot, former in current.former_owners.items():
         status = current.statuses[former.node]
         may_run = unreported_predecessors.may_still_run(status, former.slot, current.last)
@@ -92,10 +97,11 @@ def _is_valid(
 def _changed_while_offline(
     desired: DesiredPlacement, current: CurrentPlacement, owners: ReplicaOwners
 ) -> Iterator[Slot]:
-    """Yield the replicas that are now being moved off, or updated on, an offline device.
+    """Yield the replicas that this decision moves off an offline device, or updates on one.
 
-    Only replicas that cannot create their replicated volumes without the hub's permit are yielded.
-    Those with backups are left to `hub.placement.restores`.
+    A replica is yielded only if it has replicated volumes and a term above 1, because its device
+    then creates the volumes only with the hub's permission. Replicas with backups are left to
+    `hub.placement.restores`.
     """
     for device in (each for each in current.statuses.values() if not each.is_reporting):
         for place in device.assigned_replicas(current.last):

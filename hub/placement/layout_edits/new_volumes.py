@@ -71,7 +71,11 @@ class NewVolumes:
         return former.volumes.isdisjoint(stored)
 
     def _is_returning(self, place: ReplicaPlace) -> bool:
-        """Return whether a replica is being added: it is new in this revision, and unassigned."""
+        """Return whether a replica is only now being added, perhaps after it was removed earlier.
+
+        That is so if the preceding revision lacks it, no device is assigned it at this revision,
+        and it is not in the middle of a move.
+        """
         history = self._desired.history
         preceding = place.version - 1
         if history.revision(place.deployment, preceding) is None:
@@ -113,21 +117,22 @@ class NewVolumes:
         return any(matches_site(e.sites, site) for site in self._silent_sites for e in users)
 
     def _is_used_otherwise(self, slot: Slot, names: Collection[str]) -> bool:
-        """Return whether a device has volumes of these names that may belong to this replica.
+        """Return whether a device has a volume in ``names`` that may be this replica's old data.
 
-        This finds the ones that `_reported` misses: their last user is unknown, or has another kind
-        of replica ID, such as ``db.1`` instead of ``db~SITE``.
+        This finds the volumes that a lookup by replica ID misses. Either the replica that last used
+        them is unknown, or it had another kind of ID, such as ``db.1`` instead of ``db~SITE``.
         """
         separator = parts_of(slot)[1]
         keys = ((deployment_of(slot), name) for name in names)
         return any(self._separators.get(key, set()) - {separator} for key in keys)
 
     def lacked_volumes(self, owner: ReplicaOwner, slot: Slot, names: Collection[str]) -> bool:
-        """Return whether a replica's last device reports that its volumes never existed.
+        """Return whether a replica's last device has reported that the volumes never existed.
 
-        It is not enough that the device lacks them, because it may have been waiting for data that
-        exists elsewhere. The result is also False if the device was waiting for other volumes. A
-        rollback would then use the permit to create those empty.
+        ``owner`` is that device, and ``names`` are the volumes. It is not enough that the device
+        lacks them, because it may have been waiting for data that exists elsewhere. The result is
+        also False if the device was waiting for other volumes of the replica. The hub's permission
+        to create volumes would let a rollback create those empty.
         """
         former = self._current.statuses.get(owner.node)
         if former is None or former.volumes is None:
@@ -168,7 +173,11 @@ class NewVolumes:
 
     @cached_property
     def _separators(self) -> dict[tuple[str, str], set[str]]:
-        """Return the kinds of replica ID (".", "~" or "@") that last used each reported volume."""
+        """Return, by (deployment, volume name), which kinds of replica last used such a volume.
+
+        A kind is the separator in the replica's ID: "." (numbered), "~" (per site) or "@" (per
+        device). It is "" if the device does not know the replica.
+        """
         found: dict[tuple[str, str], set[str]] = {}
         for volume in (each for report in self._current.reports for each in report.volumes or ()):
             separator = parts_of(volume.slot)[1] if volume.slot else ""
@@ -177,7 +186,10 @@ class NewVolumes:
 
     @cached_property
     def _reported(self) -> set[str]:
-        """Return the keys of all volumes and copies, including those of revoked devices."""
+        """Return the `volume_key` of each volume or copy that any device has last reported.
+
+        Revoked devices are included.
+        """
         keys: set[str] = set()
         for report in self._current.reports:
             stored = (each for each in report.volumes or () if each.slot)

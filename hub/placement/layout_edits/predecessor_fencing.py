@@ -25,7 +25,11 @@ def drop_predecessors(
     previous: PreviousPlacements,
     places: dict[Slot, NodeName],
 ) -> dict[Slot, NodeName]:
-    """Return ``places`` without the old ``strict`` replicas that renamed ones now replace."""
+    """Return ``places`` (replica → device) without the ``strict`` replicas that a rename replaces.
+
+    The replica with the new name gets no lease while the one with the old name runs. So the old one
+    is unassigned in the same decision that assigns the new one.
+    """
     if not desired.previous:
         return places
     replaced = successors.replaced_replicas(
@@ -53,9 +57,11 @@ def predecessor_leases(
     slot: Slot,
     node: NodeName,
 ) -> dict[Slot, float]:
-    """Return the lease length of each replica that may be this one under its old name.
+    """Return the old IDs that a renamed ``strict`` replica must wait for, with their lease lengths.
 
-    Only those at other sites are returned, and only if they are not yet known to have stopped.
+    ``slot`` is the renamed replica, which is about to run on ``node``. Only old replicas at other
+    sites are returned, because the voters prevent an overlap within a site. Those that are known to
+    have stopped are left out.
     """
     leases: dict[Slot, float] = {}
     spec = target_spec(desired, slot)
@@ -79,10 +85,12 @@ def restored_copy_reason(
     before: NodeName,
     after: NodeName,
 ) -> str:
-    """Return why a moving replica must wait for its old site to stop a copy of it, or "".
+    """Return why a replica that moves to another site must wait for its old site, or "".
 
-    The site may have rolled a rename back by itself, and so run the replica under its old name.
-    `fencing.fencing_wait_reason` covers the devices that lack the site's newest plan.
+    ``before`` and ``after`` are its old and new device. It waits while a device of the old site
+    reports it, under its present or an earlier name, although the failover plan no longer lists it.
+    That happens if the site rolled a rename back without the hub. Devices that lack the newest plan
+    are checked by `fencing.fencing_wait_reason`.
     """
     holder = current.statuses.get(before)
     plan = current.plans.get(holder.site) if holder else None
@@ -108,9 +116,10 @@ def ended_predecessors(
     owners: ReplicaOwners,
     arrived: Mapping[Slot, NodeName],
 ) -> Iterator[Slot]:
-    """Yield the old IDs of the renamed replicas in ``arrived``, if those can no longer run.
+    """Yield the old IDs of renamed ``strict`` replicas that can no longer run at their old site.
 
-    Only old replicas at other sites are checked.
+    ``arrived`` has the replicas that this decision newly assigns, with their devices. The hub
+    records the yielded IDs, so that it does not wait for them again.
     """
     fences = fencing_input(current)
     for slot, node in arrived.items():
@@ -132,9 +141,9 @@ def still_fenced_terms(
 ) -> dict[Slot, int]:
     """Return the entries of ``current.fenced_terms`` that are still valid.
 
-    Each entry records that a replica's old name from before a rename has stopped in that term. It
-    is dropped if that replica is assigned or running again. It is also dropped if the term has
-    changed, as when an older hub has assigned the replica meanwhile.
+    Each entry maps the old ID of a renamed ``strict`` replica to the term in which it was confirmed
+    to have stopped. An entry is dropped if that ID is assigned or running again. It is also dropped
+    if the term has changed, as when a hub with an older release has assigned the replica meanwhile.
     """
     if not current.fenced_terms:
         return {}

@@ -19,9 +19,10 @@ from hub.placement.moves import DeploymentsToSchedule, WorkloadSpec
 def mounts_other_volumes(
     old: WorkloadSpec | None, new: WorkloadSpec | None, place: ReplicaPlace
 ) -> bool:
-    """Return whether an update replaces all of a replica's named volumes with unreplicated ones.
+    """Return whether an update from ``old`` to ``new`` gives a replica entirely different volumes.
 
-    Those may already exist on another device.
+    Only unreplicated named volumes count. They may exist on another device from an earlier
+    revision, and the replica must then move there.
     """
     if old is None or new is None or new[0].version <= place.version:
         return False
@@ -33,9 +34,11 @@ def mounts_other_volumes(
 def awaiting_volumes(
     targets: DeploymentsToSchedule, last: Iterable[Assignment], current: Mapping[Slot, Held]
 ) -> dict[Slot, Held]:
-    """Return the current placement of the replicas whose pending update mounts other volumes.
+    """Return corrected scheduler input for replicas whose pending update mounts other volumes.
 
-    Each entry has the mounts of the revision that the replica still runs.
+    ``current``, the scheduler's record of each replica, already shows the new volumes. The returned
+    entries have the volumes of the revision in the ``last`` assignments instead. The scheduler thus
+    still sees the change, and can move the replica to a device that has the new volumes.
     """
     gaining = {
         old.name

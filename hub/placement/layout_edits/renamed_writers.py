@@ -62,7 +62,11 @@ def drop_renamed_replicas(
 
 
 def takes_over_volume(old: moves.WorkloadSpec, new: moves.WorkloadSpec) -> bool:
-    """Return whether an added service writes to a volume of a removed one, which must stop."""
+    """Return whether the service ``new`` replaces the service ``old`` as the writer of a volume.
+
+    That is so if an update removes ``old`` and adds ``new``, and both mount one volume for writing.
+    ``old`` must then stop first. Jobs do not count.
+    """
     old_revision, old_workload = old
     new_revision, new_workload = new
     if old_workload.run or new_workload.run:
@@ -80,9 +84,10 @@ def _has_workload(revision: Deployment, workload: Workload) -> bool:
 
 
 def _data_scopes(current: CurrentPlacement, slot: Slot, node: NodeName) -> Iterator[str]:
-    """Yield the ID suffixes of the replicas that may use the same replicated data.
+    """Yield the ID suffixes (``.1``, ``~north``) of the replicas that may share this one's data.
 
-    A change of ``every`` turns ``db.1`` into ``db~SITE``, or the other way round.
+    The first is the replica's own suffix. Replica ``.1`` also yields that of the site of ``node``,
+    because a change of ``every`` turns ``db.1`` into ``db~SITE``, or the other way round.
     """
     _, separator, suffix = parts_of(slot)
     yield separator + suffix

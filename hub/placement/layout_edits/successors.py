@@ -34,9 +34,9 @@ class PlacedReplica(Struct, frozen=True, kw_only=True):
 
 
 def replaced_replicas(replicas: Iterable[PlacedReplica]) -> set[Slot]:
-    """Return the ``strict`` replicas that a renamed replica replaces.
+    """Return the IDs of the ``strict`` replicas whose renamed successor is also in ``replicas``.
 
-    They must be left unassigned, because the renamed replica gets no lease while they run.
+    The hub must unassign them, because the successor gets no lease while they run.
     """
     groups: dict[tuple[str, str], list[PlacedReplica]] = {}
     for replica in sorted(replicas, key=lambda each: (each.priority, each.slot)):
@@ -57,9 +57,10 @@ def replaced_replicas(replicas: Iterable[PlacedReplica]) -> set[Slot]:
 def stored_predecessors(
     slot: Slot, spec: WorkloadSpec, history: RevisionHistory
 ) -> dict[Slot, float]:
-    """Return the replicas of stored revisions that may be this one under another name.
+    """Return the IDs that a ``strict`` replica may have had before a rename, with lease lengths.
 
-    Each comes with its lease length. A numbered replica must not run beside them at any site.
+    They are looked up in the revisions that the hub still stores. A numbered replica must not run
+    at the same time as any of them, even at another site.
     """
     replica = (slot, outline_revision(*spec))
     return {

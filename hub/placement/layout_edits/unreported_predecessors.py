@@ -25,7 +25,11 @@ def find_unconfirmed(
     assignments: Mapping[str, Assignment],
     owners: ReplicaOwners,
 ) -> dict[Slot, Held]:
-    """Return the replicas that may still run under an old name, while the new one is unassigned."""
+    """Return the renamed replicas that may still run under their old ID, with device and workload.
+
+    Only replicas with volumes count, and only until their successor has been assigned for the first
+    time. A replica may still run until its device has reported that it is gone.
+    """
     removed = dict(_removed_workloads(deployments, history))
     if not removed:
         return {}
@@ -53,7 +57,12 @@ def may_still_run(device: DeviceStatus, slot: Slot, assignments: Mapping[str, As
 def find_waiting_successors(
     desired: DesiredPlacement, current: CurrentPlacement, owners: ReplicaOwners
 ) -> dict[Slot, Slot]:
-    """Return the renamed replicas that must wait for their data, each with its old ID."""
+    """Return new ID → old ID for the renamed replicas that must not start with empty volumes.
+
+    These are replicas with replicated volumes that are assigned for the first time now, while the
+    old device has not reported whether it has the volumes. One that stays on that device is left
+    out, unless it may have been waiting for its data there.
+    """
     waiting = {}
     for old, held in desired.unreported.items():
         site = current.statuses[held.node].site
@@ -68,7 +77,12 @@ def find_waiting_successors(
 
 
 def may_await_data(desired: DesiredPlacement, current: CurrentPlacement, old: Slot) -> bool:
-    """Return whether the replica ``old`` may have been waiting for its data before the rename."""
+    """Return whether a renamed replica, under its ID ``old``, may have been waiting for its data.
+
+    That is so if its volumes are replicated, it has changed devices (its term is above 1), and the
+    hub has not allowed its device to restore or create them. The data may then exist elsewhere,
+    even if that device lacks it.
+    """
     owner = current.slot_owners[old]
     last = current.last[current.statuses[owner.node].device]
     had_permit = any(each.slot == old for each in last.restores)
@@ -78,7 +92,11 @@ def may_await_data(desired: DesiredPlacement, current: CurrentPlacement, old: Sl
 def _removed_workloads(
     deployments: Mapping[str, Deployment], history: RevisionHistory
 ) -> Iterator[tuple[tuple[str, str, str], Workload]]:
-    """Yield the former workloads with volumes, by deployment, name and kind of replica ID."""
+    """Yield the workloads with volumes that stored revisions have, but the newest ones lack.
+
+    Each comes after its key: (deployment, workload name, separator in its replica IDs). A workload
+    whose ``every`` has changed counts as removed, because its replica IDs change.
+    """
     for name, target in deployments.items():
         kept = {(each.name, slot_kinds.replica_id_separator(each)) for each in target.workloads}
         documents = (each.document for each in history.revisions(name))
