@@ -294,7 +294,11 @@ def host_names(settings: Settings) -> tuple[str, ...]:
 
 
 def signed_host_names(state: HubState) -> tuple[str, ...]:
-    """Return this hub's host names and addresses in the fleet's key list, including spare ones."""
+    """Return the host names and addresses of all hub and broker URLs in the fleet's key list.
+
+    The key list is the document, signed with the root key, that tells devices where to connect. The
+    result is empty until a fleet has adopted this hub.
+    """
     hubs = state.ledger.trust.hubs if state.ledger.trust and state.is_trusted_by_fleet else ()
     urls = [url for hub in hubs for url in (hub.url, hub.broker)]
     return tuple(filter(None, (urlsplit(url).hostname for url in urls)))

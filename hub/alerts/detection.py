@@ -108,9 +108,11 @@ def detect(problems: Iterable[Problem], rows: FleetRows) -> list[DetectedProblem
 
 
 def _with_grace(entry: DetectedProblem, problem: Problem, rows: FleetRows) -> DetectedProblem:
-    """Return a problem with its grace period: the time its replicas need to recover unaided.
+    """Return ``entry`` with its grace period, in which no alert starts as the site may recover.
 
-    A workload has recovered with its first replica. A lost device has only with the last one.
+    The period comes from the recovery times of the replicas that ``problem`` affects. A workload is
+    back as soon as any replica is, so it gets the longest time. A lost device gets the shortest,
+    because one replica that fails to recover is enough for its alert.
     """
     if problem.severity == "uncertain":  # the site may come back from a power cut
         return structs.replace(entry, grace=recovery.TAKEOVER_TIME, starts_grace=True)

@@ -187,7 +187,8 @@ def _without_repeats(
 ) -> Iterator[DetectedProblem]:
     """Yield the problems, changed so that a one-off event does not notify a second time.
 
-    An event (occurrence) that has notified only keeps its alert open, and is dropped once it is
+    Such a problem has an ``occurrence`` ID, and ``alerts`` remembers the IDs that were notified. A
+    repeated one can keep its alert open, but cannot start a new one. It is left out once it is
     over.
     """
     notified = set(alerts.occurrences)
@@ -201,7 +202,11 @@ def _without_repeats(
 def _superseded_keys(
     alerts: AlertList, current: Mapping[ProblemKey, DetectedProblem]
 ) -> Iterator[ProblemKey]:
-    """Yield the open alerts' problems that have changed enough to need a new notification."""
+    """Yield the key of each problem that is in an open alert, but now needs a new alert.
+
+    For example, the problem was only an advisory and has become urgent. ``current`` has the
+    problems of this evaluation.
+    """
     for alert in alerts.open:
         for subject in alert.subjects:
             problem = current.get((alert.kind, subject))

@@ -303,7 +303,8 @@ def alerts_to_update(before: AlertList, after: AlertList) -> Iterator[Alert]:
 def _is_listed_as_advisory(alert: Alert) -> bool:
     """Return whether the API lists an alert among the advisories instead of in ``alerts``.
 
-    Clients of release 0.4.0 read only ``alerts``, and expect data without a standby there.
+    An advisory ``replication-lag`` alert, such as for data without a standby, stays in ``alerts``.
+    Clients of release 0.4.0 read only that list, and expect to find it there.
     """
     return alert.is_advisory and alert.kind != "replication-lag"
 

@@ -120,9 +120,11 @@ async def mark_notified(writer: StateWriter, rows: Sequence[SeriesExcursion]) ->
 
 
 def _missing_series(silent: Sequence[SilentSensor], alerts: AlertList) -> frozenset[SeriesKey]:
-    """Return the silent series that raise a ``metric-missing`` alert.
+    """Return which of the series without recent readings raise a ``metric-missing`` alert.
 
-    A new device or a restarted hub gets time to deliver readings, but an open alert stays open.
+    A series counts once its readings are overdue, which leaves a new device or a restarted hub time
+    to receive them. A series that is already in an open alert counts at once, so that alert stays
+    open.
     """
     subjects = {s for each in alerts.open if each.kind == "metric-missing" for s in each.subjects}
     return frozenset(e.key for e in silent if e.is_overdue or format_series(e.key) in subjects)
@@ -131,10 +133,11 @@ def _missing_series(silent: Sequence[SilentSensor], alerts: AlertList) -> frozen
 def _end_if_outdated(
     row: SeriesExcursion, series: StoredSeries | None, workload: Workload | None, now: float
 ) -> SeriesExcursion:
-    """Mark an excursion beyond a limit as ended if its readings are already stale.
+    """Mark an excursion (a period beyond a sensor's limit) as ended if its readings are stale.
 
-    This applies only if the readings carry their own time and no alert has started. The stored
-    excursion stays open, so a current reading beyond the limit still starts its alert.
+    This applies only if the readings carry the sensor's own timestamp and no alert has started.
+    Only the returned row is changed. The stored excursion stays open, so a current reading beyond
+    the limit still starts its alert.
     """
     excursion = row.excursion
     if excursion.ended_at or row.has_alert or series is None or workload is None:
@@ -170,7 +173,11 @@ def _replicas_with_rules(rows: FleetRows, lookup: RuleLookup) -> Iterator[tuple[
 def _awaited_sources(
     rows: FleetRows, series: Iterable[StoredSeries], lookup: RuleLookup
 ) -> Iterator[str]:
-    """Yield the metric sources at sites that are waiting for a replacement device."""
+    """Yield the sources of readings (replicas) at sites that wait for a replacement device.
+
+    A site whose devices have never reported counts too. The caller treats these sources as still
+    running, although no device has them. Deleted and stopped workloads are left out.
+    """
     sites = set(rows.awaited_replacements)
     for site, devices in rows.devices_by_site.items():
         if not any(rows.reported_at.get(each.name) for each in devices):  # it has only just joined

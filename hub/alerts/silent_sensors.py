@@ -87,8 +87,9 @@ def _expected_series(
 ) -> Iterator[tuple[SeriesKey, float, float, str]]:
     """Yield the series that a workload's ``missing_for`` rules expect readings from.
 
-    Each comes with the time of its last reading, and the period and name of its strictest rule. A
-    sensor pattern that matches no series is yielded as a series without a reading.
+    Each item is (series key, time of the last reading, ``missing_for`` in seconds, rule name), for
+    the matching rule with the shortest period. ``own`` has the stored series of the replica
+    ``source``. A rule's sensor pattern that matches none of them is yielded too, with the time 0.
     """
     for series in own:
         rules = matching_rules(workload, series.key)

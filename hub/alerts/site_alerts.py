@@ -51,7 +51,12 @@ class SiteAlerts(Struct, kw_only=True):
         excursions: list[SeriesExcursion],
         rows: FleetRows,
     ) -> AlertList:
-        """Update a site's alerts from its problems; return them, including just-ended ones."""
+        """Update one site's alerts from its current problems, and return those alerts.
+
+        The result includes the alerts that have just ended. ``excursions`` are the site's periods
+        beyond a sensor's limit. One that was over before an alert could start is added as an ended
+        alert.
+        """
         before = self.states[site]
         state = lifecycle.update_alerts(before, tuple(problems), rows.now)
         alerts = state.alerts

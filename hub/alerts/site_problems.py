@@ -131,7 +131,11 @@ def _name_subject(problem: Problem, site: str, ledger: Ledger) -> str:
 
 
 def _own_part(row: SeriesExcursion, series: StoredSeries | None) -> SeriesExcursion | None:
-    """Return the part of a limit excursion that happened at the series' present site, if any."""
+    """Return a period beyond a sensor's limit, cut to the time since the series came to its site.
+
+    A site must not see what the series measured at another site. Return None if the period began at
+    another site and is over, or if the site may not see the series at all.
+    """
     since = site_history.readable_since(series, row.site)
     excursion = row.excursion
     if series is None or since is None:

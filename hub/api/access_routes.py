@@ -133,9 +133,10 @@ class DashboardLinkRoutes(Struct):
         return await self.list(request)
 
     def _db_keys(self, name: str) -> tuple[str, ...]:
-        """Return the database keys of the lists (fleet or site links) that have a named link.
+        """Return the database keys that store the link ``name``; raise a 404 error if none do.
 
-        Both lists can have the name if an older release has created a link meanwhile.
+        Fleet-wide links and site links are stored in two lists. A name can be in both, because an
+        older hub release knows only the first list and may have reused the name.
         """
         keys = {each.db_key for each in self._retained_links() if each.name == name}
         if not keys:
@@ -143,7 +144,11 @@ class DashboardLinkRoutes(Struct):
         return tuple(sorted(keys))
 
     def _refilter(self, db_key: str, name: str, series: tuple[str, ...], _stored: str) -> str:
-        """Return an encoded list of dashboard links, with one link's series filter replaced."""
+        """Return the JSON to store under ``db_key``, with the link ``name`` limited to ``series``.
+
+        ``series`` has the patterns of the series that the link may show. The previous database
+        value, ``_stored``, is not needed.
+        """
         listed = (each for each in self._retained_links() if each.db_key == db_key)
         changed = [structs.replace(e, series=series) if e.name == name else e for e in listed]
         return links.encode_share_links(changed)

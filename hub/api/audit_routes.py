@@ -27,7 +27,8 @@ from hub.store.database_thread import DatabaseThread
 def _without_newer_revision(item: AuditItem, schema: int) -> AuditItem:
     """Return an audit entry without its signed revision, if the client is too old to read it.
 
-    The client would report that revision as tampering.
+    ``schema`` is the newest document format that the client knows. It would report a revision in a
+    newer format as tampering.
     """
     newer = (codec.payload_type(Deployment, e) for e in schemas.supported_schemas() if e > schema)
     with suppress(WireError):
@@ -37,7 +38,11 @@ def _without_newer_revision(item: AuditItem, schema: int) -> AuditItem:
 
 
 def _without_support_record(item: AuditItem, ledger: Ledger) -> AuditItem:
-    """Strip a support key's signed record from an audit entry; old clients see it as tampering."""
+    """Return an audit entry without its signed record, if that is of a call by a non-operator.
+
+    Such a call is made with a support key, which may read logs and restart replicas. Old clients
+    know only operators' keys, and would report the record as tampering.
+    """
     is_support = item.stream.startswith("call/") and item.operator not in ledger.operators
     return replace(item, envelope="") if is_support else item
 

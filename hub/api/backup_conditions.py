@@ -72,9 +72,11 @@ def _with_backup(
 
 @lru_cache(maxsize=1024)  # a workload may run on thousands of devices
 def _stale_at(at: str, zone: str, after: float) -> float:
-    """Return the time from which the backup made at ``after`` counts as overdue.
+    """Return the time from which a replica's backup is overdue, if the last one was at ``after``.
 
-    The next run is allowed three quarters of an interval, for its jitter, the upload and retries.
+    ``at`` is the backup schedule and ``zone`` its time zone. The next scheduled backup may be late
+    by three quarters of the schedule's interval, between `GRACE_MIN` and `GRACE_MAX`. That allows
+    for its random delay, the upload and retries.
     """
     run = Run(at=at, zone=zone)
     due_at = schedule.next_scheduled_time(run, after) or after

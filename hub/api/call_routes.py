@@ -126,9 +126,10 @@ class RemoteCallRoutes:
             raise RequestError(HTTPStatus.CONFLICT, "too-old", problem)
 
     def _require_support_keys(self, node: str) -> None:
-        """Raise a clear error if a device is too old to accept support keys.
+        """Reject a remote call with a support key if the device's release is too old for such keys.
 
-        Such a device would take a support key for a read-only operator.
+        A support key may read logs, restart replicas and reboot devices. An older device would
+        mistake it for the key of a read-only operator.
         """
         state = self.writer.state
         latest = state.reports.get(state.ledger.names[node])
@@ -195,7 +196,11 @@ class RemoteCallRoutes:
 
 
 def open_record(signed: str, operator_key: str) -> audit.AuditRecord:
-    """Verify and parse a signed audit record; reject the request unless the caller signed it."""
+    """Verify and parse the signed audit record in an API request.
+
+    The request is rejected unless the only signer is ``operator_key``, the key of the logged-in
+    client.
+    """
     try:
         payload_type, body, signers = envelope.opened(signed.encode())
         if signers != {operator_key}:

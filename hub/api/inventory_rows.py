@@ -52,7 +52,11 @@ def _inventory_row(view: FleetView, device: DeviceStatus) -> InventoryRow:
 
 
 def _images(view: FleetView, site: str, status: ReplicaStatus) -> Iterator[InventoryImage]:
-    """Yield a replica's images. One that cannot be identified is listed without a name."""
+    """Yield the inventory entries for the images that a reported replica uses at ``site``.
+
+    An entry has no image name if the hub no longer stores the replica's revision. The same applies
+    to an old container that still runs during an update, because reports do not name its revision.
+    """
     if status.old_running:  # a report does not name the revision of that container
         yield InventoryImage(replica=status.slot, revision=0)
     if status.state in IDLE_STATES:

@@ -181,7 +181,11 @@ def _data_rows(data: tuple[DataStatus, ...] | None) -> tuple[DataStatusRow, ...]
 
 
 def _handovers(device: DeviceStatus) -> tuple[HandoverRow, ...] | None:
-    """Return a device's reported handovers, or None if its report is too old or was shortened."""
+    """Return the API rows for the planned transfers of replicas that a device has reported.
+
+    Return None if they are unknown: the device has not reported, its release does not report them,
+    or it had to shorten its report.
+    """
     if device.latest is None or not {TRANSITIONS_FEATURE, conditions.FEATURE} <= {*device.features}:
         return None
     return tuple(HandoverRow(**structs.asdict(each)) for each in device.latest.report.handovers)
@@ -330,9 +334,11 @@ def _sick_reason(device: DeviceStatus, link: Connectivity) -> str:
 
 
 def _is_in_doubt(device: DeviceStatus, status: ReplicaStatus) -> bool:
-    """Return whether a replica's status may be outdated because its device is sick.
+    """Return whether a replica's reported status cannot be trusted, because its device is sick.
 
-    Only a device that can report its own sickness would also report that a replica has recovered.
+    No status is trusted unless the device is connected and reports the sickness itself, because it
+    might otherwise fail to report a change. Even then, a healthy status is trusted only if the
+    device reports that the replica works without Podman.
     """
     if device.sickness is None:
         return False

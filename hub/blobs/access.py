@@ -40,7 +40,11 @@ def upload_scope(key: RestrictedKey) -> str:
 
 
 def is_releasable_image(state: HubState, key: RestrictedKey, image_id: str) -> bool:
-    """Return whether a stored revision uses this image in a workload that names the deploy key."""
+    """Return whether a deploy key may read an image's index, as it may replace that image.
+
+    It may if a stored revision uses the image in a workload that lists the key in ``deploy_keys``.
+    `edgectl release` needs the index to compare the ``VOLUME`` paths of the old and the new image.
+    """
     return any(
         key.name in target.deploy_keys and use.name == target.image.reference
         for use in related_image_uses(state, image_id)

@@ -302,7 +302,11 @@ def desired_retained_messages(
 
 
 def _report_requests(state: HubState, nodes: Iterable[str]) -> Iterator[tuple[str, bytes]]:
-    """Yield the MQTT messages that ask devices for a full report, and for any lost documents."""
+    """Yield (topic, payload) of the MQTT messages that ask ``nodes`` for a full status report.
+
+    A message also asks for the signed documents that the device has and the hub has lost, as after
+    the hub was restored from a backup.
+    """
     fleet = FleetName(state.ledger.fleet)
     for node in sorted(nodes):
         streams = state.recovery.requested_document_names(state.ledger.names.get(node, ""))

@@ -92,7 +92,12 @@ def failover_plan_message(
 def _superseded_revisions(
     source: FailoverPlanDocuments, plan: Plan, signed_plan: CachedDocument
 ) -> tuple[CachedDocument, ...]:
-    """Return the superseded revisions that a site's standbys need, to send after the plan."""
+    """Return the old revisions to send to a site's devices together with its failover plan.
+
+    These are revisions at which the plan still lists a replica, other than the newest revision and
+    its rollback target. A standby needs them to take that replica over. Only as many are returned
+    as fit into one message with ``signed_plan``.
+    """
     if not site_features.has_transitions(plan):
         return ()
     keys = sorted(superseded_in_plan(plan.slots, source.ledger.deployments))
@@ -124,10 +129,10 @@ def _slots_and_services(plan: Plan) -> Iterator[str]:
 
 
 def _needs_voters(ledger: Ledger, plan: Plan) -> bool:
-    """Return whether a failover plan has a replica that needs a lease.
+    """Return whether a failover plan lists a deployment that needs leases, and so is urgent.
 
-    The devices that grant its lease must get such a plan first. Other plans are sent later: nothing
-    waits for them, and verifying one blocks the device.
+    The site's voters must have the plan before they can grant those leases. Other plans are sent
+    later, because nothing waits for them and a device is busy while it verifies one.
     """
     names = {deployment_of(each.slot) for each in plan.slots}
     deployments = (ledger.deployments.get(name) for name in names)

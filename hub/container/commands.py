@@ -25,7 +25,11 @@ def require_supported(verb: str) -> None:
 
 
 def format_start_command(state: Path, *, is_installed: bool = False) -> str:
-    """Return the command that starts the hub; ``is_installed`` adds the systemd variant."""
+    """Return the command with which a user starts the hub whose state folder is ``state``.
+
+    Inside the hub's container image, that is a Compose command. Elsewhere, ``is_installed`` means
+    that the hub has a systemd unit, and the text then also offers `systemctl start`.
+    """
     if MARKER_FILE.exists():
         return "docker compose up --wait"
     run = settings.format_edge_hub_command("run", state)

@@ -138,9 +138,11 @@ class ChartLoader:
     async def _read_own(
         self, row: SeriesRow, since: int, read: Callable[[int], Awaitable[list[ItemT]]]
     ) -> list[ItemT]:
-        """Call ``read`` for only the time that a series has spent at its present site.
+        """Query a series without returning data that it recorded at a former site.
 
-        The query is repeated if the series moves to another site meanwhile.
+        ``read`` runs the query from a start time. It is passed ``since``, or the time at which the
+        series came to its present site if that is later. The query is repeated if that time changes
+        meanwhile.
         """
         while (start := self._readable_since(row)) is not None:
             items = await read(max(since, start))

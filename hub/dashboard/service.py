@@ -53,9 +53,11 @@ class DashboardService:
             await certificate.serve_with_tls(guests.app, settings, counters, log, self._set_problem)
 
     async def _save_series_filters(self) -> None:
-        """Persist the series filters that were derived for links from older releases.
+        """Save a series filter for each dashboard link that an older release created without one.
 
-        They depend on the age of the metrics database, so a new database would change them.
+        Such a link shows all series or none, depending on whether the metrics database is older
+        than the link. Unless that result is saved, recreating the database would change what the
+        link shows.
         """
         writer = self._writer
         stored = links.decode_share_links(writer.get_db_metadata(links.SHARE_LINKS_DB_KEY))

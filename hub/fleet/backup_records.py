@@ -36,7 +36,12 @@ def volume_key(slot: str, volume: str) -> str:
 
 
 def may_report(slot: str, node: str, site: str, assignment: Assignment | None) -> bool:
-    """Return whether a device may report a replica's backups; false ones would block a restore."""
+    """Return whether the hub accepts backup records for replica ``slot`` from device ``node``.
+
+    The replica must belong to that device or its ``site``; a numbered replica must be in its
+    ``assignment``. A false record would block a restore, which waits for the newest recorded
+    backup.
+    """
     _, separator, suffix = parts_of(slot)
     if separator == ".":
         return assignment is not None and any(each.slot == slot for each in assignment.replicas)
@@ -46,10 +51,10 @@ def may_report(slot: str, node: str, site: str, assignment: Assignment | None) -
 def merge_statuses(
     kept: Sequence[VolumeBackup], statuses: Iterable[BackupStatus], reported_at: float, now: float
 ) -> tuple[VolumeBackup, ...]:
-    """Return a device's backup records, updated from its new report.
+    """Return a device's backup records, ``kept``, updated from the ``statuses`` in a new report.
 
-    Its previous report arrived at ``reported_at``. A new backup is dated between the two reports,
-    whatever the device's clock says.
+    A record remains even if the report no longer lists its volume. The device's clock may be wrong,
+    so a new backup's time is limited to between the previous report (``reported_at``) and ``now``.
     """
     earlier = {each.volume: each for each in kept}
     merged = {}

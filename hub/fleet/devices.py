@@ -95,7 +95,7 @@ class ReceivedReport(Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def suspicions(self) -> dict[str, float]:
-        """Return the time since which the reporter has suspected each neighbour, by device ID."""
+        """Return since when this device has reported each neighbour as not alive, by device ID."""
         return {e.device: at for e, at in zip(self.suspects, self.suspected_since, strict=True)}
 
 
@@ -333,10 +333,10 @@ def device_statuses(
 def _sick_according_to_neighbours(
     statuses: Mapping[NodeName, DeviceStatus],
 ) -> Iterator[DeviceStatus]:
-    """Yield the status of each device that is reported as sick only by its neighbours.
+    """Yield the status, now marked as sick, of each device that only its neighbours report so.
 
-    One neighbour is enough to confirm this for an offline device, which the hub does not rely on
-    anyway.
+    The hub acts on the sickness (``has_resigned``) once `SICKNESS_WITNESSES_MIN` neighbours report
+    it. For an offline device one is enough, because the hub does not rely on that device anyway.
     """
     causes: dict[NodeName, dict[NodeName, str]] = {}
     for witness in statuses.values():
@@ -478,10 +478,11 @@ def _build_status(
 def _is_too_old_for_site(
     ledger: Ledger, device: str, reports: Mapping[str, ReceivedReport]
 ) -> bool:
-    """Return whether a new device's release is too old to join its site's failover plan.
+    """Return whether a new device is left out of its site's failover plan, as its release is old.
 
-    It is if the plan would have to drop replicas or secrets that the device cannot read. The device
-    joins all the same if it brings replicas, or if the quorum needs its vote.
+    That is so if the plan lists per-site replicas or secrets, which would have to be dropped for
+    the device to read it. The device is not left out if it already runs a replica that is not bound
+    to it, or if the site's voters have no majority without it.
     """
     latest = reports.get(device)
     if latest is None or latest.schema >= schemas.SITE_SCHEMA:

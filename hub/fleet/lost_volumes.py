@@ -54,7 +54,12 @@ def load_log(meta: Mapping[str, str], ledger: Ledger) -> LossLog:
 def update_log(
     log: LossLog, ledger: Ledger, reports: Mapping[str, ReceivedReport], backups: BackupsByDevice
 ) -> LossLog | None:
-    """Return the updated log of lost volumes, or None if it is unchanged."""
+    """Return the log of lost volumes updated from the devices' reports, or None if unchanged.
+
+    It adds the volumes that existed only on a newly revoked device, and those that lost writes in a
+    forced promotion of a copy. A volume that has a backup is listed as ``unrestored`` instead of
+    lost. The losses of deleted deployments are dropped.
+    """
     revoked = set(filter(ledger.is_revoked, reports)) - log.examined if ledger.revocation else set()
     missing = _without_restored(log.unrestored, ledger, reports)
     missing += (e for device in sorted(revoked) for e in _find_losses(device, ledger, reports))
@@ -74,7 +79,10 @@ def update_log(
 def losses_by_device(
     lost: Iterable[LostVolume], ledger: Ledger, last_node: Callable[[Slot], str]
 ) -> dict[str, tuple[LostVolume, ...]]:
-    """Group lost volumes by the ID of the device that has their replica, even if it is stopped."""
+    """Group lost volumes by the ID of the device that runs, or last ran, their replica.
+
+    ``last_node`` returns the name of that device for a replica ID. Revoked devices are left out.
+    """
     losses: dict[str, tuple[LostVolume, ...]] = {}
     for loss in lost:
         for node in sorted({last_node(Slot(each)) for each in _current_slots(loss, ledger)}):
@@ -85,9 +93,10 @@ def losses_by_device(
 
 
 def selected_node(slot: Slot, ledger: Ledger, reports: Mapping[str, ReceivedReport]) -> str:
-    """Return the device in a per-device replica's ID, or "" if the workload no longer selects it.
+    """Return the device name in a per-device replica's ID, such as ``n1`` for ``shop/till@n1``.
 
-    The name may have passed to a replacement. A stopped workload still selects its devices.
+    Return "" if the device of that name, which may be a replacement, no longer matches the
+    workload's sites and labels. It makes no difference whether the workload is stopped.
     """
     name, _, node = parts_of(slot)
     device = ledger.names.get(node, "")
@@ -106,10 +115,11 @@ def losses_of_newcomers(
     reports: Mapping[str, ReceivedReport],
     join_time: Callable[[str], float],
 ) -> Iterator[tuple[str, LostVolume]]:
-    """Yield the ID of each device that probably replaced a lost one, with each lost volume.
+    """Yield (device ID, lost volume) for new devices that seem to replace a revoked one.
 
-    Only per-device volumes count. The device has another name, and joined the site after the old
-    device's last report. It never restores the old device's backup.
+    Such a device has another name, joined the same site after the old device's last report, and has
+    its own volume in place of the lost one. Only volumes of per-device replicas count, whose
+    backups a device with another name never restores. ``join_time`` returns when a device enrolled.
     """
     unrestored = (each for each in log.unrestored if not _has_leader(each.slot, ledger))
     per_device = [each for each in (*log.volumes, *unrestored) if "@" in each.slot]
@@ -154,7 +164,10 @@ def _current_slots(loss: LostVolume, ledger: Ledger) -> list[str]:
 def _find_promotions(
     reports: Mapping[str, ReceivedReport],
 ) -> Iterator[tuple[str, list[LostVolume]]]:
-    """Yield the ID and volumes of each forced promotion of a copy that lost acknowledged writes."""
+    """Yield (loss ID, affected volumes) for each forced promotion that devices have reported.
+
+    In such a promotion, an outdated copy became the current data, so acknowledged writes were lost.
+    """
     for report in (each.report for each in reports.values()):
         for status in (each for each in report.data if each.loss):
             slot = status.slots[0]
@@ -200,7 +213,11 @@ def _has_leader(slot: str, ledger: Ledger) -> bool:
 def _was_last_copy(
     volume: VolumeStatus, device: str, ledger: Ledger, reports: Mapping[str, ReceivedReport]
 ) -> bool:
-    """Return whether a revoked device had a copy of a leader's volume, and no other has one."""
+    """Return whether the data of a ``leader`` workload was lost with the revoked ``device``.
+
+    It was if that device may have had a copy of ``volume``, and all others at its site that may
+    have one are revoked too.
+    """
     site = ledger.site_of(device)
     names = replicated.replicated_volumes(ledger.deployments[volume.deployment], volume.slot)
     holders = [

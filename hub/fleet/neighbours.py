@@ -215,14 +215,22 @@ def _reports_of_absence(
 
 
 def _is_lasting(status: DeviceStatus, report: PeerObservation, now: float) -> bool:
-    """Return whether a device has been missing for too long to be merely slow to reconnect."""
+    """Return whether the device ``status`` has been missing for too long to be just reconnecting.
+
+    ``report`` is a neighbour's observation that it is missing. That observation must have lasted
+    `UNSEEN_AFTER` seconds, and the hub must not have heard from the device in that time.
+    """
     return now > max(report.since, status.last_seen) + UNSEEN_AFTER
 
 
 def _uncontested_absence(
     status: DeviceStatus, reports: Sequence[PeerObservation], now: float
 ) -> list[PeerObservation]:
-    """Return the neighbours' reports that a device is gone, unless its own reports dispute them."""
+    """Return the neighbours' reports that the device ``status`` is gone; none if they are in doubt.
+
+    They are in doubt if the hub has heard from the device since any of them. They are also in doubt
+    if the device itself reports all those neighbours as lost, which suggests a network split.
+    """
     dead = _reports_of_absence(status, reports, now)
     suspects = status.latest.suspects if status.latest else ()
     lost = {each.device for each in suspects if each.state != "suspect"}

@@ -92,9 +92,10 @@ def with_recovery_advice(
 
 
 def _may_be_stranded(row: ReplicaRow, sick: Container[str]) -> bool:
-    """Return whether a replica may be stuck without its data, so that a promotion could help.
+    """Return whether a replica may be down for lack of data, so `volumes promote` could help.
 
-    Return False if it may still be serving, because a promotion would set its writes aside.
+    ``sick`` has the names of the sick devices. Return False if the replica may still be serving,
+    because promoting another copy would set its latest writes aside.
     """
     if conditions.find(row, conditions.MAY_SERVE):
         return False

@@ -66,7 +66,12 @@ class RevisionHistory:
             del by_number[version]
 
     def pinned_revisions(self, name: str) -> tuple[int, ...]:
-        """Return the revisions that must not be pruned, apart from the rollback target."""
+        """Return the numbers of a deployment's revisions that the hub must not prune.
+
+        These are the revisions that devices run, and the two around the deployment's last handover
+        to a scope. So are earlier revisions whose note still describes a running revision or the
+        newest one. The rollback target is protected separately.
+        """
         in_use = self.in_use.get(name, ())
         kept = self.deployments(name)
         noted = (find_noted_revision(kept, each) for each in (*in_use, max(kept, default=0)))

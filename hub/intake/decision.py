@@ -371,7 +371,12 @@ def _place(
     targets: DeploymentsToSchedule,
     lapsed: LapsedRevisions,
 ) -> tuple[Placement, dict[NodeName, NodeView], dict[Slot, Held]]:
-    """Run the scheduler; return its placement, its devices and `DesiredPlacement.unreported`."""
+    """Run the scheduler, which chooses a device for each replica of ``targets``.
+
+    Return three things: the placement, the devices as the scheduler saw them, and the renamed
+    replicas that may have created volumes which no device has reported yet. ``lapsed`` has the
+    revisions whose signing key was removed or has expired.
+    """
     sealed = devices.secret_names_by_device(state.ledger)
     sizes = snapshot.sizes
     before = (replica_counts.with_replica_counts(each, sizes) for each in state.placed.values())
@@ -408,7 +413,11 @@ def _place(
 
 
 def _renaming(state: HubState, targets: DeploymentsToSchedule) -> set[str]:
-    """Return the deployments whose new revision removes a workload, and so may rename it."""
+    """Return the deployments whose new revision removes a workload, and so may be renaming it.
+
+    The scheduler places their new replicas first, so that these get the resources of the removed
+    ones.
+    """
     return {
         old.name
         for old in (*state.placed.values(), *targets.previous.values())

@@ -202,7 +202,11 @@ class StateWriter:
 
     @property
     def is_awaiting_devices(self) -> bool:
-        """Return whether the hub still awaits a device's report to learn if it lost documents."""
+        """Return whether the hub expects devices, but has had no status report since its start.
+
+        Until one arrives, the hub cannot know whether devices have signed documents that it lacks,
+        as after a restore from a backup.
+        """
         if self._handler.last_counters:
             return False
         ledger = self.state.ledger

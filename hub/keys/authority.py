@@ -93,9 +93,10 @@ def create_ca_certificate(
 
 
 def cross_sign(old: CertificateAuthority, new: CertificateAuthority) -> bytes:
-    """Return the certificate through which a client of the old CA trusts the new CA's servers.
+    """Return a certificate for the new CA, signed by the old CA, so that old clients trust it.
 
-    Both CAs must have the same name: only then does a path length of 0 allow it (RFC 5280, 6.1).
+    Both CAs must have the same subject name. The old CA has a path length of 0, which forbids
+    intermediate CAs unless they have its own name (RFC 5280, 6.1).
     """
     validity = tls.validity(_pem(new.certificate))
     builder = _ca_builder(new.certificate.subject, new.key, validity)

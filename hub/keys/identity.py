@@ -96,9 +96,11 @@ def create_certificates(folder: Path, hosts: Sequence[str], now: float) -> None:
 def replace_certificates(
     folder: Path, old: Mapping[str, bytes], hosts: Sequence[str], now: float
 ) -> None:
-    """Replace the CA and the server's key and certificate, which keeps its earlier hosts.
+    """Write a new CA, server key and server certificate into the hub's state folder.
 
-    ``old`` has the contents of the files that the devices trust, by name.
+    The certificate is valid for ``hosts`` and for the hosts of the previous one. ``old`` has the
+    contents of the previous key and certificate files, by file name. The old CA in it cross-signs
+    the new one, for the devices that trust only the old CA.
     """
     all_hosts = tuple(dict.fromkeys((*hosts, *_read_hosts(folder))))[:CERTIFICATE_HOSTS_MAX]
     _write_certificates(folder, REKEYED_SERIAL_PREFIX, all_hosts, now)

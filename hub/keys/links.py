@@ -76,8 +76,9 @@ def encode_share_links(links: Sequence[ShareLink]) -> str:
 def with_series_filter(link: ShareLink, metrics_since: float | None) -> ShareLink:
     """Return a dashboard link with a series filter, adding one if an older release created it.
 
-    Such a link shows all series if the hub already stored metrics at its creation, and none
-    otherwise.
+    ``metrics_since`` is when the hub began to store application metrics, or None. A link created
+    after that time gets all series. An earlier link gets none, because it was not meant to share
+    them.
     """
     if link.series is not None:
         return link

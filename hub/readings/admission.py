@@ -137,9 +137,11 @@ class BatchValidator(Struct, frozen=True, kw_only=True):
 
 
 def _has_never_moved(ledger: Ledger, device: str, recent_sites: set[str]) -> bool:
-    """Return whether a device name has always belonged to the same site.
+    """Return whether a device's name has only ever been used at the device's present site.
 
-    A name passes to another device, and so to another site, only with a replacement's join token.
+    If so, that site may see all earlier readings under the name. ``recent_sites`` has the sites at
+    which the hub has seen the name lately. The result is False for a device that replaced another,
+    which may have been at another site.
     """
     token = ledger.vouchers.get(ledger.members[device].member.voucher)
     return token is not None and not token.replaces and recent_sites == {token.site}

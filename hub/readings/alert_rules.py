@@ -39,7 +39,11 @@ class RuleLookup:
         self._targets = state.targets.deployments
 
     def workload(self, deployment: str, name: str, version: int, site: str = "") -> Workload | None:
-        """Return a workload at a site, by default in its target revision; None if deleted."""
+        """Return the workload ``name`` in revision ``version``, with the values for ``site``.
+
+        If ``version`` is 0 or no longer stored, the revision that the deployment should run is
+        used. Return None if the deployment is deleted or the revision lacks the workload.
+        """
         target = self._targets.get(deployment)
         if target is None:
             return None

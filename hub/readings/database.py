@@ -128,7 +128,12 @@ class MetricsDatabase:
     def forget_points(
         self, ids: Collection[int], delete: Callable[[sqlite3.Connection, int], None]
     ) -> None:
-        """Delete points by calling ``delete`` for each series, then update its newest point."""
+        """Delete some points of the series whose IDs are in ``ids``, in one transaction.
+
+        ``delete`` is called with the connection and each series ID, and chooses which points to
+        delete. Afterwards, each series' stored newest point is corrected. A series without any
+        points left is deleted.
+        """
         with self.transaction() as connection:
             for number in ids:
                 delete(connection, number)
@@ -210,10 +215,10 @@ class MetricsDatabase:
 def _normalise_new_name(
     connection: sqlite3.Connection, series: Mapping[SeriesKey, StoredSeries], new: ReceivedPoints
 ) -> ReceivedPoints:
-    """Normalise the sensor name of incoming points, unless a series has the raw name already.
+    """Return incoming points with their sensor name normalised, unless it is stored as sent.
 
-    An earlier release may have stored it. A new name would split that history, also in Prometheus
-    and Home Assistant.
+    An earlier release may have stored a series under the unnormalised name. Renaming it would split
+    its history in two, also in Prometheus and Home Assistant.
     """
     if new.key in series or total_tables.has_counter(connection, new.key):
         return new
@@ -284,7 +289,11 @@ def _store_points(
 def _merge_point(
     connection: sqlite3.Connection, series: int, point: SeriesPoint, received: Crossings
 ) -> tuple[SeriesPoint, Crossings] | None:
-    """Merge a point into the stored one for its time window; return None if nothing changed."""
+    """Merge a received point into the stored point of the same series and time window.
+
+    ``received`` has the times within that window at which readings crossed an alert limit. Return
+    the merged point and the merged crossings, or None if nothing changed.
+    """
     (stored,) = tables.read_points(connection, series, point.at, point.at + 1)
     before = tables.read_crossings(connection, series, point.at, point.at + 1).get(point.at, {})
     after = crossings.update(before, received)

@@ -148,10 +148,11 @@ class ExcursionReview(Struct, kw_only=True):
             self._record_resolution(connection, series, tracker)
 
     def _silent_until(self, series: StoredSeries, watch: SeriesWatch, owner: str) -> float:
-        """Return the time up to which a series is known to have had no newer reading.
+        """Return the time up to which a series is known to have had no newer reading; 0 if unknown.
 
-        The replica's device confirms that with its uploads. It may never return, so the hub stops
-        waiting for it when the value has become stale.
+        ``owner`` is the device that now runs the series' replica. Its uploads state up to when they
+        are complete. That device may stay offline, so the hub stops waiting for it once the last
+        value has become stale and the upload is overdue.
         """
         upload = self.uploads.get(owner, DeviceUpload())
         former = self.uploads.get(series.node, DeviceUpload())

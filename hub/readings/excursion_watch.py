@@ -38,7 +38,11 @@ class DeviceUpload(Struct, frozen=True):
     send_every: int = 0
 
     def delivered_by(self, due_at: float, send_every: float, receiving_since: float) -> float:
-        """Return the time by which a reading taken before ``due_at`` should reach the hub."""
+        """Return the time by which this device's readings from before ``due_at`` should arrive.
+
+        ``send_every`` is its upload interval in seconds. It gets extra time if it has a backlog, or
+        has sent nothing since the hub began to receive messages (``receiving_since``).
+        """
         if self.has_backlog:
             due_at = max(due_at, self.received_at + CATCH_UP_TIME)
         if self.received_at < receiving_since:
@@ -139,7 +143,11 @@ class SeriesWatch(Struct, omit_defaults=True):
     def advance(
         self, series: StoredSeries, until: float, limits: Mapping[str, LimitPeriods]
     ) -> None:
-        """Extend a series' last value up to ``until``, as no newer reading arrived by then."""
+        """Notify a series' limit trackers that it has had no new reading up to ``until``.
+
+        A value beyond a limit thus counts as having lasted until then. ``limits`` has each limit's
+        settings over time, by its name.
+        """
         for name, tracker in self.trackers.items():
             if tracker.newest == series.newest:
                 if until > series.newest.at + series.newest.seconds:

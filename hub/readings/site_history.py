@@ -18,7 +18,12 @@ WHOLE_HISTORY = 1
 def next_site_since(
     before: StoredSeries, after: StoredSeries, received: Sequence[ReceivedPoints], now: float
 ) -> int:
-    """Return the time from which a series' history belongs to its present site."""
+    """Return the time from which a series' points belong to its present site, which may see them.
+
+    ``before`` and ``after`` are the series before and after the points in ``received`` were stored.
+    The time moves forward if the series changes its site, or if points from another site arrive
+    late. It is 0 for a per-site series, which never moves.
+    """
     if _is_per_site(after):
         return 0
     since = before.site_since

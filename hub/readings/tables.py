@@ -131,7 +131,10 @@ def merge_point(connection: Connection, series: int, point: SeriesPoint) -> Seri
 def read_crossings(
     connection: Connection, series: int, since: float, until: float
 ) -> dict[int, Crossings]:
-    """Return the limit crossings of the points that start in [since, until), by start time."""
+    """Return when a series' readings crossed alert limits, keyed by the start time of each point.
+
+    Only the points that start in [since, until) are included.
+    """
     query = "SELECT at, crossings FROM crossings WHERE series = ? AND at >= ? AND at < ?"
     rows = connection.execute(query, (series, since, until))
     return {at: decoding.try_decode(encoded, Crossings) or {} for at, encoded in rows}

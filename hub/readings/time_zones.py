@@ -20,7 +20,7 @@ def decode_zones(text: str) -> Mapping[str, str]:
 
 
 def set_zone(text: str, site: str, zone: str) -> str:
-    """Return the encoded map of the sites' time zones, with one site's zone changed."""
+    """Return the JSON map of site → time zone in ``text``, with one site's zone changed."""
     zones = {**decode_zones(text), site: zone}
     return msgspec.json.encode({k: v for k, v in zones.items() if v != DEFAULT_ZONE}).decode()
 

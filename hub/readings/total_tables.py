@@ -139,7 +139,10 @@ def read_expired_series(connection: Connection) -> dict[SeriesKey, StoredSeries]
 def read_days(
     connection: Connection, counter: Counter, calendar: Calendar, since: int
 ) -> Iterator[PeriodTotal]:
-    """Yield a counter's daily totals from ``since`` or earlier, recalculating outdated ones."""
+    """Yield a counter's daily totals; outdated ones are recalculated, but not stored.
+
+    The result may begin before ``since``, so the caller must filter it.
+    """
     resumed = _find_resumable_day(connection, counter, counter.valid_until(calendar))
     query = "SELECT * FROM days WHERE counter = ? AND start >= ? AND start < ?"
     span = (counter.id, since - 2 * DAY, resumed.start if resumed else 0)
@@ -150,7 +153,10 @@ def read_days(
 def read_hours(
     connection: Connection, counter: Counter, calendar: Calendar, since: int
 ) -> Iterator[PeriodTotal]:
-    """Yield a counter's hourly totals from ``since`` or earlier, as far as its points remain."""
+    """Yield a counter's hourly totals, calculated from the points that have not expired.
+
+    The result may begin before ``since``, so the caller must filter it.
+    """
     day = _find_resumable_day(connection, counter, min(since, counter.valid_until(calendar)))
     level = day.checkpoint.reading if day and day.checkpoint else None
     if level and not counter.expired_until <= level.at <= max(since, counter.expired_until):
@@ -162,7 +168,7 @@ def read_hours(
 
 
 def store_days(connection: Connection, counter: Counter, calendar: Calendar) -> int:
-    """Recalculate and store a counter's outdated daily totals; return the points summed."""
+    """Recalculate and store a counter's outdated daily totals; return the number of readings."""
     resumed = _find_resumable_day(connection, counter, counter.valid_until(calendar))
     start = resumed.start if resumed else -COUNTER_MAX
     days = list(_calculate_days(connection, counter, calendar, resumed))
@@ -202,7 +208,11 @@ def delete_range(
 def _delete_whole_days(
     connection: Connection, counter: Counter, calendar: Calendar, deleted: DeletedRange, end: int
 ) -> None:
-    """Delete the daily totals in a range that begin before ``end``; reject a partial day."""
+    """Delete a counter's stored daily totals that overlap ``deleted`` and begin before ``end``.
+
+    The readings of those days have expired, so their totals cannot be recalculated. Raises
+    `ConfigError` if ``deleted`` covers only a part of such a day.
+    """
     statement = "DELETE FROM days WHERE counter = ? AND end > ? AND start < ? RETURNING start, end"
     values = (counter.id, deleted.since, min(deleted.until, end))
     for day in connection.execute(statement, values).fetchall():
@@ -236,9 +246,11 @@ def delete_counters(connection: Connection, keys: Iterable[SeriesKey]) -> None:
 
 
 def _find_resumable_day(connection: Connection, counter: Counter, until: int) -> PeriodTotal | None:
-    """Return the stored day from whose checkpoint a counter's totals can be recalculated.
+    """Return the stored daily total from which a counter's later totals can be recalculated.
 
-    This is like `_find_checkpoint`, but goes back further if that reading may be part of a spike.
+    A stored day has a checkpoint: a reading, with the day's total up to it. This normally picks the
+    last checkpoint before ``until``. If the counter falls soon after it, that reading may be a
+    false spike, so an earlier one is used. None means to start at the first point.
     """
     day = _find_checkpoint(connection, counter, until)
     if day is None or day.checkpoint is None:
@@ -253,11 +265,12 @@ def _find_resumable_day(connection: Connection, counter: Counter, until: int) ->
 
 
 def _find_checkpoint(connection: Connection, counter: Counter, until: int) -> PeriodTotal | None:
-    """Return the last stored day with a checkpoint before ``until``, to resume summing from.
+    """Return the last stored daily total with a checkpoint before ``until``, or None.
 
-    Return None to begin with the first point. If points after that checkpoint have expired, a later
-    checkpoint is used. A late point before it is then ignored, which loses nothing: the next
-    reading of the counter includes its increase.
+    A checkpoint is a reading with the day's total up to it, from which summing can resume. With
+    None, summing starts at the first point. If points after the checkpoint have expired, a later
+    checkpoint is used. A point that arrives late for the time before it is then ignored. That loses
+    nothing, because the counter's next reading includes the increase.
     """
     days = "SELECT * FROM days WHERE counter = :id AND reading_at"
     queries = [f"{days} BETWEEN :expired AND :until ORDER BY start DESC LIMIT 1"]
@@ -295,7 +308,10 @@ def _find_increases(
 
 
 def _read_expired_value(connection: Connection, counter: Counter) -> float:
-    """Return a counter's newest expired reading, which a checkpoint has kept, or 0."""
+    """Return a counter's last known value from the time whose points have expired, or 0.
+
+    The value comes from the stored daily totals, which each keep one reading.
+    """
     query = """
     SELECT reading FROM days WHERE counter = ? AND reading_at <= ? ORDER BY start DESC LIMIT 1
     """

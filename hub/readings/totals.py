@@ -96,7 +96,10 @@ class Calendar(NamedTuple):
         return int(midnight.timestamp()), max(end, at + 1)
 
     def open_period(self, at: int) -> PeriodTotal:
-        """Return an empty total from ``at`` to the end of its period; partial means estimated."""
+        """Return a total of 0 for the time from ``at`` to the end of its hour or day.
+
+        It is marked as estimated unless ``at`` is the start of that hour or day.
+        """
         start, end = self.period_at(at)
         return PeriodTotal(at, end, self.name, is_estimated=at != start)
 
@@ -112,9 +115,11 @@ class _PointQueue:
         return self._ahead.popleft() if self._ahead else next(self._unread, None)
 
     def skip_spike(self, level: Reading, first: SeriesPoint) -> bool:
-        """Skip a spike that begins with ``first``, and return whether there was one.
+        """Remove a false spike of the counter from the queue, and return whether there was one.
 
-        It is a spike if the counter stays near ``first`` and then returns to ``level``.
+        ``level`` is the last accepted reading, and ``first`` the higher point that follows it. It
+        is a spike if the next points stay near ``first``, and then return to ``level``. Otherwise
+        the queue is left unchanged.
         """
         tolerance = (first.last - level.value) * SPIKE_TOLERANCE
         seen = []
@@ -208,7 +213,11 @@ def find_increases(points: Iterable[SeriesPoint], start: Reading | None) -> Iter
 
 
 def _has_restarted(level: Reading, zeros: Sequence[SeriesPoint], point: SeriesPoint) -> bool:
-    """Return whether the first point after a run of zeros shows that the counter was reset."""
+    """Return whether a counter was really reset, and did not just read zero for a while.
+
+    ``level`` is its last reading before the ``zeros``, and ``point`` the first one after them. If
+    ``point`` is near ``level``, the counter has merely continued.
+    """
     if _is_near(level.value, point.last):
         return False
     # The counter may have risen further in the window in which it fell.
@@ -224,9 +233,11 @@ def _has_lasted(points: Sequence[SeriesPoint]) -> bool:
 
 
 def skip_leading_zeros(points: Iterable[SeriesPoint], earlier: float) -> Iterator[SeriesPoint]:
-    """Yield a counter's points, without leading zeros if it then continues from ``earlier``.
+    """Yield a counter's points, without any zeros at the start that were not a real reset.
 
-    This is for a calculation that cannot start at the reading before the zeros.
+    ``earlier`` is the counter's last known value before these points. The zeros are dropped if the
+    next value continues from it, because the jump back would otherwise count as an increase. This
+    is needed when the reading before the zeros is no longer available.
     """
     unread = iter(points)
     zeros: list[SeriesPoint] = []
@@ -262,8 +273,9 @@ def sum_periods(
 ) -> Iterator[PeriodTotal]:
     """Sum a counter's increases into consecutive hourly or daily totals, and yield them.
 
-    The first and last are estimates if the readings cover only a part of them. ``resumed`` is a
-    total at its checkpoint, to which the increases are added. It keeps its time zone.
+    The first and last totals are marked as estimated if the readings cover only a part of their
+    period. ``resumed`` is a partial total from an earlier calculation, to which the first increases
+    are added. That total keeps its own time zone, even if ``calendar`` has another.
     """
     total = resumed
     covered_until = resumed.checkpoint.reading.at if resumed and resumed.checkpoint else 0

@@ -73,7 +73,11 @@ async def _send_ports(writer: StateWriter, stdin: asyncio.StreamWriter) -> None:
 
 
 def record_active_ports(writer: StateWriter, active: frozenset[int]) -> None:
-    """Store which relay ports are active or were lost in an upgrade; emit an event per change."""
+    """Store which ports of the hub's UDP relay carry a tunnel between sites, as ``active`` lists.
+
+    An event is emitted for each tunnel that has come up or gone down. A port that goes quiet during
+    an upgrade is also remembered as lost, so that the upgrade planner can block the upgrade.
+    """
     state = writer.state
     for text, parts in tunnel_state_events(state.ledger, state.active_relay_ports, active):
         writer.emit_event("path", parts["site"], text, **parts)

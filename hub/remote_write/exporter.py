@@ -98,7 +98,12 @@ class RemoteWriteExporter:
         return bool(points)
 
     async def _deliver(self, points: Points, *, is_late: bool) -> None:
-        """Send points and remove them from the outbox; if refused, retry the acceptable ones."""
+        """Send points to the remote write receiver, and remove them from their queue.
+
+        ``is_late`` selects the queue of the points that reached the hub out of order. A request
+        that is permanently refused is split and retried. Only the points that are still refused are
+        dropped.
+        """
         refusal = await self._post(points)
         now = self._writer.clock()
         if refusal is None:
@@ -119,7 +124,11 @@ class RemoteWriteExporter:
             await self._remove(points, refusal.summary, is_late=is_late)
 
     async def _deliver_backlog(self, points: Points, refusal: Refusal, *, is_late: bool) -> None:
-        """Retry a refused backlog in halves, or drop it all if its newest point is too late."""
+        """Retry points that the receiver refused as too old, to save those that it still accepts.
+
+        The newest point is sent alone first. If that is too old as well, all are dropped. Otherwise
+        the rest is sent in two halves, the older half first.
+        """
         *older, newest = points
         second = await self._post([newest]) if older else refusal
         if second and second.cause in refusals.BACKLOG_CAUSES:

@@ -32,9 +32,11 @@ class Refusal(NamedTuple):
 
 
 def split_request(points: Points, refusal: Refusal, refused: AbstractSet[int]) -> list[Points]:
-    """Split a refused request into smaller ones to retry; return none to give up.
+    """Split the points of a refused request into smaller requests to retry; [] means give up.
 
-    ``refused`` has the series that are known to fail.
+    The points are split by series or by time, depending on the cause of the refusal. ``refused``
+    has the IDs of the series that were refused before. A request with only such series is not split
+    by series.
     """
     if refusal.cause == "too-large":
         return _partition(points, lambda each: (each.at_ms, each.series), 2)
@@ -55,9 +57,11 @@ def is_backlog(points: Points, refusal: Refusal, now: float, *, is_late: bool) -
 
 
 def move_to_window_ends(points: Points, now: float) -> dict[QueuedPoint, QueuedPoint]:
-    """Map each recent point to a copy that is timestamped at the end of its window.
+    """Map each point to a copy whose timestamp is the end of its aggregation window, not the start.
 
-    The first window of an hourly batch starts a few seconds too early for Prometheus.
+    Prometheus refuses samples that are over an hour old. If a device uploads hourly, its first
+    window starts a few seconds too early for that, but ends in time. Points whose window also ends
+    too early are left out.
     """
     return {
         each: each._replace(at_ms=min(each.last_ms, int(now * 1000)))

@@ -88,7 +88,11 @@ class HubDbSession:
 
 
 def keep_pinned_revisions(batch: WriteBatch, history: RevisionHistory) -> WriteBatch:
-    """Return a database write batch, changed so that it prunes no revision that is still needed."""
+    """Return a database write batch in which each deployment's row lists the revisions to keep.
+
+    Storing a new revision prunes old ones. Those that ``history`` pins, for example because devices
+    still run them, must survive that.
+    """
     rows = []
     for row in batch.documents:
         pinned = history.pinned_revisions(row.stream.removeprefix("deployment/"))

@@ -294,7 +294,10 @@ class HubState(Struct, kw_only=True):
         return losses
 
     def missing_volumes(self, node: str) -> tuple[LostVolume, ...]:
-        """Return a device's lost volumes, and those that it is waiting to restore from a backup."""
+        """Return the volumes of the replicas on ``node`` that were lost with another device.
+
+        This includes the volumes that have a backup, but have not been restored yet.
+        """
         ledger = self.ledger
         device = ledger.names.get(node, "")
         awaited = lost_volumes.losses_by_device(self.losses.unrestored, ledger, self._last_node)
@@ -347,7 +350,11 @@ class HubState(Struct, kw_only=True):
             yield from record.memory.previous.values()
 
     def accept_countersignature(self, known: Known, now: float | None) -> Accepted | Known:
-        """Accept a known document again if new signatures replace those of a former operator."""
+        """Accept an already stored document again if it has been countersigned.
+
+        The new signatures must replace those of an operator whose key was removed or has expired.
+        Otherwise ``known``, the verdict that the document is nothing new, is returned unchanged.
+        """
         stored = self.cache.get(known.document.stream)
         if stored is None:
             return known
@@ -370,7 +377,10 @@ class HubState(Struct, kw_only=True):
         self.instances[report.device] = enrolment.record_daemon_start(instances, report.instance)
 
     def record_backups(self, report: Report, now: float) -> None:
-        """Remember the backups in a new status report; call this before `add_device_report`."""
+        """Update a device's backup records from its new status report.
+
+        Call this before `add_device_report`, because it needs the time of the previous report.
+        """
         if not report.backups:
             return
         device = report.device
@@ -535,9 +545,10 @@ def _replay_report(state: HubState, row: DeviceReportRow) -> None:
 
 
 class _StoredFacts(model.Facts, frozen=True):
-    """A device's hardware and system details, stored separately as a report may omit them.
+    """The stored form of a device's hardware and system details, which a report may omit.
 
-    Release 0.5.0 cannot decode `system`, and then takes the hardware details from the report.
+    A hub that is downgraded to 0.5.0 cannot decode a record that has `system`. It then uses the
+    hardware details in the device's last report instead.
     """
 
     system: model.SystemInfo | None = None

@@ -85,16 +85,22 @@ class LatestValues(Struct):
         return not series.is_expired or self._is_retained(key)
 
     def active_keys(self) -> set[str]:
-        """Return the current series that have had a value recently."""
+        """Return the keys of the series that are valid and have not expired.
+
+        Unlike `current`, this leaves out counters and states that are kept without recent updates.
+        """
         return {key for key in self.current() if not self.series[key].is_expired}
 
     def shortest_interval(self, keys: Iterable[str]) -> float:
-        """Return the shortest interval of these series, or 0 if none is known yet."""
+        """Return the shortest update interval of the series ``keys``, in seconds; 0 if unknown."""
         intervals = (self.series[key].interval for key in keys if key in self.series)
         return min(filter(None, intervals), default=0.0)
 
     def update(self, key: str, summary: SeriesSummary, at: float, window: float) -> None:
-        """Record a new value, from a message that covers ``window`` seconds."""
+        """Record a series' newest value, and learn its update interval from the time ``at``.
+
+        ``summary`` comes from a message that aggregates ``window`` seconds of values.
+        """
         before = self.series.get(key) or Series(summary.last, at)
         gap = max(0.0, at - before.at)
         interval = min(gap, before.gap or gap)
@@ -126,7 +132,10 @@ class LatestValues(Struct):
         self.checked_at = now
 
     def trim(self) -> None:
-        """Forget the oldest inactive series if there are too many, the retained ones last."""
+        """Forget the oldest expired series beyond `INACTIVE_SERIES_MAX`.
+
+        Counters and states, which stay valid without updates, are forgotten last.
+        """
         if len(self.series) <= INACTIVE_SERIES_MAX:
             return
         inactive = self.series.keys() - self.active_keys()
@@ -180,10 +189,11 @@ def _is_custom(key: str) -> bool:
 
 
 def _next_regularity(before: Series, summary: SeriesSummary, gap: float, window: float) -> int:
-    """Return a series' regularity score, updated with the latest gap between its values.
+    """Return a series' new regularity score; above 0 means that it updates at a fixed interval.
 
-    A gap equal to the previous one adds 2, and another subtracts 1, because one outage makes two
-    gaps unequal.
+    ``gap`` is the time since its previous value. If that matches the previous gap, give or take the
+    message's aggregation ``window`` and a tolerance, the score rises by 2. Otherwise it falls by
+    only 1, because a single outage causes two mismatches.
     """
     if not before.gap:
         return 0

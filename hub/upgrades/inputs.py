@@ -81,9 +81,11 @@ def take_snapshot(
 def with_lost_tunnels(
     fleet: UpgradeFleet, ledger: Ledger, active: frozenset[int], lost: Mapping[int, int]
 ) -> UpgradeFleet:
-    """Return the planner's input with the gateways that lost their tunnels in this upgrade.
+    """Return ``fleet`` with the site gateways whose tunnels went down during this upgrade.
 
-    ``active`` and ``lost`` are the relay's ports, as in `HubState`.
+    ``active`` has the ports of the hub's UDP relay that carry traffic. ``lost`` maps each port that
+    has gone quiet to the upgrade during which it did. A gateway that still has a working tunnel is
+    left out.
     """
     if not (lost and fleet.upgrade):
         return fleet

@@ -158,7 +158,11 @@ class _Planner:
         return ""
 
     def _apply_site_rules(self) -> None:
-        """Delay the upgrade of voters that a quorum needs, and of devices that must go last."""
+        """Delay the upgrade of each device that its site cannot spare yet, and record the reason.
+
+        A voter waits while the other online voters are no majority. A device that is its site's
+        only route to the hub, or that runs a leader, waits for the site's other devices.
+        """
         stuck = {each.device.name for each in self.entries if each.is_stuck}
         queues: dict[str, list[_Entry]] = defaultdict(list)
         for entry in self.unfinished:
@@ -186,10 +190,11 @@ class _Planner:
                     entry.hold = "it runs a leader, so it goes last"
 
     def _block_unextended_restarts(self) -> None:
-        """Block a device's upgrade if its restart could outlast a lease that cannot be extended.
+        """Block a device's upgrade if its ``strict`` replicas could lose their leases meanwhile.
 
-        An extension needs every voter of the site online. An operator accepts the risk by skipping
-        the device. A rollback does not wait.
+        Short leases must be extended for the restart, which needs every voter of the site to be
+        online. An operator can accept the risk by skipping the device. The rollback of an upgrade
+        is never blocked.
         """
         expected = self.fleet.online.union(e.device.name for e in self.entries if _is_down(e))
         for entry in self.unfinished:
@@ -204,9 +209,10 @@ class _Planner:
                 entry.is_blocked = True
 
     def _block_broken_gateways(self) -> bool:
-        """Block the upgrade at upgraded gateways that lost their tunnels; return whether any did.
+        """Block the upgrade if an upgraded site gateway has lost a tunnel; return whether one has.
 
-        A device hands its gateway over before it reboots, so its trial cannot test these tunnels.
+        The device's own checks after the upgrade cannot find this fault, because it hands the
+        gateway role to a neighbour before it reboots.
         """
         if self.is_revert or not self.fleet.lost_tunnels:
             return False

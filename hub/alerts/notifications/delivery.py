@@ -283,7 +283,12 @@ def _is_alertmanager(receiver: Receiver) -> bool:
 
 
 def _skips(receiver: Receiver, notification: Notification) -> bool:
-    """Return whether a receiver skips a notification; email and chat get no duplicates."""
+    """Return whether a notification is not sent to a receiver, because it repeats another alert.
+
+    Some problems raise alerts of two kinds, so that programs written for the former kind still
+    work. Only webhooks in the ``tutti`` or ``alertmanager`` format get the duplicate; email and
+    chat do not.
+    """
     is_program = isinstance(receiver, Webhook) and (
         webhook_formats.detect_format(receiver) in {"tutti", "alertmanager"}
     )

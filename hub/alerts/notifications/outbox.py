@@ -63,9 +63,10 @@ class Outbox(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class SiteOutbox(msgspec.Struct, frozen=True):
-    """The queue of a receiver that is limited to sites.
+    """The notification queue of one receiver that gets only the alerts of certain sites.
 
-    It is separate, so that the alerts of 200 sites cannot push the fleet's out of the shared one.
+    All other receivers share one queue of limited length. If the alerts of 200 sites went there
+    too, they could push the fleet-wide notifications out of it.
     """
 
     sites: tuple[str, ...]
@@ -73,7 +74,11 @@ class SiteOutbox(msgspec.Struct, frozen=True):
 
 
 def limit_to_sites(old: SiteOutbox | None, receiver: str, sites: tuple[str, ...]) -> SiteOutbox:
-    """Return the queue of a receiver that is limited to ``sites``, without other sites' alerts."""
+    """Return a receiver's notification queue, updated for its current ``sites`` filter.
+
+    ``old`` is its previous queue, or None for a new receiver. Queued notifications about other
+    sites are dropped.
+    """
     outbox = set_receivers(old.outbox if old else Outbox(), [receiver])
     notices = tuple(each for each in outbox.notices if set(each.row.sites) <= set(sites))
     return SiteOutbox(sites, structs.replace(outbox, notices=notices))

@@ -22,7 +22,11 @@ FailoverModes = Mapping[int, str]
 
 
 def with_exclusivity(rows: Iterable[ReplicaRow], view: FleetView) -> Iterator[ReplicaRow]:
-    """Yield the rows, marking each ``strict`` replica whose old copy may run without a lease."""
+    """Yield the replica rows, adding a warning to ``strict`` replicas that may be running twice.
+
+    That can happen after an update to ``failover = "strict"``, because a container from before the
+    update needs no lease. The warning names the devices on which one may still run.
+    """
 
     @cache
     def failover_modes(deployment: str, workload: str) -> FailoverModes:
@@ -39,7 +43,10 @@ def with_exclusivity(rows: Iterable[ReplicaRow], view: FleetView) -> Iterator[Re
 
     @cache
     def unleased_copies(site: str) -> Mapping[tuple[str, str], list[tuple[str, str]]]:
-        """Return, by workload, a site's replicas that may lack a lease; "" is all sites."""
+        """Return the reported replicas that may run without a lease at a site ("" for all sites).
+
+        The result maps (deployment, workload) to a list of (replica ID, device name).
+        """
         copies: dict[tuple[str, str], list[tuple[str, str]]] = {}
         devices = devices_by_site()[site] if site else view.statuses.values()
         for device in (each for each in devices if not each.is_revoked):
@@ -69,7 +76,11 @@ def with_exclusivity(rows: Iterable[ReplicaRow], view: FleetView) -> Iterator[Re
 
 
 def _may_lack_lease(status: ReplicaStatus, modes: FailoverModes) -> bool:
-    """Return whether a reported replica, or its previous container, may run without a lease."""
+    """Return whether a reported replica, or its previous container, may run without a lease.
+
+    ``modes`` has the workload's ``failover`` setting in each stored revision. Only a container of a
+    ``strict`` revision needs a lease.
+    """
     if modes.get(status.version, "strict") != "strict":
         return True
     if not status.old_running:
@@ -82,7 +93,12 @@ def _may_lack_lease(status: ReplicaStatus, modes: FailoverModes) -> bool:
 def _may_have_taken_over(
     view: FleetView, device: DeviceStatus, row: ReplicaRow, modes: FailoverModes
 ) -> bool:
-    """Return whether a device may have taken a replica over, without a lease, since it reported."""
+    """Return whether ``device`` may run the replica of ``row`` after an unreported takeover.
+
+    That is possible while the device may still use an older revision with ``failover =
+    "available"``, in which a takeover needs no lease. ``modes`` has the workload's ``failover``
+    setting in each stored revision.
+    """
     stream = f"deployment/{row.deployment}"
     known = next((each.version for each in device.held if each.stream == stream), 0)
     if known < row.wanted and modes.get(known) == "available":

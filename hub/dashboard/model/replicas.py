@@ -55,7 +55,10 @@ class ReplicaSummary(Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def role(self) -> str:
-        """Return the replica's leader election role and its copies in sync, as text, or ""."""
+        """Return the replica's role in its leader election, such as "standby, in sync".
+
+        The result is "" if the workload has no ``leader``, or the role is unknown.
+        """
         return leadership.describe_role(self.row)
 
     @property

@@ -259,7 +259,11 @@ def _worst_of_each_site(pending: list[PendingReplica]) -> list[PendingReplica]:
 
 
 def _list_leaders(newest: Deployment, replicas: Sequence[ReplicaSummary]) -> list[Leadership]:
-    """Return the leader of each site. Sites without one, or with the fewest copies, come first."""
+    """Return the state of each site's leader election, for a deployment's page.
+
+    Sites without a ready leader come first, and then those with the fewest in-sync copies of the
+    data.
+    """
     electing = {each.name for each in newest.workloads if each.leader}
     rows = (each.row for each in replicas if each.row.workload in electing)
     states = map(read_leadership, group_by_site(e for e in rows if not conditions.is_paused(e)))

@@ -89,7 +89,10 @@ class PageFilters(Struct, frozen=True, kw_only=True):
         return matches
 
     def hidden_fields(self, visible: Collection[str]) -> Sequence[tuple[str, str]]:
-        """Return the fields that a search form must add, to keep the other filters."""
+        """Return the hidden inputs (name, value) with which a search form keeps the other filters.
+
+        ``visible`` names the fields that the form already has as inputs.
+        """
         return [each for each in self.on_first_page().fields() if each[0] not in visible]
 
     def on_first_page(self) -> Self:

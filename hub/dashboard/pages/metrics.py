@@ -118,7 +118,10 @@ class MetricsSelection(Struct, frozen=True, kw_only=True):
         return f"{self.path}{query}{'' if self.path == CHARTS_PATH else '#metrics'}"
 
     def series_link(self, chart: ChartSelection, page: int, number: int) -> str:
-        """Return the URL of another page of the series in the section's chart ``number``."""
+        """Return the URL that shows page ``page`` of a chart's series.
+
+        ``number`` is the chart's position on the web page; the URL scrolls to it.
+        """
         link = self.link(chart=chart.key, series_page=page)
         return f"{link.partition('#')[0]}#chart-{number}"
 
@@ -144,7 +147,12 @@ def select_metrics(
     zone_of: Callable[[str], str],
     now: float,
 ) -> MetricsSelection:
-    """Select a page of charts, and a page of series in each. Those with alerts come first."""
+    """Choose which charts the web page at ``path`` shows, and which series each chart draws.
+
+    There is one chart for each metric in ``rows`` that passes the filters. Both the charts and the
+    series within a chart are paginated, and those with alerts come first. ``zone_of`` returns a
+    site's time zone.
+    """
     scope = dict(_page_scope(path))
     rows = series.filter_series(rows, scope.items())
     matches = filters.select_series(rows)

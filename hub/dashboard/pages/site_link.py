@@ -93,7 +93,7 @@ def _device_row(device: DeviceSummary) -> StatusRow:
 def _describe_state(
     devices: Sequence[StatusRow], replicas: Sequence[StatusRow], alerts: Sequence[AlertRow]
 ) -> str:
-    """Return what is wrong with a site, or ""."""
+    """Return the end of a headline about a site, such as "is unreachable"; "" if all is well."""
     if not devices:
         return "has no devices"
     if all(each.badge == "offline" for each in devices):

@@ -56,9 +56,10 @@ class TimeAxis(Struct, frozen=True):
         return 100 * min(max((at - self.since) / self.range.length, 0.0), 1.0)
 
     def ticks(self, clock: TimeFormatter, shift: float = 0.0) -> Iterator[tuple[float, str]]:
-        """Yield the position and label of round local times; midnight shows its date.
+        """Yield (position in percent of the width, label) for each tick of the time axis.
 
-        ``shift`` moves the labels by some seconds, such as to the middle of a day's bar.
+        Ticks are at round local times, and one at midnight shows the date. ``shift`` moves the
+        ticks by that many seconds, such as to the middle of a day's bar.
         """
         start = self.since + clock.utc_offset(self.since)
         end = self.until + clock.utc_offset(self.until)

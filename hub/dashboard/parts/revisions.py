@@ -54,7 +54,11 @@ def count_fleet_revisions(snapshot: DashboardSnapshot) -> dict[str, list[FleetRe
 
 
 def _group_alike_sites(snapshot: DashboardSnapshot) -> Iterable[list[list[ReplicaRow]]]:
-    """Group the sites that run the same revisions of a deployment, to describe each group once."""
+    """Group the sites at which a deployment runs the same revisions, to describe each group once.
+
+    A group has one list of replica rows for each of its sites. A site that `rollout hold` has kept
+    on a revision is always a group of its own.
+    """
     history = snapshot.rollouts.fleet.cache.history
     kept = (e for name in history.by_deployment for e in history.deployments(name).values())
     held = {site for each in kept for site in each.held_sites}
@@ -71,7 +75,10 @@ def _group_alike_sites(snapshot: DashboardSnapshot) -> Iterable[list[list[Replic
 def _group_by_revision(
     snapshot: DashboardSnapshot, rows: Iterable[ReplicaRow]
 ) -> Iterator[SiteRevision]:
-    """Yield each revision that one site's replicas run, with its workloads, tags and note."""
+    """Yield a summary of each revision that the replicas in ``rows``, all of one site, run.
+
+    It has the workloads with their image tags, and the note that the operator gave the revision.
+    """
     history = snapshot.rollouts.fleet.cache.history
     distinct = {(row.deployment, row.workload, row.running_revision): row for row in rows}
     groups = defaultdict[tuple[str, int], dict[str, RunningRevision]](dict)

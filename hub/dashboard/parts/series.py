@@ -53,7 +53,11 @@ def sort_by_name(rows: Iterable[SeriesRow]) -> list[SeriesRow]:
 
 
 def sort_by_column(rows: Iterable[SeriesRow], order: str) -> list[SeriesRow]:
-    """Sort as `PageFilters.sort` asks, and then by name. Stale values follow all current ones."""
+    """Sort series by the table column that ``order`` names, and then by name.
+
+    A leading ``-`` means descending, and "" puts series with alerts first. When sorting by value,
+    stale values come last.
+    """
     name_key = cache(natural_sort_key)
     keys: Mapping[str, Callable[[SeriesRow], tuple[str | float, ...]]] = {
         "site": lambda row: name_key(row.site),
@@ -69,10 +73,11 @@ def sort_by_column(rows: Iterable[SeriesRow], order: str) -> list[SeriesRow]:
 
 
 def source_labels(rows: Sequence[SeriesRow], peers: Iterable[SeriesRow]) -> dict[int, str]:
-    """Return, by series ID, the source to add to its label to make that unique, or "".
+    """Return, by series ID, the source (the reporting replica) to show in its label, or "".
 
-    The source is added for a per-device series, and if one of the ``peers`` has the same site,
-    sensor and metric.
+    The source is shown only where the label would be ambiguous: for a per-device series, or if
+    several sources have the same site, sensor and metric. ``peers`` are the series to search for
+    those.
     """
     sources: dict[tuple[str, str, str], set[str]] = {_names(each): set() for each in rows}
     for peer in peers:

@@ -43,10 +43,11 @@ def list_site_values(
 
 
 def _values_on_device(workload: Workload, device: DeviceSummary) -> list[tuple[str, str]]:
-    """Return the placeholder keys and values that a workload gets on a device.
+    """Return the ``@{key}`` placeholders that a workload uses on a device, as (key, value).
 
-    At a held site, a key can appear twice: with an old value in the program, and a new one in a
-    limit.
+    The built-in keys for the site and the device are left out. A key can appear twice at a site
+    that `rollout hold` keeps on a revision: the container keeps the old value, while an alert limit
+    gets the new one.
     """
     built_in = {substitution.SITE_LABEL, substitution.NODE_LABEL}
     program = substitution.device_values(workload, device)

@@ -7,10 +7,11 @@ from hub.store.state import HubState
 
 
 def needed_cross_certificates(hub_keys: HubIdentity, state: HubState) -> bytes:
-    """Return the cross-certificates from the old CA, while a 0.1.0 device still needs them.
+    """Return the certificates in which the hub's old CA signs its new one, or b"" if not needed.
 
-    It needs them until it reports the key list of the last rekey. They are not sent for longer,
-    because an older edgectl notices new keys by a failed handshake.
+    After `edge-hub rekey`, a device of release 0.1.0 needs them to connect, until it reports that
+    it has the fleet's key list with the new CA. They are not sent for longer, because an older
+    edgectl notices new keys only by a failed TLS handshake.
     """
     if not (hub_keys.cross_certificates and state.is_trusted_by_fleet):
         return b""
