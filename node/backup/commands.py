@@ -175,10 +175,10 @@ def _batches(snapshot_ids: Sequence[str]) -> Iterator[Sequence[str]]:
 
 
 def _measure(root: str) -> FolderSize:
-    """Return the number and size of the regular files in a folder, as restic counts them.
+    """Return the number and disk usage of the regular files under ``root``, a copy of volumes.
 
-    The files directly in ``root`` are metadata about the copy. So the copy counts as empty unless a
-    subfolder has a file.
+    The volumes are its subfolders; the files directly in ``root`` are only metadata. The copy
+    therefore counts as empty unless a subfolder has a file.
     """
     files = size = 0
     is_empty = True

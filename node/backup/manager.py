@@ -34,7 +34,10 @@ CLOCK_POLL_INTERVAL = 300.0
 
 
 class _Delay(Struct, frozen=True, kw_only=True):
-    """A delay before a first upload or a retry. It ends if the settings or secrets change."""
+    """The time ``until`` which a unit's first backup, or the retry of a failed one, must wait.
+
+    The delay no longer applies once the backup settings or secrets differ from ``settings``.
+    """
 
     settings: object
     until: float
@@ -102,9 +105,11 @@ class BackupManager(OptionalService):
                 )
 
     def seconds_until_due(self, target: BackupTarget, history: str) -> float:
-        """Return 0 if a backup is due, or else the seconds until the caller should ask again.
+        """Return 0 if a unit's backup is due, or else the seconds until the next check.
 
-        ``history`` identifies the lineage of the unit's data. A new lineage needs a new backup.
+        ``history`` is the ID of the lineage of the unit's data. If the last backup has another ID,
+        it is of different data, so a new backup does not wait for the schedule. The same applies
+        after a change of the repository, its credentials or the volumes.
         """
         state = self._store.get(target)
         source = self._source(target)
@@ -180,7 +185,11 @@ class BackupManager(OptionalService):
     async def find_restore(
         self, target: BackupTarget, record: BackupRecord | None
     ) -> RestoreChoice:
-        """Decide whether to restore a backup, start empty or wait, if no device has the volumes."""
+        """Decide whether a unit whose data no device has is restored, starts empty or waits.
+
+        ``record`` is the last backup that the hub knows of, or None. This reads the repository's
+        list of snapshots and saves any problem for the status report, but restores nothing.
+        """
         repository_id = ""
         problem = None
         try:
@@ -286,7 +295,11 @@ class BackupManager(OptionalService):
         return target.backup, self._address(target), self._agent.device.secret_versions()
 
     def _access(self, target: BackupTarget) -> str:
-        """Return a hash of the repository's credentials, so that new ones are tested at once."""
+        """Return a hash of the repository's credentials: restic's variables, files and secrets.
+
+        If it differs from the hash of the last upload, a backup is made early to test the new
+        credentials.
+        """
         helper = backups.helper_on_device(target.workload, self._agent.device_status())
         versions = self._agent.device.secret_versions()
         used = {name: versions.get(f"{target.deployment}/{name}") for name in helper.secrets}

@@ -213,11 +213,11 @@ class UnitRepository(Struct, frozen=True, kw_only=True):
         return own
 
     def _record_attempt(self, own: list[BackupSnapshot], copy: LocalCopy) -> int:
-        """Choose the sequence number of a new snapshot, save it and return it.
+        """Choose the sequence number of the next snapshot to upload, save it and return it.
 
-        Also save the ID of a snapshot whose data this device lacks, if there is one. That happens
-        if the unit started empty although it had a backup, or if the device's disk was reset to an
-        older image.
+        ``own`` has the unit's existing snapshots. If one of them has data that this device lacks,
+        its ID is saved too, as ``other_history``. That happens if the unit started empty although
+        it had a backup, or if the device's disk was reset to an older image.
         """
         state = self.state
         history = copy.history
@@ -243,9 +243,10 @@ class UnitRepository(Struct, frozen=True, kw_only=True):
     def _next_counter(self, own: list[BackupSnapshot], term: int) -> int:
         """Return the sequence number of a new snapshot, which orders snapshots without a clock.
 
-        For a ``leader`` workload, the number rises by the leader's ``term`` instead of by one. A
-        new leader has a higher term, so its snapshots rank above an upload that the old leader
-        finishes late. A restore therefore does not choose that late upload.
+        It is normally one above the highest known number; ``own`` has the unit's existing
+        snapshots. For a ``leader`` workload, it rises by the leader's ``term`` (otherwise 0)
+        instead. A new leader has a higher term, so its snapshots rank above an upload that the old
+        leader finishes late, and a restore does not choose that upload.
         """
         if not term:
             return self._highest_counter(own) + 1

@@ -37,7 +37,10 @@ class Restic(Protocol):
     """One repository. Each method raises `BackupError` if it fails."""
 
     async def read_id(self) -> str:
-        """Return the repository's ID within a minute. The code ``missing`` means there is none."""
+        """Return the repository's ID, or fail within a minute.
+
+        If the repository does not exist, the `BackupError` has the code ``missing``.
+        """
 
     async def initialise(self) -> None: ...
 

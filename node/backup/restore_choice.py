@@ -50,7 +50,13 @@ def choose_after_error(
 def choose_snapshot(
     listing: RepositoryListing, source: str, volumes: Collection[str], record: BackupRecord | None
 ) -> RestoreChoice:
-    """Choose the newest complete snapshot to restore; wait if a newer one is missing or damaged."""
+    """Decide which snapshot to restore, or that the unit must wait or start empty.
+
+    The newest complete snapshot of ``source`` (a deployment at a site or device) with any of
+    ``volumes`` is chosen. ``record`` is the last known backup. The unit waits rather than restore
+    an older snapshot than that. Without a record, it waits if any snapshot is damaged, and starts
+    empty if there is none to restore.
+    """
     usable = [e for e in listing.from_source(source) if e.is_complete and e.has_any_volume(volumes)]
     if record is None:
         if listing.damaged:

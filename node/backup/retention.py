@@ -41,12 +41,12 @@ def expired_snapshots(snapshots: Sequence[BackupSnapshot], backup: Backup) -> li
 
 
 def choose_host(snapshots: Sequence[BackupSnapshot], tags: SnapshotTags, taken_at: float) -> str:
-    """Return the restic host name to store in a new snapshot.
+    """Return the restic host name for a new snapshot with these ``tags``, given the existing ones.
 
     On an append-only server, the administrator's `restic forget` expires snapshots by date,
-    separately for each host name. A new name therefore protects the earlier snapshots. One is
-    chosen if the data has a new history ID, if the clock has gone back, or if an empty or
-    incomplete snapshot could push out good ones.
+    separately for each host name. Switching to a new name therefore protects the earlier snapshots.
+    That is done if the data has a new lineage, if the clock has gone back, or if an empty or
+    incomplete snapshot could push out good ones. Otherwise the last name is kept.
     """
     new_host = f"tutti-{tags.history[:8]}-{tags.counter}"
     history = [each for each in snapshots if each.tags.history == tags.history]
@@ -62,19 +62,22 @@ def choose_host(snapshots: Sequence[BackupSnapshot], tags: SnapshotTags, taken_a
 def find_forgotten_upload(
     snapshots: Sequence[BackupSnapshot], device: str, attempted: int
 ) -> BackupSnapshot | None:
-    """Return the newest snapshot that a device uploaded but has no record of, or None.
+    """Return the newest snapshot that ``device`` uploaded but does not remember, or None.
 
-    This happens after its disk was restored from an image.
+    ``attempted`` is the highest sequence number that the device remembers using. A snapshot with a
+    higher number means that its disk was reset to an older image.
     """
     own = (each for each in reversed(snapshots) if each.tags.device == device and each.has_data)
     return next((each for each in own if each.tags.counter > attempted), None)
 
 
 def choose_history(snapshots: Sequence[BackupSnapshot], history: str, branch: int) -> str:
-    """Return the history ID, which names the lineage of the data, for a new snapshot.
+    """Return the history ID to tag a new snapshot with: ``history``, perhaps with a suffix.
 
-    The ID gets a suffix if the data has diverged from its own backups, as after a disk was reset to
-    an older image. ``branch`` is the sequence number at which this device last noticed that, or 0.
+    ``history`` names the lineage of the data. The suffix sets apart data that has diverged from its
+    own backups, as after a disk was reset to an older image. ``branch`` is the sequence number at
+    which this device last noticed that, or 0. A higher suffix in the existing ``snapshots`` takes
+    precedence.
     """
     related = (each.tags.history for each in snapshots if each.tags.base_history == history)
     suffixes = (each.partition(BRANCH_SEPARATOR)[2] for each in related)

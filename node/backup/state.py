@@ -134,7 +134,11 @@ class BackupStore:
                 self._folder.save(LISTINGS_FILE, listings)
 
     def record_locks(self, target: BackupTarget, seen: SeenLocks) -> float:
-        """Save a repository's current locks, and return when a new lock was last noticed."""
+        """Save the restic locks that a repository has now; return when a new one was last noticed.
+
+        A running restic replaces its lock regularly. The caller uses the returned time to recognise
+        abandoned locks.
+        """
         stored = self._folder.load(LOCKS_FILE) or {}
         earlier = stored.get(target.slot)
         if earlier and seen.ids <= earlier.ids:

@@ -16,7 +16,11 @@ CLOCK_TOLERANCE = 300.0
 
 
 def seconds_until_scheduled(backup: Backup, source: str, last_at: float, now: float) -> float:
-    """Return the seconds until the first scheduled backup after ``last_at``; 0 if it was missed."""
+    """Return the seconds until the first scheduled backup after ``last_at``; 0 if that is past.
+
+    ``source`` names the deployment and its site or device. It determines a fixed offset from the
+    schedule, so that sites do not all upload at once.
+    """
     if last_at > now + CLOCK_TOLERANCE:  # one of the two times is wrong
         return 0.0
     run = _as_job(backup, SPREAD_MAX)
