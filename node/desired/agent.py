@@ -299,7 +299,10 @@ class Agent:
         return RollbackPolicy(bake=self.rollouts.bake, controls=self.ledger.controls, limits=limits)
 
     def unchanged_replicas(self) -> UnchangedReplicas:
-        """Return the assigned replicas that their newest revisions leave as they are."""
+        """Return the local replicas that their deployment's newest revision does not change.
+
+        Their health says nothing about that revision. The result is cached.
+        """
         if self._unchanged is None:
             rules = PlacementRules(
                 deployments=self.ledger.deployments,
@@ -394,10 +397,10 @@ class Agent:
         return futile | refused_takeovers(others, rules, ungrouped)
 
     def first_revisions(self, announced: Container[str]) -> dict[str, int]:
-        """Return the revision at which to take over each new replica that has not started yet.
+        """Return the revision at which to take over each replica that a rollout adds elsewhere.
 
-        This covers the replicas that a rollout adds on neighbours. Those in ``announced`` are left
-        out, because their owners have already gossiped a revision.
+        This is for a neighbour that fails before it has started the new replica. ``announced`` has
+        the replicas whose owners have already gossiped a revision; they are left out.
         """
         updated = [
             entry
@@ -492,7 +495,7 @@ class Agent:
         return True
 
     def _has_window_closed(self) -> bool:
-        """Return whether the update window has closed on an update that a ``busy`` probe delays."""
+        """Return whether any update that waits for a busy application is now outside its window."""
         delayed = self.updates_held_by(conditions.BUSY_HOLD).items()
         return not all(self.rollouts.has_update_in_open_window({s: e}) for s, e in delayed)
 

@@ -49,11 +49,11 @@ class RecoveryPage(Struct):
 def unlisted_documents(
     ledger: Ledger, running: Iterable[str] = (), page: slice = NEWEST
 ) -> frozenset[str]:
-    """Return the names of the stored documents that a status report leaves out.
+    """Return the names of the stored documents that a status report omits, to stay small.
 
-    They belong to deleted deployments, and include those deployments' rollout commands and stop
-    orders. A deleted deployment is still listed if it is in ``page`` (newest deletion first) or in
-    ``running``, or if the device still refers to it.
+    These are the documents of deleted deployments, including their rollout commands and stop
+    orders. Some deleted deployments are still reported: those in ``running``, those that the device
+    still refers to, and those in ``page``. That is a slice of all deletions, newest first.
     """
     listed = {*_newest_first(ledger)[page], *running, *_referenced_deployments(ledger)}
     names = ledger.deleted_at.keys() - listed

@@ -32,12 +32,12 @@ def build_replicas(
     baked: Mapping[str, int] = MappingProxyType({}),
     device: DeviceStatus | None = None,
 ) -> tuple[Replica, ...]:
-    """Return the replicas to run, sorted by replica ID.
+    """Turn the assigned ``places`` into the replicas that the reconciler runs, sorted by ID.
 
-    ``revisions`` are the stored deployments, and ``secret_versions`` the secrets that this device
-    can decrypt. ``baked`` is each replica's revision that stayed healthy for the required period. A
-    replica whose revision is not stored is omitted. ``device`` selects its site's program and
-    settings, and the values of secrets that differ by site or device.
+    A replica whose revision is not in ``revisions`` is omitted. ``secret_versions`` has the secrets
+    that this device can decrypt; a replica that lacks one is blocked from starting. ``baked`` has
+    each replica's revision that has passed its bake time. ``device`` selects the images, settings
+    and secrets that differ by site or device.
     """
     result = []
     for place in sorted(places, key=lambda each: each.slot):
@@ -181,9 +181,10 @@ def with_other_runs(
 def with_finished_init_jobs(
     replicas: Iterable[Replica], finished: Mapping[str, int]
 ) -> tuple[Replica, ...]:
-    """Return the replicas, with each job that fills a volume marked as done if in ``finished``.
+    """Return the replicas, with jobs that fill a volume marked as done if they ran elsewhere.
 
-    Such a job has run on another device, and its output came here with the replicated data.
+    ``finished`` maps the replica ID of such a job to its finished run. The job's output came here
+    with the replicated data, so it must not run again.
     """
     return tuple(
         replace(each, ended=finished[each.slot])
@@ -198,10 +199,11 @@ def with_repeated_jobs(
     restored: Collection[str],
     revisions: Mapping[tuple[str, int], Deployment],
 ) -> tuple[Replica, ...]:
-    """Return the replicas, with run-once jobs marked to run again if their data was restored.
+    """Return the replicas, with run-once jobs marked to run again after a restore of their data.
 
-    A job is marked if it, or a workload that it needs, is in ``restored``. Its earlier runs on
-    other devices then no longer count.
+    ``restored`` has the IDs of the replicas whose volumes were restored. A job is marked if it, or
+    a workload that it needs, is among them. Its earlier runs on other devices then no longer count.
+    Jobs that fill a volume are not repeated.
     """
 
     def must_repeat(job: Replica) -> bool:

@@ -34,7 +34,11 @@ def lacks_leader(slot: str, states: LeaderStates) -> bool:
 
 
 def is_catching_up(slot: str, states: LeaderStates) -> bool:
-    """Return whether a ``leader`` workload's replica can neither serve as leader nor take over."""
+    """Return whether a replica of a ``leader`` workload is not yet able to lead or to take over.
+
+    For example, it is still copying the leader's data. The result is False for workloads without
+    ``leader``.
+    """
     state = state_for(slot, states)
     return state is not None and not (state.is_ready and _node_of(slot) in state.available)
 
@@ -73,9 +77,11 @@ def restart_hold(slot: str, states: LeaderStates) -> Hold | None:
 def update_hold(
     slot: str, revision: int, states: LeaderStates, recorded: Mapping[str, int]
 ) -> Hold | None:
-    """Return a hold if a ``leader`` replica must wait with its update; the leader goes last.
+    """Return why a ``leader`` workload's replica must not be updated to ``revision`` yet, or None.
 
-    ``recorded`` has the revisions of the neighbours' replicas.
+    The leader waits until its available standbys have that revision; ``recorded`` has the revision
+    of each neighbour's replica. Any replica also waits if its restart would leave too few copies of
+    the data.
     """
     state = state_for(slot, states)
     if state is None or not (state.is_ready and is_leading(slot, states)):

@@ -15,7 +15,8 @@ from edge.trust import Ledger
 class PendingStops:
     """Keeps received revisions, deletions and stop orders in memory until they are saved.
 
-    A device whose disk is full can thus still stop the replicas that they end.
+    A device normally acts on a document only after saving it. With these copies, it can still stop
+    a deleted or stopped replica while its disk is full.
     """
 
     def __init__(self) -> None:

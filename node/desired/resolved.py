@@ -41,6 +41,10 @@ class ResolvedReplica(Struct, frozen=True, kw_only=True):
 
 
 def resolve_revision(place: ReplicaPlace, deployment: Deployment | None) -> ReplicaRevision:
-    """Find a replica's workload in ``deployment``, which is the revision that ``place`` names."""
+    """Return a replica together with its deployment and its workload in that deployment.
+
+    ``deployment`` must be the revision that ``place`` names, or None if the device does not have
+    it.
+    """
     workload = workload_of_replica(place, deployment)
     return ReplicaRevision(place=place, deployment=deployment, workload=workload)

@@ -30,5 +30,5 @@ RestartHolds = Mapping[RestartRequest, Hold | None]
 
 
 def is_protected(deployment: str, workload: str, revisions: Iterable[Deployment]) -> bool:
-    """Return whether a ``busy`` probe can delay a workload's restart in any of ``revisions``."""
+    """Return whether any of ``revisions`` lets a ``busy`` probe delay a workload's restart."""
     return any(busy.is_protected(each, workload) for each in revisions if each.name == deployment)

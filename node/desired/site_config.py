@@ -106,8 +106,9 @@ def movable_replicas(
 ) -> dict[Slot, MovableReplica]:
     """Return the failover settings of those replicas in ``slots`` that can fail over.
 
-    The settings depend on each replica's revision. ``recorded`` has the revisions that owners have
-    announced. For the other replicas, ``running`` has the presumed revision.
+    The settings come from the revision that each replica runs, which is looked up in ``revisions``.
+    ``recorded`` has the revision number that each replica's owner has announced. For replicas
+    without such a record, ``running`` has the number inferred from gossip and the failover plan.
     """
     result = {}
     for slot in (Slot(each) for each in sorted(set(slots)) if SLOT.fullmatch(each)):

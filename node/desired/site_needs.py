@@ -66,9 +66,10 @@ class SiteReadiness(Struct, frozen=True):
         return self._first_unmet(deployment, workload, lambda _, e: e.reached >= deployment.version)
 
     def has_overdue_dependency(self, deployment: Deployment, workload: Workload) -> bool:
-        """Return whether a dependency at the site has not reached this revision in time.
+        """Return whether a dependency in ``site_needs`` has not yet been ready in this revision.
 
-        A dependency is not overdue during the wait that follows a boot or `edgectl start --site`.
+        The revision is that of ``deployment``. A dependency does not count during the limited wait
+        that follows a boot or `edgectl start --site`.
         """
 
         def is_on_time(_needed: Workload, state: NeedState) -> bool:

@@ -39,9 +39,12 @@ def dependency_hold(
     observed: ObservedState,
     site: "SiteReadiness | None",
 ) -> Hold | None:
-    """Return the hold on a replica's update if a workload that it needs is not ready.
+    """Return why a replica's change from ``before`` to ``after`` must wait for others, or None.
 
-    ``places`` has all local replicas at their new revisions.
+    An update waits until the workloads that it needs are ready, and until its new host ports are
+    free. A healthy replica's rollback waits while dependants at the site still use its revision.
+    ``places`` has all local replicas at their new revisions, and ``site`` the state of the replicas
+    on other devices.
     """
     place = after.place
     old = before.deployment
@@ -75,9 +78,9 @@ def dependency_hold(
 def without_hardware_waits(observed: ObservedState, dependant: ReplicaRevision) -> ObservedState:
     """Return the observed state, with replicas that wait for missing hardware shown as healthy.
 
-    The state is changed only if ``dependant``, the replica to update, is healthy in spite of that.
-    It is used for updates that do not restart ``dependant``, so that an unplugged device blocks
-    neither them nor the updates that wait for them.
+    This is for an update that does not restart the replica ``dependant``. Unplugged hardware of a
+    dependency must not block such an update, nor the updates that wait for it. The state is
+    returned unchanged unless ``dependant`` itself is healthy.
     """
     if observed.healthy_revision(dependant.place.slot) != dependant.version:
         return observed
@@ -108,9 +111,10 @@ def port_hold(
 
 
 def _port_holder(own: Workload, old: Deployment, new: Deployment, local: Container[str]) -> str:
-    """Return the name of a local workload that uses a host port which ``own`` now wants, or "".
+    """Return the name of a workload that has a host port which the updated workload ``own`` adds.
 
-    Only a workload that has the port in both the ``old`` and the ``new`` revision counts.
+    ``local`` names the workloads on this device; only those count. The other workload must have the
+    port in both the ``old`` and the ``new`` revision. Return "" if there is none.
     """
     added = [each for each in own.ports if each not in old.workloads_by_name[own.name].ports]
     for other in new.workloads:

@@ -102,9 +102,9 @@ class DocumentVerifier(Struct, kw_only=True):
         )
 
     def _signed_sites(self, verified: list[Document]) -> dict[str, str]:
-        """Return the site of each device whose enrolment record is in ``verified``, by name.
+        """Return device name → site, for each enrolment record among the ``verified`` documents.
 
-        If the ledger does not know a device's site, the site in its join token is used.
+        If the ledger does not know a device's site, the site in the device's join token is used.
         """
         tokens = {each.id: each.site for each in verified if isinstance(each, Voucher)}
         members = (each for each in verified if isinstance(each, Member))

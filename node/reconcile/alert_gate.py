@@ -174,7 +174,12 @@ class AlertGate(Struct, kw_only=True):
     def _track_start(
         self, replica: Replica, containers: Sequence[Container], now: float, *, is_changing: bool
     ) -> None:
-        """Record the alert rules that fire before the new revision starts, to ignore them later."""
+        """Note which ``fail_on`` rules fire before a replica's update, to ignore them later.
+
+        The list is refreshed until the update begins, or the reconciler acts on the replica
+        (``is_changing``). This also notes when the new revision has started, because readings count
+        only from then.
+        """
         slot = replica.slot
         watch = self._watches[slot]
         has_begun = self.agent.rollouts.bake.state.watched[slot].has_begun
@@ -193,7 +198,11 @@ class AlertGate(Struct, kw_only=True):
             watch.since = now
 
     def _runs(self, container: Container, replica: Replica) -> bool:
-        """Return whether a container runs a replica's current image and settings."""
+        """Return whether a container belongs to a replica's current revision.
+
+        A container of another revision counts too if its image and settings are the same, because
+        the update keeps it.
+        """
         if container.slot != replica.slot or container.version == replica.version:
             return container.slot == replica.slot
         workload = replica.workload

@@ -151,7 +151,8 @@ class ReconcilerCore(Struct, kw_only=True):
         """Note that a request for Podman's container list begins, to detect a Podman that hangs.
 
         Until the first list has arrived, only an error counts as a fault, because Podman starts
-        slowly after a boot. Pass the result to `record_listing` as ``finished``.
+        slowly after a boot. Return the replicas whose actions have already finished, so that the
+        list will show their effects. Pass those to `record_listing` as ``finished``.
         """
         self._listing_began = now
         if self._listed.is_complete:
@@ -172,7 +173,11 @@ class ReconcilerCore(Struct, kw_only=True):
             self.agent.sickness.note(Cause.PODMAN, self._listing_began, error)
 
     def observe_without_podman(self, find_pid: PidFinder) -> bool:
-        """Update the observed state while Podman does not answer; return whether it changed."""
+        """Update the replicas' statuses while Podman does not answer; return whether they changed.
+
+        The last container list is corrected with the health checks and with ``find_pid``, which
+        asks the kernel whether a container's process still runs.
+        """
         observed = stale_listing.correct(self._listed, find_pid, self.probes.unhealthy_reasons())
         observed = stale_listing.without_moved(observed, self.agent.site_decision.ownership.others)
         if not observed.is_complete or observed == self.agent.observed:
@@ -372,9 +377,11 @@ class ReconcilerCore(Struct, kw_only=True):
                 yield container.id
 
     def _mark_unverified(self, replicas: Iterable[Replica], plan: ReconcilePlan) -> ReconcilePlan:
-        """Return the plan with ``unverified`` on replicas whose settings have never been healthy.
+        """Return the plan, with the condition ``unverified`` on replicas with untested settings.
 
-        This also saves which settings have worked, before the plan's actions reload any files.
+        A replica with operating hours or ``reload`` can be updated without starting with its new
+        settings. This also saves which settings have worked, before the plan's actions reload any
+        files.
         """
         tracked = [each for each in replicas if each.workload.hours or each.workload.reload]
         if not tracked:

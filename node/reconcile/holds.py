@@ -99,7 +99,11 @@ def _has_unchecked_data(replica: Replica, inputs: HoldInput) -> bool:
 
 
 def _order_holds(replica: Replica, inputs: HoldInput) -> Iterator[Hold]:
-    """Yield the holds that make a replica wait for a dependency, a volume or its update's turn."""
+    """Yield the reasons why a replica must wait for something else to happen first.
+
+    Its start waits for a dependency to be ready, and for a removed replica to release its volume.
+    Its update waits for any reason that the desired state has found.
+    """
     containers = inputs.containers
     needed = replica.workload.needs and start_order.awaited_dependency(
         removed_workloads.without_lost_needs(replica, inputs.replicas, inputs.revisions),

@@ -130,7 +130,12 @@ class Reconciler(Struct, kw_only=True):
                 self._recreations.requested.discard(container.id)
 
     def check_mounts(self) -> None:
-        """Restart containers whose mounted paths were replaced on the host, or report them."""
+        """Find the containers whose mounted folder, socket or device has changed on the host.
+
+        If the source was replaced, the container still sees the old one, so the reconciler is woken
+        to restart it. Other cases, such as a deleted source, are reported as ``stale-mount``
+        events.
+        """
         if not self.agent.observed.is_complete:
             return
         replicas = (*self.agent.replicas(), *self.agent.blue_replicas())

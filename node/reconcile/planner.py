@@ -279,9 +279,12 @@ class _Planner:
     def prefetches(self, needed: Mapping[str, _Entry], *, is_idle: bool) -> Iterable[_Entry]:
         """Plan the pulls of images that a later backup, failover or update will need.
 
+        ``needed`` has the pulls that are already planned for replicas to start; those are skipped.
         A pull starts only if the device is idle, and only one at a time. While a failed pull waits
-        for its retry, the next one may start. Running replicas with ``deploy_keys`` are included,
-        because adding those keys keeps the container, although the next container may need a pull.
+        for its retry, the next one may start.
+
+        Running replicas with ``deploy_keys`` are included. Adding those keys does not replace the
+        container, but the next container may need an image that is not here yet.
         """
         present = self.observed.snapshot.images
         kept = (e for e in self.replicas if e.workload.has_deploy_keys and self.current[e.key])
@@ -575,7 +578,10 @@ class _Planner:
 
 
 def _update_note(replica: Replica) -> str:
-    """Return what a replica's update waits for, or "" if the hub already reports that."""
+    """Return why a replica's update waits, as a note for its status, or "".
+
+    Only the reasons in `EXPLAINED_HOLDS` are returned, because the hub reports the others itself.
+    """
     hold = replica.hold("blocks update")
     return hold.reason if hold and hold.code in EXPLAINED_HOLDS else ""
 

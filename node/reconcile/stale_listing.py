@@ -20,8 +20,9 @@ PidFinder = Callable[[Container], int]
 def correct(
     listed: ObservedState, find_pid: PidFinder, unhealthy: Mapping[str, str]
 ) -> ObservedState:
-    """Return the last container list, updated from the kernel's processes and the health checks.
+    """Return ``listed``, Podman's last answer, corrected for containers that have failed since.
 
+    ``find_pid`` asks the kernel for a container's process, and returns 0 if it has exited.
     ``unhealthy`` has the reason for each failing health check, by `Container.process_key`.
     """
     running = [each for each in listed.containers if each.is_running]
@@ -46,7 +47,10 @@ def correct(
 
 
 def without_moved(observed: ObservedState, moved: Collection[str]) -> ObservedState:
-    """Drop the status of each replica that has moved to another device, once it has stopped."""
+    """Return the observed state without the statuses of stopped replicas that a neighbour now owns.
+
+    ``moved`` has the IDs of the replicas that neighbours own.
+    """
     running = {each.slot for each in observed.containers if each.is_running}
     statuses = (e for e in observed.statuses if e.slot in running or e.slot not in moved)
     return replace(observed, statuses=tuple(statuses))

@@ -49,10 +49,11 @@ def settings_digest(replica: Replica, host: HostSettings) -> str:
 def find_reloaded_process(
     before: Verification, replica: Replica, containers: Iterable[Container], host: HostSettings
 ) -> str:
-    """Return the key of the replica's process if it gets changed files by ``reload``, or "".
+    """Return the `Container.process_key` of a replica that got new files without a restart, or "".
 
-    Such a process was started with other files, so its health does not prove that the new ones
-    work.
+    With ``reload``, the running process is only told to read its changed files. It may have
+    rejected them, so its health does not prove that they work. ``before`` remembers such a process
+    after the files were replaced.
     """
     if not (replica.workload.reload and replica.workload.files):
         return ""
@@ -67,10 +68,11 @@ def find_reloaded_process(
 def update_verification(
     before: Verification, settings: str, reloaded: str, sample: HealthSample, *, is_baking: bool
 ) -> Verification:
-    """Return a replica's `Verification` record, updated with the result of a reconcile pass.
+    """Return the record of whether a replica's settings have worked, updated with a health sample.
 
-    ``settings`` is the current `settings_digest`, and ``reloaded`` is the result of
-    `find_reloaded_process`.
+    ``settings`` is the digest of its current settings. They count as verified once the replica is
+    healthy and no longer in its bake time. ``reloaded`` identifies a process that got its files by
+    ``reload`` instead of a restart, or is "". Such a process verifies nothing.
     """
     if settings == before.verified or (sample.is_healthy and not (reloaded or is_baking)):
         return Verification(settings=settings, verified=settings)

@@ -21,10 +21,12 @@ FailoverMode = Callable[[Slot, int], str | None]
 def is_withheld(
     slot: Slot, version: int, request: Ask, ledger: Ledger, failover_mode: FailoverMode
 ) -> bool:
-    """Return whether the hub is delaying this member of a ``together`` group on purpose.
+    """Return whether the hub seems to leave a ``together`` group's member unassigned on purpose.
 
-    That is assumed if other members are placed at revision ``version``, this one is not, and it may
-    have been ``strict`` before. Its old container may then still run on another device.
+    That is assumed if the hub has placed other members at revision ``version`` but not this one,
+    and this one may have been ``strict`` before. Its old container may then still run on another
+    device. ``request`` has the member's workload and group, and ``failover_mode`` looks up its mode
+    in a revision.
     """
     if not (request.beside and site_features.has_transitions(ledger.plan)):
         return False

@@ -8,10 +8,11 @@ from node.rollout.revision_rules import Candidate
 
 
 def infer_missed_revision(candidate: Candidate, inputs: DesiredStateInput) -> int:
-    """Return the revision that a replica ran on a neighbour while this device was away.
+    """Return the revision that a replica probably ran on a neighbour while this device was away.
 
-    Return 0 if it cannot have started there, because a dependency in its group was behind
-    (`node.rollout.group_revisions`).
+    ``candidate`` is the replica as this device would otherwise run it. Return 0 if no such revision
+    is known. Also return 0 if a dependency in its ``together`` group had an older revision, because
+    the replica cannot have started then.
     """
     rules = inputs.rollback_policy.limits
     place = candidate.place

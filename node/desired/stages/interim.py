@@ -31,7 +31,10 @@ class ProposedUpdate(Struct, frozen=True, kw_only=True):
 def choose_interim_revisions(
     replicas: Mapping[str, ResolvedReplica], inputs: DesiredStateInput
 ) -> dict[str, ProposedUpdate]:
-    """Return each replica with the revision that it runs if its update must wait."""
+    """Return, by replica ID, each replica's pending update with the revision to run meanwhile.
+
+    That *interim* revision is used only if the next stage finds that the update must wait.
+    """
     return {slot: _propose_update(replica, inputs) for slot, replica in replicas.items()}
 
 
@@ -78,9 +81,10 @@ def _awaits_failed_dependency(chosen: ReplicaRevision, inputs: DesiredStateInput
 
 
 def _can_start_only_rollback(replica: ResolvedReplica, inputs: DesiredStateInput) -> bool:
-    """Return whether a new replica's dependencies are ready only for its rollback target.
+    """Return whether a replica that has not started here could start only at its rollback target.
 
-    Without this rule, a replica that arrives during a blocked update would stay down.
+    That is so if its dependencies at the site are ready for that revision, but not for the chosen
+    one. Without this rule, a replica that arrives during a blocked update would stay down.
     """
     site = inputs.site.readiness
     if site is None or replica.rollback is None or not _is_yet_to_start(replica, inputs):

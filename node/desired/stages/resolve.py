@@ -70,7 +70,12 @@ def resolve_replicas(inputs: DesiredStateInput) -> Resolution:
 def _resolve_assigned(
     slot: str, checked: CheckedAssignment, inputs: DesiredStateInput
 ) -> ResolvedChoice:
-    """Choose the revision of a replica that the hub assigns, with this device's current term."""
+    """Choose the revision of the replica ``slot``, which the hub has assigned to this device.
+
+    If a neighbour updated the replica while this device was away, that revision replaces the
+    assigned one. The result has the term in which this device owns the replica, which a failover
+    may have raised.
+    """
     candidates = checked.candidates(slot)
     choice = _choose(candidates, checked.current.get(slot), inputs.rollback_policy)
     present = inputs.places.get(slot)
@@ -86,7 +91,11 @@ def _resolve_assigned(
 def _resolve(
     choice: RevisionChoice, present: ReplicaPlace | None, inputs: DesiredStateInput
 ) -> ResolvedChoice:
-    """Look up a replica's chosen revision, its present one and its rollback target."""
+    """Return a replica with the signed deployment and workload of each revision that it could run.
+
+    These are the revision in ``choice``, the one that it runs now (``present``), and its rollback
+    target. The target is left out if it is too old to open the replica's data.
+    """
     place = choice.place
     if place is None:
         return ResolvedChoice(refused=choice.refused)
@@ -117,12 +126,12 @@ def _resolve(
 
 
 def _has_unknown_writer(rollback: ReplicaRevision, chosen: ReplicaRevision) -> bool:
-    """Return whether a rollback might mount data that a newer revision has written.
+    """Return whether a rollback from ``chosen`` might mount data that a newer revision has written.
 
-    That is possible if the replica skipped a revision, and the rollback mounts a replicated volume
-    that ``chosen`` does not. The device knows which revision last wrote a volume only while it is
-    mounted. Without this check it would roll back, find the data too new, and update again, in an
-    endless loop.
+    That is possible if a revision lies between the two, and ``rollback`` mounts a replicated volume
+    that ``chosen`` does not. The device knows which revision last wrote a volume only while the
+    volume is mounted. Without this check it would roll back, find the data too new, and update
+    again, in an endless loop.
     """
     if chosen.version <= rollback.version + 1:
         return False
@@ -140,9 +149,11 @@ def _replicated_volumes(revision: ReplicaRevision) -> frozenset[str]:
 def _missed_update(
     choice: RevisionChoice, candidates: Candidates, inputs: DesiredStateInput
 ) -> RevisionChoice | None:
-    """Return the revision for a replica that returns here after an update on a neighbour.
+    """Return a corrected ``choice`` for a replica that a neighbour updated while it ran there.
 
-    Return None if the replica has missed no update, so that ``choice`` stands.
+    The replica is returning to this device, and must not go back to its older revision. If it
+    cannot run the newer one here, the result may have no revision at all. Return None if the
+    replica has missed no update, so that ``choice`` stands.
     """
     place = choice.place
     if place is None or place.slot in inputs.site.ownership.others:

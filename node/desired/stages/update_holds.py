@@ -88,8 +88,9 @@ def _find_hold(
 ) -> Hold | None:
     """Return the first reason why an update must wait, or None.
 
-    This checks dependencies, host ports, secrets and a handover of the replica's data. The update
-    window and the disruption budget are checked separately.
+    This checks dependencies, host ports, secrets and a handover of the replica's data. ``places``
+    has all local replicas at their new revisions. The update window and the disruption budget are
+    checked separately.
     """
     before = update.interim
     after = update.replica.chosen
@@ -210,7 +211,8 @@ def _starts_first(chosen: ReplicaRevision, inputs: DesiredStateInput) -> bool:
 def _held_version(update: ProposedUpdate, bake: BakeState) -> int:
     """Return the revision that a replica keeps while its update waits.
 
-    If that is the green side of a blue-green rollout that was never promoted, return the blue one.
+    That is normally ``update.interim``. But if that revision is the new (green) side of a
+    blue-green rollout that was never promoted, the replica returns to the old (blue) revision.
     """
     blue = bake.blue_revision(update.interim.place)
     new = update.replica.chosen.deployment

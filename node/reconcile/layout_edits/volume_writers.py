@@ -104,7 +104,11 @@ class VolumeWriters(Struct, frozen=True, kw_only=True):
         return standby.next_missing_image(replica, self.snapshot.images, self.host) is None
 
     def _is_due(self, replica: Replica, rival: Replica) -> bool:
-        """Return whether a replica runs, or would start if ``rival`` released their volume."""
+        """Return whether a replica wants to write now to a volume that ``rival`` also writes to.
+
+        It does if it already runs, or if nothing but that volume keeps it from starting. A job does
+        only while a run is due.
+        """
         if replica.workload.run and replica.attempt is None:
             return False
         codes = {each.code for each in replica.holds if each.effect != "blocks update"}
@@ -148,7 +152,11 @@ def track_container_revisions(
 
 
 def is_volume_moved(first: Writer, second: Writer) -> bool:
-    """Return whether two workloads write to a volume that neither revision lets them share."""
+    """Return whether a volume has moved between two workloads, so they must not run together.
+
+    Each argument is a (revision, workload). The volume has moved if both write to it, but neither
+    revision mounts it for writing in both workloads. A blue-green rollout is exempt.
+    """
     if first[0].version == second[0].version:
         return False
     rollout = max(first[0], second[0], key=lambda each: each.version).rollout
