@@ -303,8 +303,9 @@ class BakeTracker(Struct):
     ) -> dict[str, int]:
         """Return the revision that each replica in its bake time ran before, for a rollback.
 
-        A revision that failed here, or that never started (as at a stopped site), is no use for
-        that. The revision saved earlier is then kept.
+        ``watched`` has those replicas, and ``previous`` the revision that each ran until now. If
+        that revision failed here or never started (as at a stopped site), it is no use for a
+        rollback. The revision that was saved before it is then kept.
         """
         stored = self.state.before
         unusable = {slot for slot, each in self.state.watched.items() if not each.has_begun}

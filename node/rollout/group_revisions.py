@@ -28,10 +28,16 @@ def startable_revisions(
     revisions: RevisionsByKey,
     resolved: MemberWorkloads,
 ) -> dict[str, int]:
-    """Return a revision for each group member, such that none waits for a dependency's update.
+    """Return a revision for each member of a half-updated group, at which the member can start.
+
+    A member starts only if its dependencies have its revision. So a member that is ahead of a
+    dependency goes back to that dependency's revision. If its data or a rename prevents that, its
+    dependencies go forward instead.
 
     ``recorded`` has the revision that the last owner announced for each member, and ``update`` is
     the highest of those. ``oldest`` has the oldest revision that may open each member's data.
+    ``revisions`` has the stored deployments, and ``resolved`` each member's workload in every
+    revision that has the member.
     """
     result = dict(recorded)
     ahead = [slot for slot in sorted(recorded) if recorded[slot] == update.version]
@@ -53,11 +59,12 @@ def startable_revisions(
 def should_finish_update(
     members: Mapping[str, int], update: Deployment, resolved: MemberWorkloads
 ) -> bool:
-    """Return whether a half-updated group must go forward to the ``update`` revision.
+    """Return whether all members of a half-updated group must go to the revision ``update``.
 
-    It must if a run-once job and all its dependencies are at that revision, because the job may
-    have migrated the data. It does not in a blue-green rollout, or if that needs a new image or
-    secret.
+    ``members`` has each member's present revision, and ``resolved`` its workload by revision. They
+    must if a run-once job and all its dependencies are at ``update``, because the job may have
+    migrated the data. The result is False in a blue-green rollout, or if ``update`` needs an image
+    or secret that the members do not use yet.
     """
     workloads = update.workloads_by_name
     if update.rollout and update.rollout.strategy == "blue-green":

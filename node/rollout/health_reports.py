@@ -44,7 +44,10 @@ class PeerHealthReports(Struct):
         return [(*key, list(each.values())) for key, each in sorted(self.results.items())]
 
     def abstention_rows(self) -> SavedAbstentions:
-        """Return the devices that have nothing to test in a revision, in the form for `restore`."""
+        """Return the devices that had nothing to test in a revision, for saving to disk.
+
+        Each row is (deployment, revision, reason code by device). `restore` reads the rows back.
+        """
         return [(*key, dict(each)) for key, each in sorted(self.abstentions.items())]
 
     def restore(self, rows: SavedResults, abstentions: SavedAbstentions) -> None:
@@ -58,11 +61,11 @@ class PeerHealthReports(Struct):
         max_devices: int = MAX_TRACKED_DEVICES,
         sites: Mapping[str, str] | None = None,
     ) -> bool:
-        """Record other devices' verified health reports; return whether they held anything new.
+        """Record other devices' verified health reports; return whether they add anything new.
 
-        ``deployments`` are the newest stored revisions, by name. ``sites`` has each device's
-        verified site. With it, the report of a canary replica that has moved counts for the device
-        that it came from.
+        Results are kept only for ``deployments``, the newest stored revisions by name, and for at
+        most ``max_devices`` devices each. ``sites`` has each device's verified site. It is needed
+        to count the report of a canary replica that has moved for the device that it came from.
         """
         tracked = [each for each in deployments.values() if each.rollout and each.fallback]
         keys = {(deployment.name, deployment.version) for deployment in tracked}
@@ -91,9 +94,10 @@ class PeerHealthReports(Struct):
     def _record_passes(
         self, report: Report, deployment: Deployment, sites: Mapping[str, str]
     ) -> bool:
-        """Record the passed ``fail_on`` checks in a device's report; return whether any is new.
+        """Record which workloads with ``fail_on`` rules a device reports as passed.
 
-        For each check, at most `HOSTS_MAX` devices are kept.
+        Return whether any of that is new. To limit memory, at most `HOSTS_MAX` devices are kept for
+        each workload and wave.
         """
         is_new = False
         for new in rule_evidence.find_passes(report, deployment, sites):

@@ -62,7 +62,12 @@ class ReplicaOwnership(Struct, frozen=True, kw_only=True):
         return replace(self, ours=ours)
 
     def superseded_replicas(self, newest: Mapping[str, Deployment]) -> list[ReplicaPlace]:
-        """Return the neighbours' replicas at the old revisions that a takeover would still need."""
+        """Return the site's replicas at the old revisions that must be kept for a takeover.
+
+        These are the revisions that a replica runs, will start at or would roll back to, or that
+        last wrote its data. The ``newest`` revision of each deployment and its rollback target are
+        left out.
+        """
         return [
             ReplicaPlace(
                 slot=slot, deployment=name, workload=workload_of(slot), version=version, term=1
@@ -130,11 +135,12 @@ def placement_problem(place: ReplicaPlace, rules: PlacementRules) -> str:
 def is_taken_over(place: ReplicaPlace, limits: PlacementRules, *, is_updated: bool = True) -> bool:
     """Return whether a local replica came by failover, and the hub has not moved it since.
 
-    The hub's assignment omits such a replica until the hub learns of the takeover. The site's
-    failover plan then has a lower term, or already names this device.
+    The hub's assignment omits such a replica until the hub learns of the takeover. It is recognised
+    by the site's failover plan, which has a lower term for it, or already names this device.
 
-    This also holds if the newest revision switches the workload's failover off. If the newest
-    revision removes the workload, it holds only until this device is updated (``is_updated``).
+    The result stays True if the newest revision switches the workload's failover off. If that
+    revision removes the workload, it stays True only until this device has been updated
+    (``is_updated``).
     """
     planned = limits.device.planned.get(place.slot)
     newest = limits.deployments.get(place.deployment)

@@ -121,10 +121,11 @@ class RolloutManager(Struct, kw_only=True):
     def track_assignment(
         self, current: AssignedReplicas, rules: PlacementRules
     ) -> Assignment | None:
-        """Return the hub's or a bundle's assignment, and store its replicas in `targets`.
+        """Return the assignment that this device must follow, and store its replicas in `targets`.
 
-        An assignment from an offline bundle was signed in advance. So the replicas that this device
-        has taken over are added to it, and those that the update removes are stored in `removed`.
+        That is normally the hub's assignment as it is. One from an offline bundle was signed in
+        advance, so the replicas in ``current`` that this device has taken over since are added to
+        it. The replicas that the bundle's update removes are then saved in `removed`.
         """
         assignment = self._ledger.assignment
         if assignment is None or not assignment.ahead:
@@ -293,7 +294,7 @@ class RolloutManager(Struct, kw_only=True):
         return failures.failures_to_report((*self.bake.failures(), *crash_loops))
 
     def has_update_in_open_window(self, deferred: AssignedReplicas) -> bool:
-        """Return whether the update window of any deferred update is open."""
+        """Return whether any of the ``deferred`` replicas is now within its update window."""
         deployments = (self._ledger.deployments.get(each.deployment) for each in deferred.values())
         rollouts = (each.rollout for each in deployments if each)
         return any(

@@ -96,7 +96,11 @@ def find_obstacle(
 def _has_missed_update(
     place: ReplicaPlace, current: ReplicaPlace | None, rules: PlacementRules
 ) -> bool:
-    """Return whether a replica skips over a revision, and the change needs a new container."""
+    """Return whether a change from ``current`` to ``place`` skips a revision and needs a restart.
+
+    Such a change may have to wait for the update window, even if the newest revision alone would
+    not.
+    """
     if current is None or current.version >= place.version - 1:
         return False
     old = rules.workload(current)
@@ -114,9 +118,10 @@ def assigned_candidate(
 ) -> Candidate:
     """Return the revision that the hub assigns to a replica, as a candidate to check.
 
-    Normally this device's wave must be open for it. That check is skipped in two cases, unless the
-    revision is older than the current one. The revision may have failed here, which the hub may not
-    know yet. Or the device may have accepted it before, and then lost its saved list of replicas.
+    ``place`` has the assigned revision, and ``current`` the one that runs here, if any. Normally
+    this device's wave must be open for it. The candidate is exempt from that check if the revision
+    has already failed here, or if the device accepted it before and then lost its saved list of
+    replicas. A revision older than ``current`` is never exempt.
     """
     gates = rules.device.rollout_gates
     key = (place.slot, place.version)
@@ -172,14 +177,19 @@ def _arrival_fallbacks(place: ReplicaPlace, rules: PlacementRules) -> Candidates
 def recorded_revision(slot: str, rules: PlacementRules) -> int:
     """Return the revision that a replica continues with if it moves to this device; 0 if unknown.
 
-    That is the revision that its owner last announced, unless its data or its group needs another.
+    That is the revision that its owner last announced, or a newer one if its data requires that. In
+    a half-updated ``together`` group, it is adjusted so that all members can start.
     """
     own = max(rules.device.ownership.recorded.get(slot, 0), data_revision(slot, rules))
     return _group_revisions(slot, rules).get(slot, own)
 
 
 def _group_revisions(slot: str, rules: PlacementRules) -> dict[str, int]:
-    """Return the revisions that a replica's group continues with, if it is half updated."""
+    """Return the revision at which each member of a replica's ``together`` group continues here.
+
+    The result is empty unless the last owner left the group half updated. Either all members finish
+    the update, or each gets a revision at which its dependencies let it start.
+    """
     ownership = rules.device.ownership
     newest = rules.deployments.get(deployment_of(slot))
     if newest is None or not (newest.together and newest.fallback):
@@ -268,20 +278,22 @@ def _continuations(place: ReplicaPlace, rules: PlacementRules) -> Candidates:
 
 
 def _admitted_revision(slot: str, rules: PlacementRules) -> int:
-    """Return the revision that the site has recorded for a new replica's first start, or 0.
+    """Return the revision at which a new replica may first start, as recorded at the site.
 
-    The result is also 0 if the replica's data needs a newer revision.
+    This is for a replica that a rollout adds, and whose owner has not announced a revision yet.
+    Return 0 if there is no such record, or if the replica's data needs a newer revision.
     """
     version = rules.device.ownership.admitted.get(slot, 0)
     return version if version >= data_revision(slot, rules) else 0
 
 
 def first_revision(planned: PlanSlot, rules: PlacementRules) -> int:
-    """Return the revision at which a replica that a rollout adds may be taken over, or 0.
+    """Return the revision at which this device may take over a replica that a rollout adds, or 0.
 
-    That is the newest revision, if the replica cannot run the rollback target and the wave of its
-    planned device is open. The takeover does not wait for this device's own wave. After a rename,
-    the replica with the old name has already stopped, so waiting would cause an outage.
+    ``planned`` is the replica's entry in the failover plan. The result is the newest revision if
+    the replica cannot run the rollback target, and the wave of the device in that entry is open.
+    This device's own wave need not be open. After a rename, the replica with the old name has
+    already stopped, so waiting would cause an outage.
     """
     newest = rules.deployments[deployment_of(planned.slot)]
     fits_data = newest.fallback >= data_revision(planned.slot, rules)
@@ -315,12 +327,13 @@ def _may_continue(place: ReplicaPlace, rules: PlacementRules) -> bool:
 def refused_takeovers(
     slots: Collection[str], rules: PlacementRules, ungrouped: Container[str] = ()
 ) -> dict[str, str]:
-    """Return the replicas that this device cannot take over in any revision, with the reason.
+    """Return the replicas in ``slots`` that this device cannot take over, each with the reason.
 
-    The rest of such a replica's ``together`` group is refused too, so that another device takes the
-    whole group. That does not apply if the revision to run lacks the replica. Nor does it apply to
-    the ``ungrouped`` replicas, which fail over alone, as after the rollback of a revision that
-    added ``together``.
+    A replica is refused if none of its candidate revisions may run here. The rest of its
+    ``together`` group is then refused too, so that another device takes the whole group. That does
+    not happen if the revision to run no longer has the refused replica. ``ungrouped`` has the
+    replicas that fail over alone, as after the rollback of a revision that added ``together``; they
+    are never refused with a group.
     """
     refused = {}
     groups = {}

@@ -83,7 +83,10 @@ class RolloutGates(Struct, frozen=True, kw_only=True):
         return order is not None and (order.target, order.action) == (newest.version, "abort")
 
     def is_emergency(self, newest: Deployment) -> bool:
-        """Return whether a revision ignores update windows and `busy` probes."""
+        """Return whether an operator has signed ``--now`` for a revision.
+
+        Its update then ignores update windows and `busy` probes.
+        """
         return (newest.name, newest.version) in self.emergencies
 
     def has_revision_failed(self, newest: Deployment) -> bool:
@@ -150,7 +153,12 @@ def check_revision_change(
 def is_rollback_past_target(
     place: ReplicaPlace, current: ReplicaPlace | None, newest: Deployment
 ) -> bool:
-    """Return whether a change from the newest revision would go back past its rollback target."""
+    """Return whether a rollback goes to an older revision than the deployment's rollback target.
+
+    ``current`` must be at the newest revision, and ``place`` is where the replica would go. This is
+    only for deployments whose sites may skip revisions while they wait for an update window or a
+    busy application.
+    """
     is_updated = current is not None and current.version == newest.version
     return is_updated and place.version < newest.fallback and newest.lets_sites_wait
 
@@ -186,9 +194,10 @@ def is_maintenance_window_open(window: Window | None, at: float | None, node: st
 def check_update(
     newest: Deployment, gates: RolloutGates, node: str, *, is_running: bool
 ) -> Obstacle | None:
-    """Return why a replica must not start the newest revision, or None.
+    """Return why the device ``node`` must not start a replica at the newest revision, or None.
 
-    Only a running replica has to wait for the update window, and not in an emergency.
+    The rollout may be halted, or the device's wave may not be open yet. A replica that
+    ``is_running`` must also wait for the update window, unless an operator has signed ``--now``.
     """
     rollout = newest.rollout
     if rollout is None or not newest.fallback:

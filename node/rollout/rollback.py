@@ -64,9 +64,10 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
         return criteria
 
     def is_unaffected(self, place: ReplicaPlace) -> bool:
-        """Return whether a revision leaves a replica unchanged.
+        """Return whether the switch to the revision in ``place`` has no effect on a replica.
 
-        The replica then needs no update window, no permit and no bake time.
+        The switch then does not wait for an update window or for its turn within the disruption
+        limits, and has no bake time.
         """
         return (place.slot, place.version) in self.limits.device.rollout_gates.unaffected
 

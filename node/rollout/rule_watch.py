@@ -43,7 +43,11 @@ class RuleWatch(Struct, kw_only=True):
     """Only those of the series that are beyond a limit, or have made a rule fire."""
 
     def observe(self, new: frozenset[str], now: float, *, has_old: bool) -> None:
-        """Record which containers run the new revision, and whether an old one still runs."""
+        """Record which containers run the new revision, so that only their readings count.
+
+        ``new`` has their IDs. ``has_old`` is whether a container of an older revision still runs,
+        which could be the sender of a reading without a container ID.
+        """
         self.new_containers = new
         self._alone_since = math.inf if has_old else min(self._alone_since, now)
         for name, tracker in tuple(self._trackers.items()):
@@ -60,7 +64,11 @@ class RuleWatch(Struct, kw_only=True):
         return at >= self._alone_since + LATE_READING_GRACE
 
     def add(self, key: SeriesKey, value: float, at: float) -> bool:
-        """Add an accepted reading; return whether the revision must be evaluated again."""
+        """Check a sensor reading of the new revision against the rules' limits.
+
+        Return whether that changed the result: a rule has fired, or the set of rules that await
+        readings differs.
+        """
         before = (self.awaited_rules(at), self.find_failure())
         for limit in matching_limits(self.workload, key):
             if limit.rule not in self.rules:

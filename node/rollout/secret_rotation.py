@@ -98,10 +98,11 @@ class SecretRotation(Struct, kw_only=True):
     ) -> None:
         """Choose the secret versions that a replica must use now, and store them in `pins`.
 
-        ``newest`` has the newest version of every secret that the replica needs. ``spec_with``
-        returns the hash of its container spec for given versions. With ``can_wait``, the replica
-        keeps its old values until its turn. But a container that is replaced anyway gets the newest
-        values, unless they have failed in another replica.
+        ``newest`` has the newest version of every secret that the replica needs. With ``can_wait``,
+        the replica keeps its old values until its turn. But a container that is replaced anyway
+        gets the newest values, unless they have failed in another replica. To detect such a
+        replacement, ``spec_with`` returns the hash of the container's spec for given secret
+        versions.
         """
         pin = self.pins.get(slot) or SecretPin(versions=dict(newest))
         old = {name: pin.versions.get(name, version) for name, version in newest.items()}

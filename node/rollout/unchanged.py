@@ -44,7 +44,12 @@ NO_REPLICAS = UnchangedReplicas()
 def find_unchanged(
     places: AssignedReplicas, rules: PlacementRules, bake: BakeTracker
 ) -> UnchangedReplicas:
-    """Compare each local replica's newest revision with its present one and the rollback target."""
+    """Return which of the local replicas, ``places``, their newest revision does not change.
+
+    A replica that is the same as in the rollback target is no test of the revision, and gets a code
+    for its status report. One that is the same as in the revision that it ran before is listed as
+    ``unaffected``. It switches without an update window or a bake time.
+    """
     result = UnchangedReplicas()
     for name, newest in rules.deployments.items():
         target = rules.revisions.get((name, newest.fallback))
@@ -105,7 +110,10 @@ def is_under_test(place: ReplicaPlace, rules: PlacementRules, bake: BakeTracker)
 def _replaced_revision(
     place: ReplicaPlace, rules: PlacementRules, bake: BakeTracker
 ) -> Deployment | None:
-    """Return the revision from which a replica is updated; None once the update has passed."""
+    """Return the revision that a replica leaves, or has left, for its deployment's newest one.
+
+    Return None if that is no longer known, as after the update has passed its bake time.
+    """
     if place.version == rules.deployments[place.deployment].version:
         place = replace(place, version=bake.state.before.get(place.slot, 0))
     return rules.deployment_for_replica(place)
@@ -118,11 +126,12 @@ def _extent(
     local: set[str],
     device: DeviceStatus,
 ) -> str:
-    """Return how much else a revision leaves unchanged, besides one local replica.
+    """Return a code for how widely ``newest`` leaves things as they are in the rollback ``target``.
 
-    The result is a code of the condition `edge.conditions.UNCHANGED`. It covers only that replica,
-    all replicas on this device, all ``every`` workloads that this device may run, or all workloads
-    of this device's wave.
+    An unchanged replica reports it in the condition `edge.conditions.UNCHANGED`. From narrow to
+    wide, the codes mean that these are unchanged: only that replica, all replicas on this device,
+    also all ``every`` workloads that this device may run, or all workloads of its wave. ``changed``
+    names the changed workloads, and ``local`` those on this device.
     """
     if not local.isdisjoint(changed):
         return conditions.UNCHANGED_REPLICA

@@ -13,11 +13,11 @@ from node.rollout.limits import PlacementRules
 
 
 def yields_to(place: ReplicaPlace, rival: tuple[int, int], rules: PlacementRules) -> bool:
-    """Return whether a local replica must stop, because a neighbour runs it after a rollback.
+    """Return whether the local replica ``place`` must stop for a neighbour's rolled-back copy.
 
-    ``rival`` is the (revision, term) of the neighbour's copy. A replica with an unreplicated volume
-    does not stop for a copy with a higher term, because that copy may have started with an empty
-    volume.
+    ``rival`` is the (revision, term) of that copy. It must be at the rollback target, and that
+    revision must have no failover. A replica with an unreplicated volume does not stop for a copy
+    with a higher term, because that copy may have started with an empty volume.
     """
     version, term = rival
     workload = rules.workload(place)
@@ -28,10 +28,11 @@ def yields_to(place: ReplicaPlace, rival: tuple[int, int], rules: PlacementRules
 
 
 def is_duplicate(place: ReplicaPlace, rules: PlacementRules) -> bool:
-    """Return whether a taken-over replica must stop, as a rollback left it on another device.
+    """Return whether a replica that this device took over is a second copy after a rollback.
 
-    This needs its own rule: the hub never assigned the replica to this device, so no change of the
-    assignment would remove it.
+    The rollback target has no failover, and the replica now belongs to another device, so this copy
+    must stop. That needs its own rule: the hub never assigned the replica to this device, so no
+    change of the assignment would remove it.
     """
     if place.term <= 1 or place.slot not in rules.device.ownership.handed_over:
         return False
@@ -43,7 +44,11 @@ def is_duplicate(place: ReplicaPlace, rules: PlacementRules) -> bool:
 
 
 def _pinning_revision(place: ReplicaPlace, rules: PlacementRules) -> int:
-    """Return the rollback target, if the replica must roll back and has no failover there; or 0."""
+    """Return the revision to which a replica must roll back, if it has ``failover = "none"`` there.
+
+    Return 0 otherwise, and also while the failover plan still lists the replica at another
+    revision.
+    """
     newest = rules.deployments.get(place.deployment)
     if newest is None or not 0 < newest.fallback < place.version:
         return 0

@@ -51,7 +51,11 @@ def find_predecessor(slot: str, rules: PlacementRules) -> ReplicaPlace | None:
 def restorable_predecessors(
     places: AssignedReplicas, rules: PlacementRules
 ) -> dict[str, ReplicaPlace]:
-    """Map each failed local replica to the replica with its old name, if that may run here."""
+    """Return the failed renames that this device could roll back without the hub.
+
+    The result maps the new ID of each local replica that has failed to the replica under its old
+    name, at the rollback target. A replica is left out if the old one may not run on this device.
+    """
     gates = rules.device.rollout_gates
     if gates.is_ahead:  # see `node.rollout.offline`
         return {}
@@ -67,7 +71,12 @@ def restorable_predecessors(
 def restored_predecessors(
     places: AssignedReplicas, reverted: Container[str] | None, rules: PlacementRules
 ) -> list[ReplicaPlace]:
-    """Return the replicas to run under their old names, in place of the ``reverted`` ones."""
+    """Return the replicas to run under their old names, because their rename was rolled back.
+
+    ``places`` has this device's replicas. ``reverted`` has the new IDs whose rename the failover
+    loop has decided to roll back. If it is None, only the old names that are already in ``places``
+    are returned.
+    """
     return [
         places.get(each.slot, each)
         for slot, each in restorable_predecessors(places, rules).items()

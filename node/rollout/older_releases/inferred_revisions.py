@@ -25,7 +25,11 @@ from node.rollout.revision_rules import Candidate, Candidates, DeploymentsByRevi
 
 
 def takeover_candidates(place: ReplicaPlace, rules: PlacementRules) -> Candidates:
-    """Return the revisions that a takeover may run in a rollout; ``place`` has the newest."""
+    """Return the revisions at which a replica may be taken over in a rollout, best first.
+
+    ``place`` is the replica at the newest revision. If its last owner ran the rollback target, that
+    is the only candidate. Otherwise the newest revision comes first, and then the rollback target.
+    """
     device = rules.device
     newest = rules.deployments[place.deployment]
     fallback = replace(place, version=newest.fallback)
@@ -37,16 +41,20 @@ def takeover_candidates(place: ReplicaPlace, rules: PlacementRules) -> Candidate
 
 
 def _last_revision(slot: str, device: DeviceStatus) -> int:
-    """Return the revision of a neighbour's replica, from its claim or the plan; 0 if unknown."""
+    """Return the revision at which a neighbour last ran a replica; 0 if unknown.
+
+    It comes from the neighbour's gossip, or else from the site's failover plan.
+    """
     planned = device.planned.get(slot)  # the only source for a replica without failover
     return device.ownership.versions.get(slot, planned.version if planned else 0)
 
 
 def missed_revision(place: ReplicaPlace, device: DeviceStatus, *, is_assigned: bool) -> int:
-    """Return the revision that a local replica had on a neighbour while this device was away.
+    """Return the revision that a local replica had on a neighbour while this device was away, or 0.
 
     Neighbours forward the failover plan, but not this device's assignment. The revision in that
-    assignment may therefore be older than the replica's data.
+    assignment may therefore be older than the replica's data. ``is_assigned`` means that ``place``
+    comes from the assignment. The plan then counts only if it has a higher term.
     """
     planned = device.planned.get(place.slot)
     if planned is None or planned.node == device.name or place.slot not in device.ownership.ours:
@@ -57,7 +65,11 @@ def missed_revision(place: ReplicaPlace, device: DeviceStatus, *, is_assigned: b
 
 
 def superseded_announcements(ledger: Ledger, announced: Mapping[Slot, int]) -> dict[str, int]:
-    """Return the revisions in the neighbours' claims that a later deploy has superseded."""
+    """Return the revisions that neighbours have gossiped, where a later deploy has replaced them.
+
+    ``announced`` and the result map replica IDs to revisions. A deployment's newest revision and
+    its rollback target are left out.
+    """
     return {
         slot: version
         for slot, version in current_announcements(ledger, announced).items()
@@ -68,10 +80,10 @@ def superseded_announcements(ledger: Ledger, announced: Mapping[Slot, int]) -> d
 def replica_settings(
     ledger: Ledger, slot: str, revisions: DeploymentsByRevision, running: Mapping[str, int]
 ) -> FailoverSettings:
-    """Return a replica's failover settings.
+    """Return the revision whose failover settings apply to a replica that has no revision record.
 
-    ``running`` has each replica's presumed revision, from the neighbours' gossip and the failover
-    plan.
+    In a rollout, that may be an older revision than the newest. ``running`` has each replica's
+    presumed revision, from the neighbours' gossip and the failover plan.
     """
     newest = ledger.deployments[deployment_of(slot)]
     deployment = _defining_revision(ledger, slot, revisions, running)
@@ -90,9 +102,10 @@ def replica_settings(
 def _without_unused_secrets(
     new: Deployment, slot: str, revisions: DeploymentsByRevision, running: Mapping[str, int]
 ) -> Deployment:
-    """Return a revision without the secrets that it adds for replicas that are not updated yet.
+    """Return the revision ``new`` without the secrets that a takeover of ``slot`` would not need.
 
-    A takeover starts the old revision, so a secret that was never set must not prevent it.
+    A replica that is not updated yet, according to ``running``, is taken over at its old revision.
+    A secret that only ``new`` uses may never have been set, and must not prevent that takeover.
     """
     _, separator, suffix = parts_of(slot)
 
@@ -132,10 +145,10 @@ def _defining_revision(
 ) -> Deployment:
     """Return the revision whose failover settings apply to a replica.
 
-    That is the newest revision, unless only the outgoing one describes the replica. A replica that
-    the newest revision renames, removes or regroups runs until the rollout ends, and permanently
-    after a rollback. It must keep its failover and its lease meanwhile. The same applies if the
-    newest revision changes the failover mode.
+    That is normally the newest revision. It can be the older one that the replica runs (``in_use``)
+    if the newest renames, removes or regroups the replica, or changes its failover mode. Such a
+    replica runs until the rollout reaches it, and permanently after a rollback. It must keep its
+    failover and its lease meanwhile.
     """
     name = deployment_of(slot)
     newest = ledger.deployments[name]
@@ -178,11 +191,11 @@ def _switches_failover(previous: Deployment, newest: Deployment) -> bool:
 
 
 def _has_left_group(previous: Deployment, newest: Deployment, scheduled: Iterable[str]) -> bool:
-    """Return whether an update has moved a ``together`` group's remaining workloads away.
+    """Return whether an update has taken the rest of a ``together`` group away from this site.
 
-    That is so if ``newest`` keeps some of the workloads, but none of them is in ``scheduled``. They
-    then run at another site or without failover, so a takeover of the old group must not start
-    them.
+    That is so if ``newest`` keeps some workloads of the group in ``previous``, but none of their
+    replicas is in ``scheduled``, the site's replica IDs. They then run at another site or without
+    failover, so a takeover of the old group must not start them.
     """
     started = {each.name for each in previous.workloads if each.replicas or each.every}
     surviving = _group_members(previous) & started & newest.workloads_by_name.keys()
