@@ -703,6 +703,12 @@ VERSIONS_PARTS = {
         integration("package_last_release"),
         (*PACKAGES, "node/upgrade", "node/systemd"),
     ),
+    "package-12-to-13": Part(
+        20,
+        "a site with a hub, pip, a leader and a copy goes from Debian 12 to 13",
+        integration("distribution_upgrade"),
+        (*PACKAGES, "node/upgrade", "docs/guides/distribution-upgrade.md"),
+    ),
     "package-address": Part(
         15,
         "the floating address after an upgrade from 0.3.0, and its rollback",
@@ -867,6 +873,12 @@ DEBIAN_PARTS = {
         "Debian 13 behind a proxy that allows only port 443",
         stock(None, "proxy"),
         (*HTTP_PROXY, "edge/ctl/fleet/join_command.py", "edge/image/package", "node/systemd"),
+    ),
+    "stock-12-to-13": Part(
+        30,
+        "a device with workloads goes from Debian 12 to 13, as the manual describes",
+        stock(None, "distribution_upgrade"),
+        (*PACKAGES, "docs/guides/distribution-upgrade.md"),
     ),
     "stock-12-sick": Part(
         20,

@@ -13,7 +13,7 @@ import signal
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from edge.image.content import tools
@@ -144,6 +144,17 @@ class Machine:
         finally:
             os.kill(self.guest.pid, signal.SIGCONT)
 
+    def load_installed_kernel(self) -> None:
+        """Use the newest kernel on its disk from the next `start` on, as a boot loader would."""
+        arguments = list(self.guest.hardware.extra_args)
+        for option, name in (("-kernel", "vmlinuz"), ("-initrd", "initrd.img")):
+            done = self._ssh(f"cat /{name}", b"")
+            done.check_returncode()
+            path = self.guest.folder / name
+            path.write_bytes(done.stdout)
+            arguments[arguments.index(option) + 1] = str(path)
+        self.guest.hardware = replace(self.guest.hardware, extra_args=tuple(arguments))
+
     def wait(self) -> None:
         """Wait until it has booted."""
 
@@ -229,7 +240,9 @@ def _bootstrap(made: Disk, suite: str, include: str, more_script: str = "") -> D
 
 
 @contextmanager
-def machines(lab: Lab, disk: Disk, *names: str, first: int = 1) -> Iterator[tuple[Machine, ...]]:
+def machines(
+    lab: Lab, disk: Disk, *names: str, first: int = 1, qemu_args: tuple[str, ...] = ()
+) -> Iterator[tuple[Machine, ...]]:
     """Boot machines from the disk; power them off and delete their data afterwards.
 
     ``first`` is the number of the first machine's port on the lab's switch.
@@ -245,7 +258,7 @@ def machines(lab: Lab, disk: Disk, *names: str, first: int = 1) -> Iterator[tupl
             tap=port.tap,
             memory=MEMORY,
             accelerators=_accelerators() if disk.architecture == "amd64" else ("tcg",),
-            extra_args=(*disk.boot(name), *PROCESSORS[disk.architecture], *NO_ASLR),
+            extra_args=(*disk.boot(name), *PROCESSORS[disk.architecture], *NO_ASLR, *qemu_args),
         )
         folder = lab.folder / f"guest-{name}"
         guest = QemuGuest(disk.folder / "disk.img", folder, hardware, port.nsenter_prefix)
