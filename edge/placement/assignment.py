@@ -151,9 +151,9 @@ class _Fleet(msgspec.Struct, frozen=True, kw_only=True):
     def returns_to_data(self, slot: Slot, group: _Group) -> bool:
         """Return whether a replica should move back to another device that has its volumes.
 
-        This happens if its replicated data is at another site. It also happens after a manifest
-        edit that adds a named volume, or groups replicas that run on different devices. It never
-        applies to one of several numbered replicas, or to a per-device replica.
+        It should if its replicated data is at another site. It also should if a manifest edit makes
+        it, or its new ``together`` group, mount volumes that are on another device. Per-device
+        replicas never move back, nor do those of a workload with several numbered replicas.
         """
         ask = group.ask
         if not (ask.beside or ask.workload.volumes) or slot_kinds.is_per_device(ask.workload):

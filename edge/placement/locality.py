@@ -166,8 +166,9 @@ class VolumeIndex:
     def _before_edit_of_every(self, slot: Slot, workload: Workload) -> NodeName | None:
         """Return the device that has a replica's volumes from before an edit of ``every``.
 
-        Return None unless exactly one device has them. Such volumes go to the first replica of the
-        fleet, or of that device's site.
+        For example, ``db~north`` inherits the volumes that ``db.1`` left at the site ``north``.
+        Only replica number 1, of the fleet or of a site, inherits. Return None unless exactly one
+        device has such volumes.
         """
         if not slot_kinds.is_first_replica(slot):
             return None
@@ -220,9 +221,11 @@ class VolumeIndex:
     def _find_device_with_volumes(self, members: Members) -> NodeName | None:
         """Return the device on which a group of replicas has left its named volumes, or None.
 
-        ``members`` are the replicas that run together. Nothing is left behind if the volumes are
-        replicated or were handed over, or if the group's last device has one of them. Anonymous
-        volumes on that device do not count.
+        ``members`` are the replicas that run together. The result is None if:
+
+        - the volumes are replicated;
+        - the group's last device has handed them over;
+        - or that device has one of the named volumes itself.
         """
         if _replicated_volumes(members):
             return None

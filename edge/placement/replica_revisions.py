@@ -81,8 +81,8 @@ def unit_revision(
     ``recorded`` maps each replica ID to the number of the revision that it runs. A group's members
     are updated one by one, and the group counts as being on the highest of their revisions.
 
-    A group that is not on ``newest`` is unknown if ``recorded`` lacks one of its members, because
-    the hub may have dissolved that group.
+    For a group on an older revision than ``newest``, every member must be in ``recorded``.
+    Otherwise the hub may have dissolved the group, and the result is None.
     """
     if not newest.fallback:
         return newest if slot in recorded else None

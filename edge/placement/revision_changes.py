@@ -37,9 +37,9 @@ def is_unchanged(old: Deployment, new: Deployment, name: str, device: LabelledDe
 
 
 def is_unchanged_in_wave(old: Deployment, new: Deployment, name: str, wave: Wave) -> bool:
-    """Return whether a workload is unchanged on every device that a wave may have.
+    """Return whether the workload ``name`` is the same in two revisions, throughout one wave.
 
-    A wave that is not made of sites may have a device at any site.
+    If the wave lists sites, only their settings are compared. Otherwise those of all sites are.
     """
     before = old.workloads_by_name.get(name)
     after = new.workloads_by_name[name]

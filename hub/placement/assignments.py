@@ -2,17 +2,18 @@
 
 - A replica's term (its ownership counter) rises by one when it moves to another device, and only
   then. A replica bound to a device (`every`) never moves, so its term is 1.
-- A device creates replicated volumes only in term 1, so that term is skipped if they exist on
-  another device.
+- In term 1, a device creates a replica's replicated volumes empty. So a replica starts in a higher
+  term if its volumes already exist on another device.
 - A replica of a newer revision keeps its ID and term. In a rollout it gets the revision that the
   rollout gives it (`hub.rollouts.manager`), and does not move until then.
 - After a failover among devices, the hub adopts their owner and term (`hub.placement.takeovers`). A
   later move uses a term above all reported ones.
-- A replica moves only for a cause, whatever placement prefers. A drained device keeps an
-  ``available`` replica during the hand-over (`hub.placement.moves`), and those that its neighbours
-  will take over themselves (`hub.placement.drains`).
-- An at-most-once (``strict``) replica is unassigned during a move that no lease orders
-  (`hub.placement.fenced_moves`), and is never assigned beside its successor.
+- A replica moves only for a cause, such as a drain, and never just for a better placement.
+- A drained device keeps an ``available`` replica during the hand-over (`hub.placement.moves`). It
+  also keeps the replicas that its neighbours will take over themselves (`hub.placement.drains`).
+- An at-most-once (``strict``) replica is unassigned during a move, unless its lease alone keeps it
+  from running twice (`hub.placement.fenced_moves`). After a rename, it is never assigned under both
+  names.
 - An assignment that equals the last signed one is not signed again.
 """
 
@@ -152,9 +153,11 @@ def previous_replica_placements(current: CurrentPlacement) -> PreviousPlacements
 def _drop_superseded_replicas(old: Assignment, current: CurrentPlacement) -> Assignment:
     """Return a replaced device's last assignment, without the replicas that are outdated.
 
-    A replica is outdated if the new device of the same name has it, or has only other revisions of
-    its deployment. The old device is revoked, so its assignment never changes. Without this filter,
-    a later rollout would treat those replicas as still running.
+    The old device is revoked, so its assignment never changes. Without this filter, a later rollout
+    would treat its replicas as still running. A replica is outdated in two cases:
+
+    - The replacement device is assigned the same replica.
+    - The replacement device is assigned the same deployment, but only in other revisions.
     """
     status = current.statuses.get(NodeName(old.node))
     new = current.last.get(status.device, old) if status else old

@@ -3,10 +3,11 @@
 - A failover-enabled replica is handed over within its site without downtime: a neighbour takes it
   with the next term (takeover counter), and the drained device stops once that replica is healthy.
   The hub then adopts the higher term (`hub.placement.takeovers`).
-- The hub moves the replica itself if no online neighbour that holds the site failover plan passes
-  the placement filters, or if the hand-over times out.
-- A replica whose device moves its data is left to the scheduler (`edge.placement.data_moves`).
-- The scheduler does not know a replica that a rollout removes, so its neighbour is chosen here.
+- That neighbour must be online, have the site's failover plan, and pass the placement filters. If
+  there is none, or if the hand-over times out, the hub moves the replica itself.
+- If the drain moves data too, the scheduler places the replica (`edge.placement.data_moves`).
+- If a rollout is about to remove a replica, this module chooses the neighbour. The scheduler knows
+  only the newest revision, which lacks that replica.
 """
 
 from collections.abc import Iterator, Mapping

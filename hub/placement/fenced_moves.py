@@ -156,9 +156,10 @@ def _has_failed(
     """Return whether a replica's move to ``node`` is blocked only by an unreachable old device.
 
     The hub then waits for the lease to expire, instead of for a confirmation from that device
-    (``owner``). This applies only to a move within a site whose devices all support
-    `edge.site_features`. It does not apply if the old device last reported the replica in a
-    revision without failover.
+    (``owner``). Two more conditions must hold:
+
+    - The move stays within one site, whose devices all support `edge.site_features`.
+    - The old device last reported the replica with failover enabled, or did not report it.
     """
     if not fencing.is_within_upgraded_site(fences, owner.node, node):
         return False
@@ -203,12 +204,12 @@ def _own_lease(
     slot: Slot,
     node: NodeName,
 ) -> dict[Slot, float]:
-    """Return ``{slot: lease length}`` if a ``strict`` replica's move to ``node`` must wait.
+    """Return ``{slot: lease length}`` if a ``strict`` replica's move to ``node`` must wait, or {}.
 
-    The length is the longest in any revision that the old device may run. The result is empty if
-    the replica does not move or is not ``strict``. It is also empty if the site's voters prevent a
-    second copy by themselves: the replica stays ``strict``, within a site whose devices are all
-    upgraded.
+    The length is the longest in any revision that the old device may be running.
+
+    There is no wait if the replica stays ``strict`` and moves within an upgraded site
+    (`fencing.is_within_upgraded_site`). The voters there keep it from running twice.
     """
     if not _is_moving(owners, slot, node):
         return {}

@@ -1,26 +1,26 @@
 """Fencing: when an at-most-once (``strict``) replica may move without a split brain.
 
-A site's voters (its lease quorum members) prevent two copies within the site, but only the hub can
-prevent copies at two sites. A replica that was and stays ``strict`` therefore moves within an
-upgraded site in one decision, and the site finishes the move without the hub. In any other move, a
-``strict`` replica stays unassigned until:
+A site's voters keep a replica from running twice within the site, but only the hub can do so across
+sites. A site is *upgraded* if all its devices support `edge.site_features`. Within such a site, a
+replica that stays ``strict`` is reassigned at once, and the voters order the stop and the start.
 
-- the previous device has confirmed the assignment that removes it, and no device but the next one
-  reports it in any state other than waiting;
-- and, if the next device is at another site, a quorum of the previous site's voters holds a
-  failover plan without the replica, so they grant no more leases for it (`node.lease.protocol`).
-  Every other device there must have that plan too, as it may not have reported a takeover yet.
+In any other move, the replica stays unassigned until all of this is true:
 
-A revoked device confirms nothing. The voters ignore it, which stops its replica when its lease
-ends. A move to another site waits for that, including the longest extension for a restart. It
-waits as long for a replaced device, and for one that the voters have lost.
+- The old device has confirmed the assignment that removes the replica.
+- Every device except the new one reports the replica as waiting, or not at all.
+- For a move to another site: most voters of the old site have a failover plan without the replica,
+  so they grant no more leases for it (`node.lease.protocol`). The other devices there need that
+  plan too, because one of them may have taken the replica over without reporting it yet.
 
-A move that changes the mode within an upgraded site waits one lease for a previous device that the
-voters have lost. They no longer renew that lease, because their plan omits the replica.
+Some devices cannot confirm anything:
 
-Nor does a move within a site wait for an unreachable device that has lost the replica in a
-failover. Its last report is out of date, and it cannot run the replica without the site's lease.
-A lease at one site excludes nothing at another, so a move between sites does wait for it.
+- A revoked or replaced device, or one that most voters cannot reach, stops the replica when its
+  lease ends. A move to another site waits that long, including the longest extension for a restart.
+- If ``failover`` changes during a move within an upgraded site, and most voters cannot reach the
+  old device, the move waits for one lease. Their plan omits the replica, so they do not renew it.
+- An unreachable device may have lost the replica in a failover, and still list it in its last
+  report. A move within the site ignores that device, which cannot get the lease. A move to another
+  site waits for it, because each site grants its own leases.
 """
 
 from collections.abc import Iterable, Iterator, Mapping

@@ -1,7 +1,8 @@
-"""Lets a rollback move a replica off a device that lacks a value of the older revision.
+"""Lets a rollback move a replica off a device that lacks a ``@{key}`` value of the older revision.
 
-An update that needs no such value may have put the replica there. The device cannot start the older
-revision, so it keeps the failed one until the hub moves the replica.
+For example, revision 2 drops a placeholder, so the replica can move to a device without that value.
+If revision 2 fails, the device cannot start revision 1. It keeps the failed revision until the hub
+moves the replica.
 """
 
 from edge import substitution

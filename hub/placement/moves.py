@@ -137,8 +137,8 @@ def is_updated_without_data(
 ) -> bool:
     """Return whether a replica is due for an update while its device still waits for its data.
 
-    The replica may then leave its device, ``node``, even in the middle of a rollout. ``spec`` is
-    the revision that it should run, and ``place`` has the one that it is assigned.
+    The replica is then allowed to leave its device, ``node``, even in the middle of a rollout.
+    ``spec`` is the revision that it should run, and ``place`` is its present assignment.
     """
     if spec is None or node is None or node.volumes is None or spec[0].version <= place.version:
         return False

@@ -1,9 +1,10 @@
 """Decides which devices may restore a unit's volumes from a backup, or create them empty.
 
-A backup is older than any copy. So there is no permit while a device that is not revoked last
-reported the original or a copy, however long that device has been offline.
+The hub gives this permission as a `RestorePermit` in the device's assignment. It withholds the
+permission while another device's last report shows the original or a copy. A backup is older than
+both, so a restore would lose writes. An offline device counts until it is revoked.
 
-A replicated unit without backups gets a permit only for new volumes
+A replicated unit without backups gets permission only to create volumes that are new
 (`hub.placement.layout_edits.new_volumes`).
 """
 
@@ -26,9 +27,9 @@ RESTORE_SCHEMA = schemas.SCHEMA_VERSION_BY_FEATURE[schemas.SchemaFeature(Assignm
 
 
 class RestorePlanner:
-    """Decides which devices get a permit to restore or create volumes, in one scheduling run.
+    """Decides which devices may restore or create volumes, in one scheduling run.
 
-    It builds its indexes of the fleet only if a permit may be due.
+    It builds its indexes of the fleet only when they are needed.
     """
 
     def __init__(self, desired: DesiredPlacement, current: CurrentPlacement) -> None:
@@ -81,11 +82,10 @@ class RestorePlanner:
     def _leader_permits(
         self, device: DeviceStatus, place: ReplicaPlace, workload: Workload, names: Collection[str]
     ) -> Iterator[RestorePermit]:
-        """Yield a permit to restore a ``leader`` workload's volumes, if ``device`` is chosen.
+        """Yield the permission to restore a ``leader`` workload's volumes, if ``device`` is chosen.
 
-        Nothing is yielded while any device of the site may have a copy of the volumes ``names``.
-        Otherwise the first suitable device by name is chosen, and the others later copy the data
-        from it.
+        The first suitable device by name is chosen, and the others later copy the data from it. No
+        device is chosen while one at the site might still have a copy of the volumes ``names``.
         """
         site = [each for each in self._sites[device.site] if not each.is_revoked]
         slot = place.slot
@@ -106,8 +106,8 @@ class RestorePlanner:
         """Yield the replicas that a device has taken over, but cannot start without a restore.
 
         They are not in its assignment, because the hub accepts a takeover only once the replica
-        runs. A replica is yielded only if its assigned device no longer reports it. That device
-        might otherwise have restored the backup too.
+        runs. The assigned device must have reported that the replica is gone. Otherwise both
+        devices could restore the backup.
         """
         current = self._current
         for claim in (each for each in device.replicas if each.deployment in self._with_backup):

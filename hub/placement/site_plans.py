@@ -1,12 +1,13 @@
 """Builds each site's failover plan, which lets its devices fail over without the hub.
 
-- A replica can fail over if it is not bound to a device and its ``failover`` is not ``none``. It
-  appears once, in the plan of its owner's site, even during a hand-over. Replicas that other
-  devices call are listed too, so that they know the owner. So are those whose data is replicated or
-  moved, so that the neighbours get their deployment.
-- A replica that changes from ``none`` to ``strict`` has term 0 until its owner reports the change,
-  because no lease guards the old container. Voters grant the lease, but neighbours take nothing
-  over until the owner announces the update. Earlier releases wait only if they know of no owner.
+- The plan lists each replica that can fail over. A replica appears once, in the plan of its owner's
+  site, even during a hand-over.
+- It also lists the replicas that other devices call, so that the callers know the owner. It lists
+  those whose data is replicated or moved, so that the neighbours get their deployment.
+- While ``failover`` changes from ``none`` to ``strict``, the old container has no lease, so a
+  takeover could run the replica twice. The replica has term 0 until its owner reports the update.
+  In term 0, voters grant the lease, but neighbours wait for the owner to announce the update.
+  Neighbours with an earlier release wait only if they know of no owner.
 - Members are the approved devices that have reported at least once. The plan has what is needed to
   check their eligibility, and nothing volatile: no free disk space, and only the ports and host
   devices that some replica needs.
@@ -15,8 +16,8 @@
   size. New plans are therefore rate-limited, more so for large sites and while devices are still
   processing the last one. A moved replica or a removed device is published at once.
 - Whatever does not fit in one document is omitted and reported. While a device runs an earlier
-  release, the plan has only as many devices as that release accepts, and no per-site replicas.
-  A new device that would cost the site such replicas is left out instead (`hub.fleet.devices`).
+  release, the plan has only as many devices as that release accepts, and no per-site replicas. A
+  new device that would cost the site such replicas is left out instead (`hub.fleet.devices`).
 """
 
 import math
@@ -295,8 +296,8 @@ def _needs_record(inputs: FailoverPlanInput, place: ReplicaPlace, site: str) -> 
     """Return whether a failover plan must list a replica only so that a drain can move it.
 
     It must if the newest revision removes the replica, and the replica runs an old revision other
-    than the rollback target. A neighbour accepts such a revision only if it has learned it by
-    gossip, and it records that only for the replicas in the plan.
+    than the rollback target. Neighbours track which revision a replica runs only if the plan lists
+    it. Without the entry, they would refuse that old revision, and the drain could not move it.
     """
     targets = inputs.targets
     if "@" in place.slot or (place.deployment, place.version) not in targets.superseded:

@@ -67,11 +67,11 @@ def _at_reported_revision(place: ReplicaPlace, report: Report) -> ReplicaPlace:
 def _superseded_writer(
     slot: Slot, owners: ReplicaOwners, reports: Sequence[Report], targets: DeploymentsToSchedule
 ) -> int:
-    """Return the old revision in which a replica's owner reports it, if it has replicated data.
+    """Return the superseded revision in which a replica has written replicated data, or 0.
 
-    Return 0 unless that revision is neither the newest nor the rollback target. When the replica
-    follows its group in a takeover, it keeps at least this revision. The rest of the group may be
-    at an older one, which must not open the data that this revision has written.
+    A superseded revision is neither the newest nor the rollback target. The number comes from the
+    report of the replica's owner. When the replica follows its group in a takeover, it keeps at
+    least this revision. Otherwise the group's older revision would open data from a newer one.
     """
     own = (each for each in reports if slot in owners and each.node == owners[slot].node)
     for status in (each for report in own for each in report.replicas if each.slot == slot):
@@ -111,9 +111,10 @@ def reported_failovers(
 ) -> Iterator[ReplicaStatus]:
     """Yield the replicas in a device's status report that it has validly taken over.
 
-    Only takeovers with a higher term than the one in ``owners``, the hub's record, are yielded.
-    ``others`` has further devices' reports. If an update switches a replica's failover off, a
-    takeover stays valid until one of those shows that the update has been applied.
+    A takeover must have a higher term than the one in ``owners``, the hub's record.
+
+    If an update switches a replica's failover off, a takeover in the old revision is still valid.
+    That ends once a report in ``others``, from the other devices, shows the replica updated.
     """
     for replica in report.replicas:
         if "@" in replica.slot:  # it is tied to its device
@@ -139,9 +140,10 @@ def _is_updated(replica: ReplicaStatus, reports: Iterable[Report]) -> bool:
 
 
 def _is_settled(replica: ReplicaStatus) -> bool:
-    """Return whether a device really owns a replica, and awaits no lease, data or neighbour.
+    """Return whether a takeover is complete: the replica awaits no lease, data or neighbour.
 
-    A replica that waits only for a dependency counts, because it may need an update to start.
+    A replica that waits only for a dependency counts as complete. It may need an update before it
+    can start, and the hub sends that only to the device that it accepts as the owner.
     """
     holds = {each.code for each in replica.conditions if each.kind == conditions.HOLD}
     is_dependant = replica.state == "waiting" and holds == {"needs"}

@@ -1,27 +1,33 @@
 """The disruption limits (budget): which replicas of a rollout may be updated now.
 
-- A replica that is being updated counts as unavailable until it passes its health checks. One that
-  is rolling back counts until it is healthy. Any other unhealthy replica on an online device counts
-  too.
-- New replicas, and replicas that were failing before the rollout, do not count and are updated at
-  once.
-- So are replicas that the update leaves as they run, and those that lack their hardware.
-- In `rollout undo --now`, a replica counts only until it is healthy, as in a rollback.
-- A replica is not updated before its dependencies (``needs``). If one of them was failing before
-  the rollout, the replica does not count until its own update starts.
+These replicas count as unavailable:
+
+- A replica that is being updated, until it passes its health checks. In a rollback or in `rollout
+  undo --now`, it counts only until it is healthy.
+- Any other unhealthy replica on an online device.
+- A replica that goes offline during its update, until the progress deadline. The update is then
+  cancelled. It stays assigned if the new revision has started, or if the replica has replaced
+  another one, because a standby could otherwise take over neither the old nor the new one.
+
+These do not count:
+
+- A replica that is new, was failing before the rollout, is unaffected by the update, or lacks its
+  hardware. It is updated at once.
+- A replica whose dependency was failing before the rollout, until its own update starts.
+- A replica whose device delays the update (`hub.rollouts.delays`).
+- A replica that is past the deadline, once the rollout is done or rolling back. It would otherwise
+  block the others for ever.
+
+The order of updates:
+
+- A replica is updated after its dependencies (``needs``), and only while it is online.
+- A rollback reverts a replica before its dependencies on other devices. It does not wait for the
+  replica to become healthy, because that may need their rollback.
 - A leader is updated and rolled back after its standbys.
 - A replica that is down never blocks the update of its own dependencies or co-located replicas,
   because that update may repair it.
 - A replica that fails after its rollback, or waits for its operating hours, holds back only the
   replicas of its own workload.
-- A rollback reverts a replica before its dependencies on other devices, but does not wait for it
-  to become healthy, which may need their rollback.
-- An offline replica is not updated. If it goes offline during its update, it counts until the
-  progress deadline. Its update is then cancelled, unless it has started the new revision or
-  replaced another replica. A standby could then take over neither of the two.
-- A replica whose device delays the update (`hub.rollouts.delays`) does not count.
-- Once the rollout is done or rolling back, no replica counts beyond the deadline, so it cannot
-  block the others for ever.
 - A workload that no earlier wave has tested is updated on one device, until it has passed there.
 - With ``group_by = "site"``, only one device per site is updated at a time.
 """
@@ -172,9 +178,10 @@ def _safe_to_revert(
 ) -> Iterable[RolloutReplica]:
     """Return the candidates that can roll back without breaking a replica that still works.
 
-    This matters once a replica fails even after its rollback. The other replicas of its workload,
-    still on the new revision, may then be all that works, so their dependencies are not rolled
-    back. With ``together``, only the groups that are already broken are rolled back.
+    For example, ``web.1`` fails even after its rollback, while ``web.2`` still works on the new
+    revision. A dependency that only ``web.2`` uses then keeps the new revision too. Otherwise all
+    of ``web`` could go down. With ``together``, only the groups that are already broken are rolled
+    back.
     """
     broken = scope.broken_after_rollback
     if scope.together:
@@ -268,9 +275,9 @@ def _select(
 def _update_groups(
     scope: RolloutScope, candidates: Iterable[RolloutReplica]
 ) -> Iterator[list[RolloutReplica]]:
-    """Yield the replicas in update order, grouping those that are updated together.
+    """Yield the replicas in update order: each ``together`` group as one list, others singly.
 
-    A group may exceed the disruption limits; it is then updated when no other replica is.
+    A group that is larger than the disruption limits allow is updated while no other replica is.
     """
     groups: dict[str, list[RolloutReplica]] = {}
     # Devices with new values go first, so that a change to one site does not wait for all the

@@ -2,12 +2,13 @@
 
 - A device in a later wave gets reports from devices on which the revision passed its health checks,
   preceded by their join tokens and enrolment records.
-- So does a device that may take a replica over, in advance. Without them, a failover would start
-  the previous revision. For a new replica, it also gets those that open the owner's wave.
-- A device that must roll back gets reports from devices on which the revision failed. So does one
-  with a copy of the data, which the old revision may open only in a rollback.
-- It also gets the operator's latest rollout command, if that promotes, aborts or has ``--now``.
-  Other commands concern only the hub.
+- A standby gets such reports in advance. Without them, a failover would start the previous
+  revision. For a new replica, the standby also gets the reports that open the owner's wave.
+- A device that must roll back gets reports from devices on which the revision failed. A device with
+  a copy of the data gets them too. Without that proof of a rollback, it would refuse to start the
+  old revision on data that the new one has written.
+- A device also gets the operator's latest rollout command, if that promotes, aborts or has
+  ``--now``. Other commands concern only the hub.
 
 Reports change constantly, so the ones selected when a wave started are kept and stored. Otherwise
 each new report would be sent to a thousand devices, and its author may be drained by then. A report
@@ -445,10 +446,11 @@ def _with_moved_canary(
 ) -> tuple[SignedHealthReport, ...]:
     """Return ``selected`` plus the health report of a canary that has moved to another device.
 
-    The report is added only if ``selected`` has no passing one, and it is enough to open ``wave``.
-    It counts for the device that the canary came from. Devices with an older release do not accept
-    such reports. If the rollout has any such device, the reports of moved canaries are removed
-    instead.
+    The report counts for the device that the canary came from. It is added if ``selected`` has no
+    passing report, and this one is enough to open ``wave``.
+
+    Devices with an older release reject such reports. If the rollout has one of those devices, the
+    reports of moved canaries are removed from ``selected`` instead.
     """
     if state.scope.has_older_devices:
         return tuple(e for e in selected if sources.ledger.names.get(e.node) == e.device)

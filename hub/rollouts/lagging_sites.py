@@ -18,9 +18,9 @@ from hub.rollouts.models import RolloutInput, RolloutReplica, RolloutScope
 def select_replicas_to_catch_up(inputs: RolloutInput, *, is_updating: bool) -> UpdateSelection:
     """Select the replicas to update now to the rollback target, which their sites have missed.
 
-    The disruption limits apply as if that revision were rolling out. ``is_updating`` is whether the
-    real rollout has updates in progress. If so, no replica is selected, unless the limits allow all
-    replicas to be down.
+    The disruption limits apply as if that revision were rolling out. While the real rollout is
+    updating replicas (``is_updating``), none is selected, because the two together could exceed the
+    limits. That restriction is dropped if the limits allow all replicas to be down.
     """
     scope = inputs.scope
     memory = inputs.memory

@@ -52,9 +52,10 @@ def _waves_without_reporter(scope: RolloutScope, newest: Deployment) -> set[int]
     """Return the numbers of the waves that no longer have a replica to test the revision.
 
     Such a wave needs the health report of a canary that has moved to another device. Normally only
-    the first wave is checked. With waves by site, each wave but the last is checked, and only the
-    devices that it lists by name count. The reports of the site's other devices cannot open the
-    next wave by themselves.
+    the first wave is checked.
+
+    With waves by site, every wave but the last is checked. Only the devices that a wave lists by
+    name count, because reports from the site's other devices alone cannot open the next wave.
     """
     rollout = newest.rollout
     present = [unit for unit in scope.units if unit.online or unit.proved]

@@ -54,10 +54,10 @@ def with_standbys(units: tuple[RolloutReplica, ...]) -> tuple[RolloutReplica, ..
 
 
 def _with_dependants_waves(units: Sequence[RolloutReplica]) -> tuple[RolloutReplica, ...]:
-    """Return the replicas, with each exempt one in the earliest wave of the replicas that need it.
+    """Move each held or stopped replica into the earliest wave of the replicas that depend on it.
 
-    A replica is exempt from being a canary if it is stopped, or kept on a revision by `rollout
-    hold`. It is then normally in the last wave, but its dependants cannot be updated before it.
+    Such a replica cannot be a canary, so it is normally in the last wave. But a replica is updated
+    only after its dependencies, so a dependant in an earlier wave would wait for ever.
     """
     earliest: dict[str, int] = {}
     for unit in units:

@@ -5,9 +5,11 @@ earlier waves, and there are enough signed health reports for the next wave's de
 (`edge.rollout`). An operator's promote starts it regardless. A blue-green rollout is done only when
 the operator promotes it.
 
-The progress deadline limits every wait, except those for offline devices, for the disruption limits
-that they exhaust, for an update window, for a busy application, for operating hours and for
-readings.
+The progress deadline does not run while the rollout waits only for:
+
+- offline devices, or the share of the disruption limits that they use up;
+- an update window or a busy application;
+- a workload's operating hours, or the sensor readings that ``fail_on`` needs.
 """
 
 from collections.abc import Collection, Iterable
@@ -53,9 +55,11 @@ def advance_waves(inputs: RolloutInput, *, is_halted: bool) -> RolloutProgress:
 def awaits_only_sites(inputs: RolloutInput, delays: Delays) -> bool:
     """Return whether a rollout is complete, except for sites that delay their own update.
 
-    The last wave must be open, and each remaining replica must wait for its update window or a busy
-    application. Waiting for the sensor readings of ``fail_on`` counts too, because a production
-    line may be idle, but only if the workload has passed its checks elsewhere.
+    The last wave must be open, and each remaining replica must wait for one of these:
+
+    - Its update window, or a busy application.
+    - Sensor readings for ``fail_on``, which an idle production line does not send. Its workload
+      must have passed on another device.
     """
     memory = inputs.memory
     last = len(inputs.rollout.waves) - 1
@@ -149,9 +153,10 @@ def _revoked_wave_devices(inputs: RolloutInput) -> list[str]:
 def _start_times(inputs: RolloutInput, active: Iterable[RolloutReplica]) -> Iterable[float]:
     """Return the times from which the progress deadline counts, one for each replica in an update.
 
-    Normally that is when its update began. But if none of the ``active`` replicas has the new
-    revision, replicas that went offline during their update may be using up the disruption limits.
-    No other update can begin until those time out, so their timeout is returned instead.
+    Normally that is when its update began. But a replica that went offline during its update uses
+    up the disruption limits until it times out. If all ``active`` replicas still wait for their
+    turn, the time of that timeout is returned. Otherwise the rollout would pause before they could
+    start.
     """
     scope = inputs.scope
     changing = inputs.memory.changing

@@ -5,7 +5,8 @@
 - The first turn is a canary. After it, ``max_unavailable`` and ``group_by`` apply as in a rollout:
   replicas that are down count too, unless they were down before the rotation.
 - With values or waves per site, the turns go site by site, and the whole first site is the canary.
-- After a failure no turn begins, but if a single site fails with its own values, the others go on.
+- After a failure, no further turn begins. But if only one site fails, with values that are specific
+  to it, the other sites continue.
 - A device in its turn gets any later value at once.
 - A device whose application is busy keeps its turn, but only its own site waits for it.
 - An offline device has its turn when it reconnects. Devices without replicas get the values last.

@@ -370,9 +370,10 @@ def _source(
 def _can_roll_back(spec: RolloutSpec, slot: Slot, status: DeviceStatus, *, is_new: bool) -> bool:
     """Return whether the previous revision has this replica and may run on the device ``status``.
 
-    If the hub has lost that revision, the result is True, because devices keep it on disk. If the
-    revision uses a ``@{key}`` placeholder that has no value on the device, the result is False only
-    if the replica ``is_new``. An existing replica may be unable to leave its device.
+    If the hub has lost that revision, the result is True, because devices keep it on disk.
+
+    For a replica that ``is_new``, the device must also have the revision's ``@{key}`` values. An
+    existing replica is exempt, because it may be unable to leave its device.
     """
     before = spec.previous
     if before is None:

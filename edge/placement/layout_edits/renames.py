@@ -43,9 +43,9 @@ def exclude_each_other(
 ) -> bool:
     """Return whether two ``strict`` replicas may be one replica before and after a rename.
 
-    They must then not run at once. Each argument is a replica ID with a summary of its revision. If
-    both IDs have the same form, their number, site or device must match. If ``every`` has changed
-    the form, any old replica may correspond to any new one.
+    They must then not run at once. Each argument is a replica ID with a summary of its revision.
+    For example, ``db.1`` can have become ``pg.1``, but not ``pg.2``. If ``every`` has changed, as
+    from ``db.1`` to ``db~north``, any old replica can match any new one.
     """
     slot, outline = first
     other, other_outline = second

@@ -99,8 +99,8 @@ def _changed_while_offline(
 ) -> Iterator[Slot]:
     """Yield the replicas that this decision moves off an offline device, or updates on one.
 
-    A replica is yielded only if it has replicated volumes and a term above 1, because its device
-    then creates the volumes only with the hub's permission. Replicas with backups are left to
+    Only replicas with replicated volumes and a term above 1 count. In such a term, a device needs
+    the hub's permission to create the volumes. Replicas with backups are left to
     `hub.placement.restores`.
     """
     for device in (each for each in current.statuses.values() if not each.is_reporting):

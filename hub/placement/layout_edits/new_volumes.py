@@ -1,9 +1,12 @@
 """Decides whether a replica's replicated volumes are new, so that its device may create them.
 
-By itself, a device creates them only in the replica's first term. In a later term it needs the
-hub's permit, because it does not know whether another device has the volumes. There are two cases:
-an edit adds a volume to a replica that moves or has moved, or a removed replica is deployed again.
-If the replica's last device is offline, the permit waits for its report (`former_owners`).
+By itself, a device creates them only in the replica's first term. In a later term, the data could
+be on another device, so it needs the hub's permission (a `RestorePermit`). That happens if:
+
+- an edit adds a volume to a replica that moves or has moved;
+- or a removed replica is deployed again.
+
+If the replica's last device is offline, the hub first waits for its report (`former_owners`).
 """
 
 from collections.abc import Collection
@@ -73,8 +76,8 @@ class NewVolumes:
     def _is_returning(self, place: ReplicaPlace) -> bool:
         """Return whether a replica is only now being added, perhaps after it was removed earlier.
 
-        That is so if the preceding revision lacks it, no device is assigned it at this revision,
-        and it is not in the middle of a move.
+        The preceding revision must lack the replica, and this must be its first assignment in the
+        present revision. A replica that is unassigned only because it is moving does not count.
         """
         history = self._desired.history
         preceding = place.version - 1
@@ -88,9 +91,9 @@ class NewVolumes:
     def _is_first_use(self, slot: Slot, revision: Deployment, names: Collection[str]) -> bool:
         """Return whether no earlier revision has used these volumes, so no device can have them.
 
-        Revisions from before a deletion of the deployment are normally ignored, because an operator
-        may have removed their volumes since. They do count while a device that could still have
-        those volumes is not reporting.
+        If the deployment was deleted and created again, the revisions before the deletion are
+        ignored, because an operator may have removed their volumes. They count again while a device
+        that could still have those volumes is offline.
         """
         history = self._desired.history
         fallback = history.deployment(revision.name, revision.fallback)
@@ -127,12 +130,13 @@ class NewVolumes:
         return any(self._separators.get(key, set()) - {separator} for key in keys)
 
     def lacked_volumes(self, owner: ReplicaOwner, slot: Slot, names: Collection[str]) -> bool:
-        """Return whether a replica's last device has reported that the volumes never existed.
+        """Return whether the report of a replica's last device shows that volumes never existed.
 
-        ``owner`` is that device, and ``names`` are the volumes. It is not enough that the device
-        lacks them, because it may have been waiting for data that exists elsewhere. The result is
-        also False if the device was waiting for other volumes of the replica. The hub's permission
-        to create volumes would let a rollback create those empty.
+        ``owner`` is that device, and ``names`` are the volumes. The device must lack them, and must
+        not have been waiting for their data from another device.
+
+        It must not have been waiting for the replica's other volumes either. Otherwise a rollback
+        could use the hub's permission to create those empty, although their data exists.
         """
         former = self._current.statuses.get(owner.node)
         if former is None or former.volumes is None:

@@ -87,10 +87,10 @@ def restored_copy_reason(
 ) -> str:
     """Return why a replica that moves to another site must wait for its old site, or "".
 
-    ``before`` and ``after`` are its old and new device. It waits while a device of the old site
-    reports it, under its present or an earlier name, although the failover plan no longer lists it.
-    That happens if the site rolled a rename back without the hub. Devices that lack the newest plan
-    are checked by `fencing.fencing_wait_reason`.
+    ``before`` and ``after`` are its old and new device. A site that rolls a rename back without the
+    hub can start a replica that its failover plan no longer lists. So the move waits while any
+    device there still runs the replica, under its present or an earlier name. Devices that lack the
+    newest plan are checked by `fencing.fencing_wait_reason`.
     """
     holder = current.statuses.get(before)
     plan = current.plans.get(holder.site) if holder else None

@@ -1,7 +1,8 @@
 """Lets a rollout return a replica to unreplicated volumes that a new revision mounts again.
 
-The scheduler moves a replica that gains such volumes (`edge.placement.locality`). It compares with
-its last decision, but a rollout may reach the replica many decisions later.
+The scheduler moves a replica to such volumes (`edge.placement.locality`), but notices the new mount
+only in its first decision after the deploy. A rollout may update the replica much later. Without
+this module, the replica would then stay where it is and start with empty volumes.
 """
 
 from collections.abc import Iterable, Mapping

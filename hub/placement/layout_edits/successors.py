@@ -59,8 +59,8 @@ def stored_predecessors(
 ) -> dict[Slot, float]:
     """Return the IDs that a ``strict`` replica may have had before a rename, with lease lengths.
 
-    They are looked up in the revisions that the hub still stores. A numbered replica must not run
-    at the same time as any of them, even at another site.
+    They are looked up in the revisions that the hub still stores. A numbered replica (``db.1``) can
+    move between sites, so it must wait for these IDs to stop at every site.
     """
     replica = (slot, outline_revision(*spec))
     return {

@@ -59,9 +59,11 @@ def find_waiting_successors(
 ) -> dict[Slot, Slot]:
     """Return new ID → old ID for the renamed replicas that must not start with empty volumes.
 
-    These are replicas with replicated volumes that are assigned for the first time now, while the
-    old device has not reported whether it has the volumes. One that stays on that device is left
-    out, unless it may have been waiting for its data there.
+    A replica is included if all of this is true:
+
+    - It has replicated volumes, and this decision assigns its new ID for the first time.
+    - Its old device has not reported whether it has the volumes.
+    - It goes to another device, or it may have been waiting for its data on the old one.
     """
     waiting = {}
     for old, held in desired.unreported.items():

@@ -27,9 +27,9 @@ def withheld_replicas(
 ) -> Iterator[str]:
     """Yield the replicas that must stay unassigned, as an unfinished rollout removed them.
 
-    That rollout was superseded by the current one, whose rollback target still has them. If they
-    started again, they would run beside the replicas that replaced them, or apart from their
-    ``together`` group.
+    For example, revision 2 has renamed ``a`` to ``b`` at one site, when revision 3 supersedes it.
+    The rollback target, revision 1, still has ``a``. If ``a`` started again at that site, it would
+    run beside ``b``, or apart from its ``together`` group.
     """
     superseded = {each.version for each in spec.superseded.values()}
     by_site: dict[str, set[int]] = {}
