@@ -87,8 +87,8 @@ def upload_images(fleet: Fleet, draft: PreparedDeploy) -> None:
 def as_continuation(fleet: Fleet, draft: PreparedDeploy, newest: Deployment) -> PreparedDeploy:
     """Return ``draft`` marked to continue the unfinished rollout of ``newest`` at its current wave.
 
-    The new revision inherits that rollout's pause and promotions. It must have the same rollback
-    target, so that sites which have already passed their health checks count for it too.
+    The new revision inherits that rollout's pause and promotions. The caller must give it the same
+    rollback target as ``newest``. Otherwise sites that have already passed would be tested again.
     """
     control = fleet.snapshot.documents(f"control/{newest.name}").controls.get(newest.name)
     inherited = control if control and control.target == newest.version else None

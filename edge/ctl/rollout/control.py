@@ -147,15 +147,16 @@ def last_wave_to_force_start(
     *,
     is_unproved: bool = False,
 ) -> int:
-    """Return the ``wave`` of a new rollout command: the last wave to start without health checks.
+    """Return the index (from 0) of the last wave that a new rollout command forces to start.
 
-    The index counts from 0. A promote forces the next wave, or only the current wave if some of its
-    devices are blocked. A resume forces the next wave if too few devices are healthy to start it
-    (``is_unproved``). Other commands keep the value of the previous command ``before``, which they
-    replace on the devices.
+    A forced wave does not wait for the health checks of earlier waves.
 
-    Waves before this index also stop waiting for the metric readings that ``fail_on`` needs. To end
-    that wait in the last wave, the result is one more than the last index.
+    - A promote forces the next wave. If some devices are blocked, it forces only the current one.
+    - A resume forces the next wave if too few devices are healthy to start it (``is_unproved``).
+    - Any other command repeats the index of the previous command, ``before``, which it replaces.
+
+    Waves before the index also stop waiting for the metric readings that ``fail_on`` needs. To end
+    that wait in the last wave, a promote returns the last index plus one.
     """
     carried = before.wave if before is not None and before.target == rollout.version else 0
     if action == "resume" and is_unproved:

@@ -65,11 +65,11 @@ def free_secrets(fleet: Fleet, revision: Deployment, versions: Mapping[str, int]
 
 
 def record_undo(fleet: Fleet, revision: Deployment) -> None:
-    """Mark the newest revision as an undo, so that `undo --now` finishes rather than reverts it.
+    """Record that the newest revision is an undo, by signing a rollout command.
 
-    The mark is a signed rollout command. It is needed only if an update window or a ``busy`` probe
-    can delay the rollout. It is omitted if the hub or a device is too old for it, because they
-    could then not read later commands.
+    Otherwise a later `rollout undo --now` would revert this undo, instead of speeding it up. The
+    command is needed only if an update window or a ``busy`` probe can delay the rollout. It is
+    skipped if the hub or a device is too old for it, because they could not read later commands.
     """
     has_window = revision.rollout is not None and revision.rollout.window is not None
     if not (has_window or revision.lets_sites_wait):

@@ -14,8 +14,9 @@ from edge.errors import RequestError, TrustError
 def fetch_by_replica(fleet: Fleet, rows: Iterable[ReplicaRow]) -> dict[str, Deployment]:
     """Return the revision that each outdated replica would run on its new device after a move.
 
-    The keys are replica IDs; replicas on the newest revision are omitted. So are those whose
-    revision cannot be loaded, which is safe because the devices decide by their own documents.
+    The keys are replica IDs. A replica is omitted if it is on the newest revision, or if its
+    revision cannot be loaded. An omission is safe, because the devices choose the revision
+    themselves.
     """
     groups: dict[tuple[str, int], list[ReplicaRow]] = {}
     for row in rows:

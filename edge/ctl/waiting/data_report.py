@@ -251,8 +251,8 @@ def undo_advice(fleet: Fleet, deployment: Deployment, first_failed: int) -> str:
 def _last_working_revision(fleet: Fleet, newest: Deployment, failed: int) -> Deployment | None:
     """Return the last revision before number ``failed`` that is believed to have worked, or None.
 
-    Stopped and rolled-back revisions are skipped. So is a revision if a later one has an older
-    rollback target, which shows that it never passed its health checks.
+    Stopped and rolled-back revisions are skipped, and so are those that never passed. For example,
+    if revision 5 has the rollback target 3, then revision 4 never passed.
     """
     rows = fleet.hub.revisions(newest.name)
     rolled_back = {row.version for row in rows if row.is_rolled_back}

@@ -110,9 +110,8 @@ class Drain(Operation[FleetRows], kw_only=True):
     def _unstopped_replicas(self, rows: FleetRows) -> str:
         """Return an error that names the replicas which a sick, drained device still runs, or "".
 
-        A device that hangs can neither stop a replica nor report that it has. Its replicas that can
-        fail over are not named, because the neighbours send their traffic to the new replica
-        anyway.
+        On a device that hangs, replicas with failover are ignored. Such a device can never confirm
+        the stop, and its neighbours already send their traffic to the new replica.
         """
         hung = {row.name for row in rows.nodes if _is_hung(row)}
         serving = [
@@ -165,10 +164,10 @@ class Drain(Operation[FleetRows], kw_only=True):
     def _unhealthy_successors(
         self, replicas: Iterable[ReplicaRow], states: Collection[str]
     ) -> Iterator[str]:
-        """Describe the evicted services in ``states`` that are unhealthy on their new device.
+        """Describe the evicted services that are unhealthy on their new device.
 
-        Whether it was healthy before the drain does not matter, because it may have been starting
-        or updating then.
+        Only replicas whose state is in ``states`` count. A replica that was unhealthy before the
+        drain counts too, because it may only have been starting or updating then.
         """
         drained = self.tracker.requests
         evicted = {each.slot for each in self.before if each.node in drained and not each.job}

@@ -130,10 +130,10 @@ class MoveTracker(Struct, kw_only=True):
         return f"{problem}; keep {sources}, and see `edgectl volumes`"
 
     def _has_data_to_move(self, row: NodeRow) -> bool:
-        """Return whether a device that replicas are leaving is the primary of data that must move.
+        """Return whether a device that replicas are leaving still has original data to hand over.
 
-        It may have become the primary only recently, in a failover. With ``--leave-data``, only
-        data that has copies counts.
+        That includes data whose primary it has only just become, in a failover. With
+        ``--leave-data``, only data that has copies counts.
         """
         if row.name not in self.requests:
             return False

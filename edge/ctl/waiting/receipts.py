@@ -48,10 +48,11 @@ class Receipts(Struct, kw_only=True):
 def ended_handovers(nodes: Sequence[NodeRow], drained: Collection[str] = ()) -> frozenset[str]:
     """Return the IDs of the data handovers that ended before this `move` or `drain` began.
 
-    They are stored in `Receipts.earlier`, so that they are not mistaken for proof of this command's
-    success. A handover in progress is left out, because the command may be completed by it. One
-    that brings data to the ``drained`` devices counts as ended anyway: if the drain sends the data
-    back, the two handovers would otherwise form a loop.
+    The caller ignores them (`Receipts.earlier`), or an old handover would pass for this command's
+    success. A handover in progress is left out, because it may be the one that this command needs.
+
+    A handover onto a ``drained`` device always counts as ended. Otherwise, when the drain sends the
+    data back, the records would lead in a circle (n1 → n2 → n1) and the data could not be traced.
     """
     sources = {row.id for row in nodes if row.name in drained}
     known = set()

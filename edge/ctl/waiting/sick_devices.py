@@ -1,4 +1,7 @@
-"""Stops waiting for a revision without a rollout once only sick devices are left to update."""
+"""Ends the wait of a deploy once only sick devices are left to update.
+
+This applies to a revision that is deployed without a rollout.
+"""
 
 from msgspec import Struct
 
@@ -40,7 +43,10 @@ class SickDeviceWait(Struct):
 
 
 def _stuck_replicas(view: RolloutView, status: Status) -> list[ReplicaRow]:
-    """Return the unfinished replicas on sick devices; none while another replica may progress."""
+    """Return the replicas on sick devices that have not finished their update.
+
+    The list is empty while another unfinished replica waits for anything but a dependency.
+    """
     awaited = (each for each in view.units if not (each.proved or each.missing_need))
     unfinished = {(each.slot, each.node) for each in awaited if each.node}
     rows = [row for row in status.replicas if (row.slot, row.node) in unfinished]

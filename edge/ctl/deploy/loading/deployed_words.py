@@ -20,10 +20,13 @@ from edge.secrets.secret_files import SECRET_FILES_FEATURE
 
 
 def load_state(fleet: Fleet, parsed: Manifest, scripts: Sequence[PlainWordScript]) -> DeployedState:
-    """Return what is already deployed of the web scripts that may contain credentials.
+    """Return the deployed state that decides whether to encrypt a project's web ``scripts``.
 
-    The result has the paths that the newest revision has encrypted, and the possible credentials
-    that it has in plain text. It also names the workloads whose devices cannot receive secrets.
+    The result has three sets:
+
+    - the paths that the newest revision already encrypts;
+    - the suspected credentials in ``scripts`` that it already has in plain text;
+    - the workloads whose devices cannot receive secrets.
     """
     before = fleet.snapshot.deployment(parsed.name)
     workloads = before.workloads if before else ()

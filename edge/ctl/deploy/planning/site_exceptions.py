@@ -80,8 +80,8 @@ def choose_canaries(
 ) -> list[RolloutDevice]:
     """Return the devices that may be canaries: those at sites that are neither held nor stopped.
 
-    If every site is held or stopped, that may apply to only some workloads. The result is then the
-    devices that run at least one of the other workloads.
+    If every site is held or stopped, return the devices that still run a workload which is itself
+    neither held nor stopped.
     """
     stops = current_stops(fleet, revision.name)
     exempt = {*revision.held_sites, *stops}

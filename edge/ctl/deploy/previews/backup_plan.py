@@ -23,7 +23,10 @@ LOCAL_SPACE = (
 
 
 def add_backups(plan: DeployPlan, inputs: ImpactInput) -> DeployPlan:
-    """Return the deploy preview with the effects of ``backup`` and of ``copies = 0``."""
+    """Add lines and warnings about backups and local restore points to a deploy preview.
+
+    They cover the workloads with ``backup``, and those with ``copies = 0`` in ``replicate``.
+    """
     lines: list[Prediction] = []
     warnings = [*_ended_backups(inputs), *_ended_exclusions(inputs)]
     for workload in inputs.after.workloads:
@@ -138,7 +141,7 @@ def _backed_up_volumes(deployment: Deployment) -> set[str]:
 
 
 def _ended_exclusions(inputs: ImpactInput) -> Iterator[str]:
-    """Warn that a volume loses its backup exclusion when it is unmounted but kept."""
+    """Warn that a volume with excluded files is backed up in full once no workload mounts it."""
     if not any(each.backup for each in inputs.after.workloads):
         return
     entries = (entry for e in inputs.old_workloads.values() for entry in e.excluded_from_backup)

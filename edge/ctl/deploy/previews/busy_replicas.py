@@ -17,7 +17,7 @@ def find_leaving(
 ) -> list[ReplicaChange]:
     """Return the planned moves and removals of replicas whose ``busy`` probe can delay updates.
 
-    ``running`` is the revision in effect, whose probes count.
+    The probes are looked up in ``running``, the revision that is in effect before this deploy.
     """
     leaving = (each for each in changes if each.kind in {"moved", "removed"})
     return [each for each in leaving if running and busy.is_protected(running, each.workload)]

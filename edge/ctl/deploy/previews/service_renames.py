@@ -10,7 +10,8 @@ from edge.services import policy
 def lost_name_warnings(before: Deployment | None, after: Deployment) -> Iterator[str]:
     """Warn of each likely rename of a service that other workloads call by its name.
 
-    Devices add no alias themselves, because a wrong guess would send data to another program.
+    The warning suggests an alias for the old name. Tutti does not add one by itself: if it guessed
+    the rename wrongly, the callers would send their data to an unrelated service.
     """
     if before is None or not after.fallback:
         return

@@ -53,8 +53,10 @@ def find_site_problem(
     """Return why a site could not elect a leader for a workload of a new revision, or "".
 
     ``inputs`` has the new revision, the devices and the voters. ``running`` are the IDs of the
-    present replicas. A site that already runs the workload is not checked if the placement settings
-    are the same as in ``before``, so that it cannot block an update for the other sites.
+    present replicas.
+
+    A site is skipped if it already runs the workload, and the placement settings are the same as in
+    ``before``. Otherwise one site that has lost a device could block the update of all others.
     """
     own = {slot for slot in running if deployment_of(slot) == inputs.deployment.name}
     for workload in inputs.deployment.workloads:

@@ -50,8 +50,9 @@ def _count_hosts(
 ) -> dict[int, dict[str, int]]:
     """Return wave index → workload → the number of working devices that run it in that wave.
 
-    The last wave is left out. In the first wave that has a workload, its count is at least one, so
-    that its test is never skipped. ``name`` is the deployment's name.
+    The last wave is left out. A workload counts at least 1 in its earliest wave, even if its
+    devices there are all down. Otherwise later waves would get it untested. ``name`` is the
+    deployment's name.
     """
     wave_of = finder(name, rollout)
     tested: set[str] = set()

@@ -1,10 +1,11 @@
 """`edgectl rollout undo`: picks the revision to roll back to, and its rollout.
 
 An undo signs the content of an old revision as a new revision. It uses the newest revision's
-rollout settings, and gets its own rollback target like any other. By default it restores the newest
-revision's rollback target, or else the previous revision. That default skips the revisions that
-`edgectl scale`, `stop`, `start`, `move` and `rollout hold` created, and keeps the replica counts
-that `scale` and `stop` have set (the overrides). Held sites stay held after every undo.
+rollout settings, and gets its own rollback target like any other. Held sites stay held.
+
+By default it restores the newest revision's rollback target, or else the previous revision. It
+skips revisions that were created by `edgectl scale`, `stop`, `start`, `move` or `rollout hold`. It
+also keeps the replica counts that `scale` and `stop` have set (the overrides).
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence

@@ -116,9 +116,11 @@ def _with_spare_canary(
     """Add a second canary to a one-device first wave, if the deployment has deploy keys.
 
     `edgectl release` cannot change the waves, so losing the only canary would block releases. The
-    second device comes from the next wave, and must run all of the canary's workloads. It is not
-    taken if that would empty a wave that names its devices, or all later waves. If the first wave
-    is a site, the device must be the only one at its own site.
+    second canary is taken from the next wave, on these conditions:
+
+    - It runs all workloads of the first canary.
+    - Some device remains in the later waves. If the next wave lists its devices, one remains there.
+    - If the waves consist of sites, it is the only device at its site.
     """
     waves = list(rollout.waves)
     canary = next((each for each in fleet if waves[0].nodes == (each.name,)), None)
@@ -196,9 +198,10 @@ def rollback_target(
     """Return the number of the revision that a new one would roll back to; 0 for none.
 
     ``before`` is the newest revision so far, ``status`` the state of its rollout, and ``control``
-    its last rollout command. The result is ``before`` if it had no rollout, or if it passed its
-    health checks for every workload and awaits no promotion. Otherwise it is the rollback target of
-    ``before``.
+    its last rollout command.
+
+    The result is normally ``before``. If ``before`` has a rollout that has not passed, or that
+    still awaits a promote, the new revision inherits the rollback target of ``before`` instead.
     """
     if before is None:
         return 0
@@ -232,10 +235,12 @@ def failing_target_warnings(deployment: Deployment, rows: Iterable[ReplicaRow]) 
 def _has_passed(status: RolloutRow) -> bool:
     """Return whether a revision passed for every workload, and so can be a rollback target.
 
-    The rollout must have reached every wave that has replicas, because devices accept a rollback
-    target regardless of their wave. Once a rollout is done, workloads that were offline or also
-    fail on the old revision do not count. They would otherwise keep the old rollback target for
-    ever.
+    The rollout must have reached every wave that has replicas. Otherwise a later rollback would put
+    this revision on the remaining devices without waiting for their waves.
+
+    Once the rollout is done, a workload is ignored if it was offline or fails on the old revision
+    too. Otherwise one such workload would make every later rollback return to the same old
+    revision.
     """
     units = status.units
     if status.phase in ROLLBACK_PHASES or any(each.unverified == "failed" for each in units):

@@ -1,6 +1,7 @@
-"""Finds a volume that a deploy mounts again, but that is not with its replica's other volumes.
+"""Refuses a deploy after which a replica's volumes would be on two different devices.
 
-On either device, the replica or its group would start with an empty or an outdated volume.
+For example, a volume is unmounted, the replica moves, and the new revision mounts the volume again.
+On either device, the replica would start with one volume empty or outdated.
 """
 
 from collections.abc import Collection, Iterator
@@ -12,9 +13,10 @@ from edge.placement import colocation, locality, replicated, slot_kinds, volumes
 
 
 def separated_volume_problem(inputs: ImpactInput, changes: Collection[ReplicaChange]) -> str:
-    """Return an error if a volume that is mounted again is not with the replica's other volumes.
+    """Return an error if a replica mounts an old volume again that is on another device, or "".
 
-    For a ``together`` group, the volumes of all members count. Returns "" if all are on one device.
+    The old volume must be on the same device as the volumes that the replica already mounts. For a
+    ``together`` group, the volumes of all members count.
     """
     units: dict[str, list[ReplicaChange]] = {}
     for change in changes:

@@ -75,7 +75,10 @@ def _reused_name_warnings(inputs: ImpactInput, changes: Sequence[ReplicaChange])
 
 
 def _rename_warnings(inputs: ImpactInput, changes: Sequence[ReplicaChange]) -> Iterator[str]:
-    """Warn of a ``strict`` rename at a site with an older release, where both names may run."""
+    """Warn that a renamed ``strict`` workload may run under both names at once.
+
+    That can happen at a site where some device still runs an older release of Tutti.
+    """
     exposed = _devices_at_mixed_sites(inputs)
     for new, names in strict_predecessors(inputs.before, inputs.after).items():
         for old in sorted(names):

@@ -82,8 +82,8 @@ def overlap_warnings(
 def _newly_edited(progress: EditProgress, after: Deployment) -> set[str]:
     """Return the workloads for which the new revision ``after`` is a layout edit.
 
-    A workload that ``after`` adds counts too if one that an earlier revision removed still runs.
-    The two steps together may be a rename.
+    A rename in two steps counts too. For example, revision 2 removes ``a``, and ``after`` adds
+    ``b`` while ``a`` still runs.
     """
     effective = progress.effective
     workloads = effective.workloads_by_name
@@ -151,7 +151,7 @@ def _is_pending(row: ReplicaRow) -> bool:
 def _is_numbered_predecessor(row: ReplicaRow, progress: EditProgress) -> bool:
     """Return whether a numbered replica (``web.2``) no longer belongs to the current revision.
 
-    Its successor after a rename can be at any site.
+    If it was renamed, the new replica can be at any site, so it can overlap a new edit anywhere.
     """
     workload = progress.effective.workloads_by_name.get(row.workload)
     return parts_of(row.slot)[1] == "." and not _is_replica_of(row, workload)

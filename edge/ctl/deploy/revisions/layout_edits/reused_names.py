@@ -46,11 +46,11 @@ def unordered_rename_problem(
 
 
 def _stay_apart(old: Workload, new: Workload, newest: Deployment, after: Deployment) -> bool:
-    """Return whether two similar workloads are meant for different devices, and so are no rename.
+    """Return whether two similar workloads select different devices, which rules out a rename.
 
-    That is so if their ``sites`` or ``require`` differ, and neither name changes these settings
-    between the two revisions. One site's workload then merely gets the configuration that another
-    site's had.
+    ``old`` and ``new`` must differ in ``sites`` or ``require``, and each must keep these settings
+    from revision ``newest`` to ``after``. For example, ``db-south`` merely gets the configuration
+    that ``db-north`` had.
     """
     successor = after.workloads_by_name.get(old.name, old)
     predecessor = newest.workloads_by_name.get(new.name, new)
@@ -64,9 +64,12 @@ def _selectors(workload: Workload) -> tuple[set[str], Mapping[str, str]]:
 def possible_renames(before: Deployment, after: Deployment) -> dict[str, list[str]]:
     """Map old workload names to their likely new names, in a deploy that also reuses a name.
 
-    This is a guess, so it justifies only a warning. At least one workload of a pair must be
-    ``strict``. If both are, and only one of the two names is reused, that is enough. Otherwise a
-    setting, such as the image or a volume, must have passed from the old name to the new one.
+    A name is reused if it exists in both revisions. The result is a guess, so it justifies only a
+    warning. A pair of workloads counts as a rename in two cases:
+
+    - Both are ``strict``, and exactly one of their names is reused.
+    - At least one is ``strict``, a name is reused, and a setting such as the image or a volume has
+      passed from the old name to the new one.
     """
     renames: dict[str, list[str]] = {}
     for old, new in product(_changed_programs(before, after), _changed_programs(after, before)):
@@ -144,10 +147,10 @@ def _is_same_program(old: Workload, new: Workload) -> bool:
 
 
 def _other_name(workload: Workload, own: Deployment, newest: Deployment, other: Deployment) -> str:
-    """Return the name that a ``strict`` workload may have in revision ``other``, or "".
+    """Guess which name a ``strict`` workload of revision ``own`` has in revision ``other``, or "".
 
-    ``workload`` is from revision ``own``. This guesses at two renames in a row: one between ``own``
-    and ``newest``, and one between ``newest`` and ``other``.
+    ``newest`` is the revision between the two. If it has a workload that ``own`` lacks, a rename is
+    assumed. The guess is then a ``strict`` workload that ``other`` has and ``own`` lacks.
     """
     is_job = workload.run is not None
     is_renamed = any(bool(each.run) == is_job for each in _only_in(newest, own))
