@@ -379,9 +379,9 @@ class ReconcilerCore(Struct, kw_only=True):
     def _mark_unverified(self, replicas: Iterable[Replica], plan: ReconcilePlan) -> ReconcilePlan:
         """Return the plan, with the condition ``unverified`` on replicas with untested settings.
 
-        A replica with operating hours or ``reload`` can be updated without starting with its new
-        settings. This also saves which settings have worked, before the plan's actions reload any
-        files.
+        A replica with operating hours or ``reload`` can finish an update without ever starting with
+        its new settings. The settings that have worked are saved to disk here, before the plan's
+        actions replace any files.
         """
         tracked = [each for each in replicas if each.workload.hours or each.workload.reload]
         if not tracked:

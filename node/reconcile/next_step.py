@@ -4,19 +4,19 @@
   alone. Its image is pulled meanwhile.
 - An update creates the new container, stops the old one, then starts the new one. So a replica
   never runs twice, and a container that cannot be created stops nothing.
-- In a start-first rollout, the old container serves until the new one is healthy. It stops first
-  if it has data at its image's `VOLUME` paths, which a second container would lack, unless the
-  manifest demands an overlap and more than a secret has changed.
-- The rollback of such an update keeps a working container too, but only until the restored one
-  fails for the first time: a revision that was rolled back must not serve indefinitely.
+- In a start-first rollout, the old container serves until the new one is healthy.
+- An old container with data at its image's `VOLUME` paths stops first, so that the new one gets the
+  data. A manifest can demand an overlap instead, except when only a secret changes.
+- In the rollback of a start-first update, the newer container serves until the restored one is
+  healthy or first fails. Otherwise a revision that was rolled back could serve indefinitely.
 - An exited or unhealthy container is restarted when `backoff` allows. With ``health.restart =
   false``, an unhealthy one is left alone, and reported as running but not healthy.
 - A container over its storage limit is removed at once, and recreated with backoff.
 - A container that Podman wrongly reports as running, or cannot start, is recreated. So is one that
   `node.reconcile.recreation` selects.
-- A container is not started while one of its host devices is missing: it keeps the device's
-  number, which other hardware may get. If that happens while it runs, it is stopped. An update
-  waits for that hardware too, because its container could not start.
+- A container does not start while its host hardware is missing. It keeps the old device number, so
+  it could otherwise open other hardware that gets this number. A running container is stopped if
+  that number is reused. An update waits for the hardware too, because it could not start.
 - A container is restarted if a folder, socket or device that it mounts was replaced on the host.
 """
 

@@ -283,8 +283,8 @@ class _Planner:
         A pull starts only if the device is idle, and only one at a time. While a failed pull waits
         for its retry, the next one may start.
 
-        Running replicas with ``deploy_keys`` are included. Adding those keys does not replace the
-        container, but the next container may need an image that is not here yet.
+        The images of running replicas with ``deploy_keys`` are pulled too. Adding those keys keeps
+        the running container, so the device may still lack the image for its next one.
         """
         present = self.observed.snapshot.images
         kept = (e for e in self.replicas if e.workload.has_deploy_keys and self.current[e.key])

@@ -1,13 +1,14 @@
 """Keeps two workloads from writing to a volume that a revision has moved from one to the other.
 
-Invariant: two workloads write to a volume at the same time only if the revision of one of them
-gives it to both. A blue-green rollout is exempt, because its manifest must confirm shared volumes.
+Two workloads may write to a volume at once only if the revision of one of them mounts it in both. A
+blue-green rollout is exempt, because its manifest must confirm shared volumes.
 
-- A replica does not start while the other workload's container has the volume.
-- Once the replica lacks nothing else, that container is stopped. Its own update may be waiting for
-  the replica, through ``needs``, the disruption budget, or a volume that moves the other way.
-- If both are still assigned with the volume, the newer revision gets it, unless that has failed.
-- A job finishes its run.
+- The volume's new writer does not start while the old writer's container runs.
+- That container is stopped once the new writer is otherwise ready. Waiting for the old writer's own
+  update could deadlock, through ``needs``, the disruption limits, or two swapped volumes.
+- If both are still assigned with the volume, the workload with the newer revision gets it. If that
+  revision has failed, the other workload does.
+- A running job is allowed to finish.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -154,8 +155,9 @@ def track_container_revisions(
 def is_volume_moved(first: Writer, second: Writer) -> bool:
     """Return whether a volume has moved between two workloads, so they must not run together.
 
-    Each argument is a (revision, workload). The volume has moved if both write to it, but neither
-    revision mounts it for writing in both workloads. A blue-green rollout is exempt.
+    Each argument is a (revision, workload name), and both workloads must write to the volume. If
+    either revision lets both write to it, the volume is shared rather than moved. A blue-green
+    rollout is exempt.
     """
     if first[0].version == second[0].version:
         return False
