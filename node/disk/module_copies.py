@@ -65,7 +65,7 @@ class ModuleCopies:
                 await asyncio.sleep(0)
 
     def find_spec(self, name: str, *_: object) -> ModuleSpec | None:
-        """Implement `importlib.abc.MetaPathFinder`."""
+        """Return an import spec that falls back to a module's in-memory copy, or None."""
         if (copy := self._copies.get(name)) is None:
             return None
         loader = FallbackLoader(name, copy, self._descriptor)

@@ -1,28 +1,29 @@
 """Split-brain resolution: decides which device keeps a replica that several claim to run.
 
-- The highest term (takeover counter) wins, but a claim is ignored while the owner is reachable and
-  claims the replica itself, so a lying device cannot take it away. An owner that is leaving or
-  drained wants to be relieved, and has no such protection.
-- This device yields its own replica only to a *healthy* claim with a higher term, and only if one
-  of these holds: two-way contact with the claimant was lost since it got the replica; its container
-  is not running; it is leaving; the claimant is the original owner; or both took the replica in the
-  same race. Agreement by the hub's plan proves nothing, because the hub learned it from the
-  claimant.
+- The highest term (takeover counter) wins. But a reachable owner that claims the replica itself
+  stays the owner, so a lying device cannot take the replica away. An owner that is shutting down or
+  drained has no such protection.
+- This device gives up a running replica only for a *healthy* claim with a higher term. The claim
+  also needs one of the following reasons. The hub's plan is not one, because the hub learned the
+  new owner from the claimant.
+  - The two devices have lost two-way contact since this one got the replica.
+  - The two devices took the replica over at the same time.
+  - The claimant is the original owner.
+  - This device is leaving.
 - A device that is sick, or has just recovered, yields to a neighbour that has replaced it.
-- If this device's copy is unhealthy too, a running claim counts as healthy, except in a handover.
-  Otherwise both would stay for ever, with the healthy replicas of their group.
-- If this device's copy stays (see below), it raises its term above all others, which informs them.
-  It does the same if the other copy should stay but its claim is unproven. If both insist, a hash
-  decides; if its winner is not trusted either, the device that may yield does.
+- If both copies are unhealthy, it is enough that the claimant's copy runs. Otherwise both would run
+  for ever, and so would the rest of their group. A handover still needs a healthy copy.
+- A device that keeps its copy raises its term above all others, so that they give theirs up. It
+  does the same against a claim that has none of the reasons above. If both devices insist, a hash
+  decides. If that does not end the dispute, the device that is allowed to give up does so.
 - If the recorded owner no longer runs a replica and exactly one other device does, its peers accept
   that device, whatever its term.
-- At-most-once (``strict``) replicas follow their lease: no claim counts while this device holds it.
-  It still outbids a higher term, or peers would look for the replica elsewhere long after the
-  claimant gave up. A term that never won a lease is not recorded for another device.
+- A ``strict`` replica stays on the device that holds its lease. That device still raises its term
+  above any other claim. Otherwise its neighbours would look for the replica on the claimant, long
+  after the claimant gave up.
 - Only one device can win the lease of a term, and only the winner claims to run the replica. So a
-  device that waits for the lease yields at once to a claim in a term that it has competed for. A
-  device whose recorded owner makes no such claim accepts one in the recorded term, or in a lower
-  term for which it has voted.
+  device that has competed for that term gives up as soon as it sees the claim. The other devices
+  record the claimant as the owner, even without a higher term (`_follow_lease_holder`).
 
 When two devices run one replica and reconnect, the workload's ``rejoin`` policy says which copy
 stays. All devices compute the same answer from the same claims, without negotiating:
@@ -243,9 +244,11 @@ class ConflictResolver(Struct, kw_only=True):
     ) -> list[FailoverEvent]:
         """Record the only device that runs a replica as its owner, even without a higher term.
 
-        This is needed if the recorded owner gave the replica up, or died, before the other device
-        could outbid it. Neither device may have come online or gone offline within
-        `TAKEOVER_RACE_WINDOW`, or their gossip could be outdated.
+        For example, n1 and n2 both run the replica. The recorded owner, n1, dies before n2 has
+        raised its own term. Without this rule, this device would go on treating n1 as the owner.
+
+        Both devices must have stayed online, or offline, for `TAKEOVER_RACE_WINDOW`, so that their
+        gossip is current. An owner that the failover plan confirms is not replaced.
         """
         owner = self.ownership.owners.get(slot)
         peers = self.snapshot.view.peers
@@ -269,10 +272,10 @@ class ConflictResolver(Struct, kw_only=True):
         return [FailoverEvent(kind="moved", subject=slot, text=text)]
 
     def _is_owner_stale(self, slot: Slot, owner: str) -> bool:
-        """Return whether the recorded owner of an at-most-once replica is out of date.
+        """Return whether the recorded owner of a ``strict`` replica has evidently given it up.
 
-        It is if that device has been reachable for a while without claiming the replica. This
-        happens after it failed to get the lease and gave the replica up.
+        That is so if the device has been reachable for `TAKEOVER_RACE_WINDOW` and does not claim
+        the replica. This happens after a takeover that failed to get the lease.
         """
         peer = self.snapshot.view.peers[owner]
         is_silent = all(each.device != owner for each in self.claimed[slot])
@@ -312,9 +315,9 @@ class ConflictResolver(Struct, kw_only=True):
     def _yield_to_lease_holder(self, slot: Slot, claim: OwnershipClaim) -> list[FailoverEvent]:
         """Give up a ``strict`` replica that has no lease here to the neighbour that made ``claim``.
 
-        The claim normally needs a higher term than this device's. But this device may have raised
-        its own term in attempts that never got the lease. Those increases are ignored, unless the
-        replica runs here, or only waits for the lease of its name from before a rename.
+        The claim must have a higher term than this device had before its failed attempts to get the
+        lease. If the replica runs here, the claim must also exceed the terms of those attempts. The
+        same applies if the replica only waits for the lease of its old name to end, after a rename.
         """
         is_excluded = not self.excluded.isdisjoint(self.snapshot.lease_group(slot).members)
         is_claimed = is_excluded or self.snapshot.local_state(slot).is_running
@@ -331,8 +334,10 @@ class ConflictResolver(Struct, kw_only=True):
     def _awaits_data_claims(self, rivals: list[OwnershipClaim]) -> bool:
         """Return whether to postpone a conflict until a reconnected neighbour's claims are all in.
 
-        The wait lasts `CLAIMS_WAIT`. It applies only while a replica runs here on a replicated
-        volume, because a claim that is still missing may show that this replica must stop first.
+        For example, the claim for a web server arrives before the claim for its database. If the
+        web server got its traffic back now, it could write to a local database that is about to be
+        set aside. The wait lasts `CLAIMS_WAIT`, and applies only while replicated data is in use
+        here.
         """
         peers = (self.snapshot.view.peers[each.device] for each in rivals)
         return any(self.now - peer.since < CLAIMS_WAIT for peer in peers) and any(

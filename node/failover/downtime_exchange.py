@@ -74,9 +74,9 @@ class DowntimeExchange:
     def stopping(self, owned: Collection[Slot]) -> frozenset[str]:
         """Return the replicas to stop before a planned reboot; none until that step has begun.
 
-        These are the replicas that stay on this device. Those of the ``owned`` replicas that may
-        fail over keep running, because a neighbour with an older release accepts no handover, and
-        takes them over only when this device shuts down.
+        The ``owned`` replicas that can fail over keep running, and all others stop. A neighbour
+        with an older release accepts no handover, so an early stop would only lengthen their
+        outage.
         """
         if not self.tracker.is_stopping:
             return frozenset()

@@ -1,9 +1,9 @@
 """Records which replicas a drain has moved off this device, and gossips that to the site.
 
-An earlier owner of a replica may not stop it on the hub's instruction alone. It normally yields to
-the new owner's claim, but no claim arrives if a drain has moved the replica to another site. The
-record of the drain therefore permits the drained device, and every earlier owner, to stop the
-replica. That permission outlasts a restart and an uncordon.
+A former owner does not stop a replica on the hub's instruction alone. It waits for the new owner's
+claim. But no claim arrives if a drain has moved the replica to another site, so the replica would
+run twice. This record therefore lets the drained device and every former owner stop the replica,
+even after a restart or an uncordon.
 """
 
 from collections.abc import Iterator, Mapping

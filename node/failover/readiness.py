@@ -215,11 +215,15 @@ class ReadinessExchange:
         return is_leading and not leader_updates.is_catching_up(slot, states)
 
     def _is_frozen_in_move(self, version: int, newest: Deployment) -> bool:
-        """Return whether to treat a replica at revision ``version`` as updated, though it is not.
+        """Return whether a replica at revision ``version`` counts as updated to ``newest``.
 
-        That is so if a broken Podman prevents its update, and ``newest`` differs from its revision
-        only in requests to move replicas. A dependent replica that has moved can then start without
-        waiting for this replica's update.
+        Two conditions must hold:
+
+        * Podman is broken on this device, so the replica cannot be updated.
+        * The two revisions differ only in requests to move replicas.
+
+        Otherwise a replica that has moved away, and depends on this one, would wait to start until
+        Podman is repaired.
         """
         running = self._agent.revisions.get((newest.name, version))
         if running is None or self._agent.sickness.verdict.cause != Cause.PODMAN:

@@ -189,9 +189,9 @@ class RevisionExchange(Struct):
     def _is_kept(self, slot: str, planned: Mapping[str, PlanSlot]) -> bool:
         """Return whether to keep the revision record of a replica that the failover plan omits.
 
-        The replica may be missing only because it is moving to another device. So the record is
-        kept if its revision is newer than the rollback target, which preserves the replica's
-        update.
+        The record is kept if its revision is newer than the rollback target. For example, a replica
+        is updated to revision 3, and is then briefly missing from the plan while it moves. Without
+        the record, a new device whose wave is not open would start it at revision 2 again.
         """
         newest = self.agent.ledger.deployments.get(deployment_of(slot))
         is_updated = newest is not None and 0 < newest.fallback < self.records[slot].revision
@@ -246,10 +246,11 @@ class RevisionExchange(Struct):
         return None
 
     def _has_missed(self, place: ReplicaPlace, newest: RevisionRecord) -> bool:
-        """Return whether a local replica has missed an update that a later owner has made.
+        """Return whether a local replica was updated on another device while this one was away.
 
-        ``place`` is the replica's assignment here, and ``newest`` its newest known revision record.
-        The result is False while the replica has a live container here.
+        That is so if its ``newest`` known revision record is from a later owner, and has a higher
+        revision than ``place``, its assignment here. The result is False while the replica still
+        has a live container here.
         """
         stored = self.records.get(place.slot)
         is_alive = any(e.slot == place.slot and e.is_alive for e in self.agent.observed.containers)

@@ -16,8 +16,8 @@ its data. `node.rollout.group_revisions` reconciles the records of a half-update
 * Gossip can be lost, so each sync of a volume also names the revision that wrote the data
   (`Marks.writer`). No older revision starts on that data at any site, whatever the hub signs.
 * The owner of a new or renamed replica may fail before it has gossiped a record. So each device
-  that sees the rollout reach that owner records the revision in term 0. Such a record only permits
-  the revision to start, and stays valid after later deploys.
+  that sees the rollout reach that owner records the revision in term 0. Such a record lets a
+  standby start the revision, even after later deploys. It does not mean that the revision has run.
 
 There are two exceptions, so that an operator never has to wait for a failed owner. A rollback may
 start an older revision on newer data. A revision without a rollout replaces all earlier ones at
@@ -68,9 +68,13 @@ class RevisionRecord(Struct, frozen=True, order=True, array_like=True):
     def matches(self, entry: PlanSlot) -> bool:
         """Return whether this record is still valid, given the replica's failover plan ``entry``.
 
-        It is invalid if the plan now names a revision other than the recorded one and the one
-        planned at the time, because the replica may have been updated since. A record with a higher
-        term than the plan's is always valid.
+        It is valid in any of these cases:
+
+        * The plan names the recorded revision.
+        * The plan names the same revision as when the record was announced (``planned``).
+        * The record has a higher term than the plan.
+
+        Otherwise the replica may have been updated since, and a takeover would undo the update.
         """
         return self.term > entry.term or entry.version in {self.revision, self.planned}
 

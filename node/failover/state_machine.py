@@ -197,9 +197,9 @@ class FailoverStateMachine:
     def _accept_arrivals(self, inputs: FailoverInput, claimed: ClaimsByReplica, now: float) -> None:
         """Take over each replica that the hub has moved here, once no other device claims it.
 
-        Normally the hub's assignment makes this device the owner, through a higher term. That fails
-        if the recorded term is already as high, after a brief or failed takeover that the hub never
-        saw. This handles that case.
+        The hub's assignment normally has a higher term, which makes this device the owner. But a
+        brief takeover that the hub never saw may have used that term already. Without this rule,
+        the old device would stop the replica and this one would not start it.
         """
         before = inputs.assigned if self._assigned is None else self._assigned
         self._assigned = inputs.assigned
@@ -221,8 +221,8 @@ class FailoverStateMachine:
     def _outbid_dead_owners(self, inputs: FailoverInput) -> None:
         """Raise a local replica's term if the failover plan gives the same term to a dead device.
 
-        The hub accepts a takeover only in a higher term. A conflict of claims would normally raise
-        the term, but a dead device makes no claim.
+        Otherwise the hub would go on treating the dead device as the owner, because it accepts a
+        takeover only in a higher term.
         """
         for slot in self._owned_slots(inputs):
             device, term = inputs.planned.get(slot, ("", 0))
@@ -304,9 +304,11 @@ class FailoverStateMachine:
         """Return whether this device must give a ``together`` group to the neighbour ``device``.
 
         After an update has formed the group, two devices can each hold some of its leases, and
-        would wait for each other for ever. ``missing`` are the members whose leases this device
-        lacks. The neighbour gets the group if it runs one of them and is the owner in the failover
-        plan, unless this device has since taken the group over from it.
+        would wait for each other for ever. The neighbour gets the group if all of these hold:
+
+        * It runs one of the ``missing`` members, whose leases this device lacks.
+        * The failover plan names it as the owner.
+        * This device has not taken the group over from it since that plan.
         """
         peer_claims = (self._claim_of(inputs, each, device) for each in missing)
         planned, term = inputs.planned.get(slot, ("", 0))
@@ -317,9 +319,9 @@ class FailoverStateMachine:
     def _is_reclaimed(self, inputs: FailoverInput, slot: Slot, device: str, now: float) -> bool:
         """Return whether to give up a ``strict`` replica because the neighbour ``device`` runs it.
 
-        The neighbour must have claimed the replica for `REPLICA_RECLAIM_DELAY`, in any term. Its
-        claim does not count if it is drained or has given the replica up, or if the hub has
-        assigned the replica to this device.
+        The neighbour must have claimed the replica for `REPLICA_RECLAIM_DELAY`, in any term. The
+        claim of a drained neighbour is ignored, and so is that of a sick one that has given the
+        replica up. A replica that the hub has assigned here in its current term stays here.
         """
         if not self._claims_ownership(inputs, slot, device):
             self._reclaimed_since.pop(slot, None)

@@ -1,7 +1,8 @@
 """Decides whether a replica that this device has taken over can never start here.
 
-This device gives such a replica back when the former owner returns. The hub would not move it back,
-because the hub does not record a takeover until the replica has stopped waiting to start.
+This device gives such a replica back when the former owner returns. Otherwise the replica would
+stay down. The hub would not move it, because the hub records no takeover while the replica is
+waiting to start.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -41,8 +42,8 @@ def is_unstartable(
 
     That is so in three cases:
 
-    * No revision that may run here fits the data, which a neighbour has created.
-    * The replica waits for a secret or a device label, and this device has only a copy of its data.
+    * It waits for data from a neighbour, and this device has no revision that can use that data.
+    * It lacks a secret or a device label, and this device is only a standby for its data.
     * Another of this device's ``replicas`` has taken its host port.
     """
     has_copy = slot in decision.data.standby

@@ -102,12 +102,9 @@ def note_to_keep(stored: CopyNote | None, received: CopyNote | None) -> CopyNote
 def next_note(own: CopyNote, wanted: CopyNote, returned: Collection[CopyNote]) -> CopyNote:
     """Return the copy note that a lease holder sends to the voters with its next lease request.
 
-    ``own`` is the note that it sent last, ``wanted`` has the content to send now, and ``returned``
-    are the notes that came back with the votes.
-
-    The last note is reused, unless its content is outdated or a voter has a different note of this
-    term with a serial number at least as high. Then the result has a higher serial number than all
-    of these.
+    The note sent last (``own``) is reused if it still has the ``wanted`` content, and is the newest
+    note of this term. ``returned`` are the notes that came back with the votes. Otherwise the
+    result is a new note with a higher serial number, so that the voters replace theirs.
     """
     others = [each.serial for each in returned if each.term == wanted.term and each != own]
     is_current = (own.voters, own.copies) == (wanted.voters, wanted.copies)
@@ -119,10 +116,12 @@ def next_note(own: CopyNote, wanted: CopyNote, returned: Collection[CopyNote]) -
 def recorded_copies(returned: Collection[CopyNote], quorum: int, voters: int) -> CopyList | None:
     """Return which copies were current according to the voters, or None if that is uncertain.
 
-    ``returned`` are the copy notes that came back with the votes, and the newest one counts. The
-    result is uncertain if there are fewer than ``quorum`` notes, or if the newest ones disagree. It
-    also is if the voters have changed since the note was written; ``voters`` is the current version
-    number of the voter list.
+    The answer comes from the newest of the notes that were ``returned`` with the votes. It is
+    certain if all of these hold:
+
+    * At least ``quorum`` voters have returned a note.
+    * The newest notes agree.
+    * They were written for the current version of the voter list (``voters``).
     """
     if len(returned) < quorum:
         return None

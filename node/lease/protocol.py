@@ -16,10 +16,11 @@ site's voters. Neither does I/O.
   the hub cannot take a lease away.
 * A voter makes no new promise for a renamed replica while it has one for the replica's other name
   (`node.lease.layout_edits.succession`).
-* A request based on an older voter list is refused. A voter that adopts a newer list makes no new
-  promise for the length of one lease, but renews existing ones. A device without a lease waits as
-  long before asking, because a holder may still not know the first of two consecutive changes. With
-  one change at a time, any two simultaneous majorities overlap.
+* A request based on an older voter list is refused. The list changes by one voter at a time, so a
+  majority of the old list and one of the new list always share a voter.
+* A holder may have missed two changes in a row. So after each change, a voter makes no new promise
+  for the length of one lease, and a device without a lease waits as long before asking. Existing
+  promises are renewed.
 * A new voter, or one with damaged state, may not know of a lease that was extended for a restart.
   It is *uninformed* until the longest possible extension has ended. Votes from uninformed voters
   can renew a lease, but a new lease needs at least one informed vote. A rebooted voter is
@@ -335,8 +336,9 @@ class Voter(Struct, kw_only=True):
     def _survey_after_joining(self, now: float) -> None:
         """Ask all devices how long their leases last, if this device has recently become a voter.
 
-        This happens once, at the next change of voters. Until that change, a device with the older
-        voter list could extend a lease without asking this voter. The survey finds such leases.
+        A device with the older voter list may have extended a lease without asking this voter. This
+        voter could then help to grant that lease to a second device. The survey runs once, at the
+        next change of voters.
         """
         if self._has_just_joined:
             self._has_just_joined = False
@@ -625,8 +627,8 @@ class LeaseHolder(Struct, kw_only=True):
         """Return the other voters to which the lease request must be sent now.
 
         A routine renewal first asks only as many voters as a majority needs. A repeated request
-        skips the voters that have already granted it. But if all of those were uninformed, they are
-        asked again, because a new lease needs an informed vote and they may be informed by now.
+        skips the voters that have already granted it, once one of those votes is informed. Until
+        then it asks them all again, because a new lease needs an informed vote.
         """
         current = self.open_round
         if current is None:

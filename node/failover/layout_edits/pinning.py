@@ -200,8 +200,8 @@ class PinnedReplicas(Struct):
     def _pinned_by_rollback(self, view: MeshView) -> Iterator[Slot]:
         """Yield the taken-over replicas to give back, because a rollback has switched failover off.
 
-        The hub does not assign these replicas here, and a neighbour's claim to them takes
-        precedence.
+        The hub has not assigned such a replica here, and a neighbour claims it at the rollback
+        target. Both devices would otherwise go on running it.
         """
         unassigned = self.agent.assigned.keys() - self.agent.hub_assigned_replica_ids().keys()
         for slot in map(Slot, sorted(unassigned)):

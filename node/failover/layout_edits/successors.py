@@ -163,10 +163,10 @@ class SuccessorTracker(Struct):
     def _is_any_ready(self, slot: Slot, successors: list[Slot]) -> bool:
         """Return whether a renamed replica may stop under its old name, as a successor can start.
 
-        ``successors`` are its new names. One of them must be prepared here, or claimed by a
-        neighbour. A claim in the state ``starting`` is ambiguous: the neighbour may still be
-        pulling the image, or already have the lease. It counts only if the stop was decided
-        earlier.
+        ``successors`` are its new names. One of them must be ready to start here, or be claimed by
+        a neighbour. A claim in the state ``starting`` does not cause the stop, because the
+        neighbour may still be pulling the image. It does keep a stopped replica from starting
+        again, because the neighbour may already have the lease.
         """
         if not successors:
             return False
@@ -178,8 +178,8 @@ class SuccessorTracker(Struct):
     def _is_prepared(self, slot: Slot) -> bool:
         """Return whether a successor is ready to start: it has its image, or waits for its data.
 
-        A successor that waits for its data pulls no image until its predecessor has stopped, so the
-        predecessor must not wait for that image.
+        A successor that waits for its data pulls its image only after the old replica has stopped.
+        If the old replica waited for that image, the update would never finish.
         """
         agent = self.agent
         is_paused = slot in agent.assigned and slot in agent.site_decision.data.stops
@@ -194,11 +194,11 @@ class SuccessorTracker(Struct):
         return slot not in self.agent.assigned and slot not in self.agent.device_status().planned
 
     def _withheld_successors(self) -> Iterator[Slot]:
-        """Yield the renamed replicas that must not start during a rollout from an offline bundle.
+        """Yield the new names of renamed replicas that an offline rollout must not start now.
 
-        The bundle lists the new names at once, and no hub is there to hold them back. But the old
-        replica must run until its wave and its update window open, and again after a rollback
-        (`node.rollout.offline`).
+        An offline bundle lists the new names at once, and no hub is there to hold them back. Their
+        start would stop the old replicas. Those must run until their wave and update window open,
+        and again after a rollback (`node.rollout.offline`).
         """
         agent = self.agent
         if not agent.rollouts.is_ahead:
