@@ -8,10 +8,12 @@ Rules:
 - A replica is removed only for a cause that the operator signed: a newer revision, a deletion, a
   drain, a label change or a revocation. If an assignment merely omits a replica, the replica keeps
   running.
-- No update, rollback or drain removes a replica taken over by failover, unless the hub has moved
-  or removed it since. The hub may not know of the takeover yet.
-- A replica may also be removed once its data has been handed to a neighbour, or a neighbour that
-  owned it in a later term has been drained, or still has it after its failover ended.
+- An update, a rollback or a drain leaves a replica that came by failover in place, because the hub
+  may not know of the takeover yet. That ends once the hub has moved or removed the replica.
+- A replica may also be removed if a neighbour has succeeded this device:
+  - The replica's data has been handed to the neighbour.
+  - The neighbour took the replica over, and was then drained.
+  - The neighbour took the replica over, and an update then switched its failover off.
 - A job that shares a volume with a service follows that service, so it may also be
   removed while the service is not on this device.
 - With autoscaling, the hub may add and remove replicas above the minimum. A replica taken over by

@@ -23,7 +23,7 @@ class ReplicaRevision(Struct, frozen=True, kw_only=True):
 
 
 class ResolvedReplica(Struct, frozen=True, kw_only=True):
-    """A replica with each revision that it could run on this device."""
+    """A replica with the revision chosen for it, its present revision and its rollback target."""
 
     chosen: ReplicaRevision
     """The revision to run, unless a hold blocks the update."""

@@ -78,9 +78,9 @@ def dependency_hold(
 def without_hardware_waits(observed: ObservedState, dependant: ReplicaRevision) -> ObservedState:
     """Return the observed state, with replicas that wait for missing hardware shown as healthy.
 
-    This is for an update that does not restart the replica ``dependant``. Unplugged hardware of a
-    dependency must not block such an update, nor the updates that wait for it. The state is
-    returned unchanged unless ``dependant`` itself is healthy.
+    This is for an update that leaves the healthy replica ``dependant`` running. Otherwise one
+    dependency with an unplugged device would block that update, and all that wait for it. If
+    ``dependant`` is not healthy, the state is returned unchanged.
     """
     if observed.healthy_revision(dependant.place.slot) != dependant.version:
         return observed

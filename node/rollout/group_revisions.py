@@ -5,8 +5,9 @@ hub to finish the update, and a member never starts before its dependencies have
 
 - A member that is ahead of a dependency has not started, so it goes back to that one's revision.
 - If its data or a rename prevents that, its dependencies go forward instead.
-- Once a run-once job may have migrated data, the whole group goes forward. It does not if that
-  takes another image or secret, which may be out of reach, or if the revision has failed.
+- Once a run-once job may have migrated data, the whole group goes forward. The revision must not
+  have failed. It must also need no new image or secret, because the device may be unable to get
+  one.
 """
 
 from collections.abc import Iterable, Mapping
@@ -61,10 +62,14 @@ def should_finish_update(
 ) -> bool:
     """Return whether all members of a half-updated group must go to the revision ``update``.
 
-    ``members`` has each member's present revision, and ``resolved`` its workload by revision. They
-    must if a run-once job and all its dependencies are at ``update``, because the job may have
-    migrated the data. The result is False in a blue-green rollout, or if ``update`` needs an image
-    or secret that the members do not use yet.
+    They must if all of these hold:
+
+    * A run-once job and its dependencies are at ``update``. The job may have migrated the data, so
+      the old revision may be unable to use it.
+    * ``update`` needs only images and secrets that the members already use.
+    * The rollout is not blue-green.
+
+    ``members`` has each member's present revision, and ``resolved`` its workload by revision.
     """
     workloads = update.workloads_by_name
     if update.rollout and update.rollout.strategy == "blue-green":

@@ -62,11 +62,14 @@ class ReplicaOwnership(Struct, frozen=True, kw_only=True):
         return replace(self, ours=ours)
 
     def superseded_replicas(self, newest: Mapping[str, Deployment]) -> list[ReplicaPlace]:
-        """Return the site's replicas at the old revisions that must be kept for a takeover.
+        """Return the site's replicas at the old revisions that this device must keep stored.
 
-        These are the revisions that a replica runs, will start at or would roll back to, or that
-        last wrote its data. The ``newest`` revision of each deployment and its rollback target are
-        left out.
+        For example, revisions 4 and 5 are deployed while a neighbour's replica still runs revision
+        3. This device needs revision 3 to take that replica over. A revision that a replica will
+        start at or would roll back to is kept too, and so is the one that last wrote its data.
+
+        Only revisions that a later deploy has replaced are returned. ``newest`` has each
+        deployment's newest revision, which is stored anyway, together with its rollback target.
         """
         return [
             ReplicaPlace(
@@ -135,12 +138,11 @@ def placement_problem(place: ReplicaPlace, rules: PlacementRules) -> str:
 def is_taken_over(place: ReplicaPlace, limits: PlacementRules, *, is_updated: bool = True) -> bool:
     """Return whether a local replica came by failover, and the hub has not moved it since.
 
-    The hub's assignment omits such a replica until the hub learns of the takeover. It is recognised
-    by the site's failover plan, which has a lower term for it, or already names this device.
+    The hub's assignment omits such a replica until the hub learns of the takeover. The failover
+    plan shows it: the plan has a lower term for the replica, or already names this device.
 
-    The result stays True if the newest revision switches the workload's failover off. If that
-    revision removes the workload, it stays True only until this device has been updated
-    (``is_updated``).
+    A replica still counts while an update switches its failover off. If the update removes its
+    workload, it counts until the rollout reaches this device (``is_updated``).
     """
     planned = limits.device.planned.get(place.slot)
     newest = limits.deployments.get(place.deployment)

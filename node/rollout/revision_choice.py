@@ -98,8 +98,9 @@ def _has_missed_update(
 ) -> bool:
     """Return whether a change from ``current`` to ``place`` skips a revision and needs a restart.
 
-    Such a change may have to wait for the update window, even if the newest revision alone would
-    not.
+    For example, a replica is at revision 2. Revision 3 changes its image, and revision 4 only
+    scales it. Going to revision 4 restarts the replica, so it may have to wait for the update
+    window.
     """
     if current is None or current.version >= place.version - 1:
         return False
@@ -118,10 +119,13 @@ def assigned_candidate(
 ) -> Candidate:
     """Return the revision that the hub assigns to a replica, as a candidate to check.
 
-    ``place`` has the assigned revision, and ``current`` the one that runs here, if any. Normally
-    this device's wave must be open for it. The candidate is exempt from that check if the revision
-    has already failed here, or if the device accepted it before and then lost its saved list of
-    replicas. A revision older than ``current`` is never exempt.
+    ``place`` has the assigned revision, and ``current`` the one that runs here, if any. The rollout
+    must have reached this device. That check is skipped if the device has passed it before:
+
+    * The revision has already failed here.
+    * The device accepted the revision, and then lost its saved list of replicas.
+
+    A revision older than ``current`` is always checked.
     """
     gates = rules.device.rollout_gates
     key = (place.slot, place.version)
@@ -159,11 +163,11 @@ def assigned_candidates(
 
 
 def _arrival_fallbacks(place: ReplicaPlace, rules: PlacementRules) -> Candidates:
-    """Return the revisions that a replica moving here may run if the assigned one is refused.
+    """Return the rollback target as a second choice for a replica that moves to this device.
 
-    The only such revision is the rollback target. The assigned one is refused if this device has
-    not yet learned that the neighbour ran it, or if a later deploy has replaced it. The hub assigns
-    no other before this device's wave opens, so the replica would stay down until then.
+    This device may refuse the assigned revision. For example, its wave is not open, and it has not
+    yet learned that the old device ran that revision. Or a later deploy has replaced the revision.
+    Without a second choice, the replica would stay down until this device's wave opens.
     """
     newest = rules.deployments[place.deployment]
     fallback = replace(place, version=newest.fallback)
@@ -291,8 +295,12 @@ def first_revision(planned: PlanSlot, rules: PlacementRules) -> int:
     """Return the revision at which this device may take over a replica that a rollout adds, or 0.
 
     ``planned`` is the replica's entry in the failover plan. The result is the newest revision if
-    the replica cannot run the rollback target, and the wave of the device in that entry is open.
-    This device's own wave need not be open. After a rename, the replica with the old name has
+    both of these hold:
+
+    * The rollback target is no alternative: it lacks the replica, or is too old for its data.
+    * The rollout has reached the device in ``planned``.
+
+    This device does not wait for its own wave. After a rename, the replica with the old name has
     already stopped, so waiting would cause an outage.
     """
     newest = rules.deployments[deployment_of(planned.slot)]
@@ -306,11 +314,11 @@ def first_revision(planned: PlanSlot, rules: PlacementRules) -> int:
 
 
 def _may_continue(place: ReplicaPlace, rules: PlacementRules) -> bool:
-    """Return whether a replica may keep the revision that it had on a neighbour.
+    """Return whether a replica is allowed to keep the revision that it had on a neighbour.
 
-    It always may if that is the rollback target, or if its data requires that revision. Otherwise
-    it may not keep a revision whose rollout was aborted or halted. Nor may it keep an older
-    blue-green revision, because that one may never have been promoted.
+    * The rollback target is allowed, and so is the revision that the replica's data requires.
+    * The newest revision is allowed unless its rollout was aborted or halted.
+    * Any other revision is allowed unless it is blue-green, as it may never have been promoted.
     """
     signed = rules.deployment_for_replica(place)
     newest = rules.deployments[place.deployment]
@@ -329,11 +337,11 @@ def refused_takeovers(
 ) -> dict[str, str]:
     """Return the replicas in ``slots`` that this device cannot take over, each with the reason.
 
-    A replica is refused if none of its candidate revisions may run here. The rest of its
-    ``together`` group is then refused too, so that another device takes the whole group. That does
-    not happen if the revision to run no longer has the refused replica. ``ungrouped`` has the
-    replicas that fail over alone, as after the rollback of a revision that added ``together``; they
-    are never refused with a group.
+    A replica is refused if this device would reject each of its candidate revisions. The rest of
+    its ``together`` group is then refused too, so that another device takes the whole group.
+
+    The replicas in ``ungrouped`` fail over alone, and are checked alone. That happens after the
+    rollback of a revision that added ``together``.
     """
     refused = {}
     groups = {}
@@ -359,8 +367,8 @@ def refused_takeovers(
 def _missing_value(candidate: Candidate, rules: PlacementRules) -> Obstacle | None:
     """Return an obstacle if a candidate revision uses a per-site value that this site lacks.
 
-    The failover rules check that only for the newest revision. An older one may still lack the
-    value.
+    The failover rules check only the newest revision. Without this check, the device could take a
+    replica over at an older revision and then be unable to start it.
     """
     workload = rules.workload(candidate.place)
     if workload and (key := substitution.missing_value(workload, rules.device)):
@@ -383,17 +391,19 @@ def rollback_target(
 ) -> ReplicaPlace | None:
     """Return the replica at the revision to roll back to, or None if there is none.
 
-    The candidates are, in order: the old side of a blue-green rollout, the deployment's signed
-    rollback target, and the replica's previous revision. The previous revision comes before the
-    target if the site never ran the target, because it waited for its update window or a ``busy``
-    probe.
+    The first of these revisions that is allowed on this device is chosen:
 
-    A candidate that has failed here is the last resort. It qualifies only if it has no rollback
-    target itself, because the device was then retrying it until the update.
+    * The old side of a blue-green rollout.
+    * The replica's previous revision, if its site skipped the signed rollback target while it
+      waited for an update window or a ``busy`` probe.
+    * The deployment's signed rollback target.
+    * The replica's previous revision.
 
-    Commands such as `scale` sign revisions without a rollback target, because the program stays the
-    same. But for a replica that missed the preceding revision, such a revision is still an update,
-    and can be rolled back.
+    The last resort is one of these that has failed here and has no rollback target itself. The
+    device was retrying that revision before the update.
+
+    Commands such as `scale` sign a revision without a rollback target. It is rolled back only for a
+    replica that skipped the revision before it, and so got a real update.
     """
     signed = rules.deployment_for_replica(place)
     previous = bake.before.get(place.slot, 0)

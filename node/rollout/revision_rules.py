@@ -3,15 +3,17 @@
 Rules (docs/adr/0011-rollouts.md):
 
 - The revision that the replica already runs is always allowed.
-- The newest revision is allowed if it has no rollout settings or no rollback target. Otherwise this
-  device's rollout wave must be open: it is the first wave, the revision passed in the previous
-  wave, or an operator promoted it that far. A running replica also waits for the update
-  window. `edge.trust.moved_canaries` has the rules for a canary that has left its device.
+- The newest revision is allowed at once if it has no rollout settings or no rollback target.
+- Otherwise this device's wave must be open. The first wave is always open. A later one opens when
+  the revision has passed in the previous wave, or when an operator promotes it that far.
+  `edge.trust.moved_canaries` has the rules for a canary that has left its device.
+- A running replica also waits for the update window.
 - The newest revision is refused after it failed on this device or was aborted. Under an offline
   bundle, a failure on any device is enough.
-- The rollback target is allowed. If the replica runs the newest revision, that one must first have
-  failed here, been aborted, or failed elsewhere in a rollout that is set to roll back.
-  A replica that is behind the target waits for the window, as for any update.
+- The rollback target is allowed. A replica at an older revision waits for the update window first.
+  A replica at the newest revision goes back only for one of these reasons:
+  - That revision has failed here, or was aborted.
+  - It has failed on another device, and the rollout is set to roll back.
 - A replica that skipped the rollback target may roll back to the revision that it ran instead.
 - Everything else is refused.
 """
@@ -155,9 +157,9 @@ def is_rollback_past_target(
 ) -> bool:
     """Return whether a rollback goes to an older revision than the deployment's rollback target.
 
-    ``current`` must be at the newest revision, and ``place`` is where the replica would go. This is
-    only for deployments whose sites may skip revisions while they wait for an update window or a
-    busy application.
+    For example, a site goes from revision 2 straight to 4, because it was waiting for its update
+    window or a busy application. Revision 4 (``current``) fails, and the replica returns to 2
+    (``place``) although the target is 3. The result is False if the deployment lets no site wait.
     """
     is_updated = current is not None and current.version == newest.version
     return is_updated and place.version < newest.fallback and newest.lets_sites_wait
@@ -166,8 +168,9 @@ def is_rollback_past_target(
 def check_missed_update(newest: Deployment, gates: RolloutGates, node: str) -> Obstacle | None:
     """Return an obstacle if a revision without a rollout must wait for the update window.
 
-    Such a revision, as from `scale`, normally applies at once, because the program stays the same.
-    But a site that has not yet got the previous update would get the new program with it.
+    Such a revision, as from `scale`, normally applies at once. But it also contains any earlier
+    update that this site is still waiting for. Without this check, scaling would install that
+    update outside the window.
     """
     if newest.fallback or not newest.lets_sites_wait or gates.is_emergency(newest):
         return None

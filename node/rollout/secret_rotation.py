@@ -98,11 +98,12 @@ class SecretRotation(Struct, kw_only=True):
     ) -> None:
         """Choose the secret versions that a replica must use now, and store them in `pins`.
 
-        ``newest`` has the newest version of every secret that the replica needs. With ``can_wait``,
-        the replica keeps its old values until its turn. But a container that is replaced anyway
-        gets the newest values, unless they have failed in another replica. To detect such a
-        replacement, ``spec_with`` returns the hash of the container's spec for given secret
-        versions.
+        ``newest`` has the newest version of each of its secrets. With ``can_wait``, the replica
+        keeps its old values until its turn. If its container is being replaced anyway, it gets the
+        newest values at once. That does not apply to values that have failed in another replica.
+
+        ``spec_with`` hashes the container's spec for given secret versions. A changed hash shows
+        that the container is being replaced.
         """
         pin = self.pins.get(slot) or SecretPin(versions=dict(newest))
         old = {name: pin.versions.get(name, version) for name, version in newest.items()}

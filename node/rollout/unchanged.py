@@ -46,9 +46,12 @@ def find_unchanged(
 ) -> UnchangedReplicas:
     """Return which of the local replicas, ``places``, their newest revision does not change.
 
-    A replica that is the same as in the rollback target is no test of the revision, and gets a code
-    for its status report. One that is the same as in the revision that it ran before is listed as
-    ``unaffected``. It switches without an update window or a bake time.
+    Each replica is compared with two revisions:
+
+    * If it is the same as in the rollback target, its health says nothing about the new revision.
+      It reports that with an entry in ``codes``.
+    * If it is the same as in the revision that it ran before, it is ``unaffected``. It switches
+      without an update window or a bake time.
     """
     result = UnchangedReplicas()
     for name, newest in rules.deployments.items():
@@ -89,8 +92,9 @@ def find_unchanged(
 def is_under_test(place: ReplicaPlace, rules: PlacementRules, bake: BakeTracker) -> bool:
     """Return whether a replica's unfinished ``fail_on`` check carries over to the newest revision.
 
-    It does if the replica is still in the bake time of an older revision, and the newest one does
-    not change it. A failure then rolls back to the last revision that passed the check.
+    For example, a replica is in the bake time of revision 3, and revision 4 changes only another
+    workload. The check goes on, or revision 3's change would pass untested. A failure then rolls
+    back to the last revision that passed the check.
     """
     is_update = 0 < bake.state.before.get(place.slot, 0) < place.version
     if not is_update or bake.baking_revision(place.slot) != place.version:
@@ -126,12 +130,16 @@ def _extent(
     local: set[str],
     device: DeviceStatus,
 ) -> str:
-    """Return a code for how widely ``newest`` leaves things as they are in the rollback ``target``.
+    """Return a code for how much is the same in ``newest`` as in the rollback ``target``.
 
-    An unchanged replica reports it in the condition `edge.conditions.UNCHANGED`. From narrow to
-    wide, the codes mean that these are unchanged: only that replica, all replicas on this device,
-    also all ``every`` workloads that this device may run, or all workloads of its wave. ``changed``
-    names the changed workloads, and ``local`` those on this device.
+    An unchanged replica reports the code in the condition `edge.conditions.UNCHANGED`:
+
+    * `UNCHANGED_REPLICA`: this replica is the same.
+    * `UNCHANGED_DEVICE`: so are all replicas on this device.
+    * `UNCHANGED_ELIGIBLE`: so are all ``every`` workloads that this device is eligible for.
+    * `UNCHANGED_WAVE`: so are all workloads of this device's wave.
+
+    ``changed`` names the changed workloads, and ``local`` the workloads on this device.
     """
     if not local.isdisjoint(changed):
         return conditions.UNCHANGED_REPLICA

@@ -6,13 +6,14 @@ granted replica counts as down until it is healthy at the new revision.
 - Only one replica per deployment waits at a time.
 - A replica that stays unhealthy past its rollout's progress deadline stops counting, so
   it cannot block the site forever.
-- A job, or a replica that may be down because of a dependency, counts only while it has a grant.
-  Otherwise it would block the update that repairs it. If it keeps failing, it does not count even
-  then.
+- A job counts as down only while it has a grant. So does a replica that may be down because of a
+  dependency. Otherwise either could block the update that repairs it. If it keeps failing, it does
+  not count at all.
 - A failing replica does not block the rollback of its co-located workloads, because the group is
   already down.
-- A replica that fails on an older revision does not count while the hub steers the rollout. One
-  that lacks its host port there never counts, because only an update can free the port.
+- A replica that fails on an older revision does not count while the hub steers the rollout.
+- A replica that lacks its host port on an older revision never counts, because only an update can
+  free the port.
 - An unused grant is released, and is not requested again immediately.
 
 Not every change needs a permit:
@@ -268,8 +269,8 @@ class UpdatePermits(Struct, kw_only=True):
     ) -> bool:
         """Return whether a replica may roll back at once, because its group is down anyway.
 
-        That is so if another workload of its ``together`` group has rolled back and still fails. It
-        is not so while another replica of the same workload is down.
+        That is so if another workload of its ``together`` group has rolled back and still fails.
+        The other local replicas of its own workload must be up.
         """
         target = self._wants[slot]
         if not own[slot].is_colocated or target > own[slot].version:

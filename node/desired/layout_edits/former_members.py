@@ -8,8 +8,8 @@ from node.desired.resolved import ResolvedReplica
 def is_former_member(replica: ResolvedReplica, inputs: DesiredStateInput) -> bool:
     """Return whether an update has removed a replica from its ``together`` group here.
 
-    Such a replica must not be part of a takeover. The device would give it up again, which releases
-    the whole group, and the next takeover would repeat that.
+    A takeover must leave such a replica out. Otherwise the device would take it over, find that it
+    does not belong here, and give up the whole group. Every later takeover would do the same.
     """
     rules = inputs.rollback_policy.limits
     place = replica.chosen.place

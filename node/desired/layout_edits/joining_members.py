@@ -1,8 +1,9 @@
 """Keeps a replica out of a new group while its ``strict`` container may still run elsewhere.
 
-If an update moves a replica and ends its ``strict`` mode, no lease orders the two containers. The
-hub then leaves the replica unassigned until the old one has stopped (`hub.placement.fencing`).
-Without this rule, the rest of the group would start the replica, or follow it to its old device.
+If an update moves a replica and ends its ``strict`` mode, no lease keeps the new container from
+starting while the old one runs. The hub therefore leaves the replica unassigned until the old one
+has stopped (`hub.placement.fencing`). Without this rule, the group's device would start the replica
+too early, or the group would follow it to its old device.
 """
 
 from collections.abc import Callable
@@ -23,10 +24,12 @@ def is_withheld(
 ) -> bool:
     """Return whether the hub seems to leave a ``together`` group's member unassigned on purpose.
 
-    That is assumed if the hub has placed other members at revision ``version`` but not this one,
-    and this one may have been ``strict`` before. Its old container may then still run on another
-    device. ``request`` has the member's workload and group, and ``failover_mode`` looks up its mode
-    in a revision.
+    That is assumed if both of these hold:
+
+    * The hub has placed other members at revision ``version``, but not this one.
+    * This member may have been ``strict`` before, so its old container may still run elsewhere.
+
+    ``request`` has the member's workload and group. ``failover_mode`` looks up a revision's mode.
     """
     if not (request.beside and site_features.has_transitions(ledger.plan)):
         return False
@@ -41,8 +44,8 @@ def is_withheld(
 def _may_have_been_strict(slot: Slot, ledger: Ledger, failover_mode: FailoverMode) -> bool:
     """Return whether a replica was ``strict`` in its previous revision, or may have been.
 
-    If this device lacks that revision, the result is True only for an update without a rollout. A
-    device need not keep the previous revision for such an update.
+    After an update without a rollout, the device may no longer have that revision. It then assumes
+    ``strict``, so that the replica cannot run twice.
     """
     fallback = ledger.deployments[deployment_of(slot)].fallback
     version = next((each.version for each in ledger.plan_slots if each.slot == slot), fallback)

@@ -54,10 +54,11 @@ def _propose_update(replica: ResolvedReplica, inputs: DesiredStateInput) -> Prop
 def _awaits_failed_dependency(chosen: ReplicaRevision, inputs: DesiredStateInput) -> bool:
     """Return whether a replica cannot start its revision, because a dependency has failed in it.
 
-    A replica that was stopped or has moved gets the new revision without waiting for its
-    dependencies. If one of them fails and the rollout pauses, the replica would stay down. This
-    device does not see failures on other devices, so a dependency there counts as failed once it is
-    overdue.
+    For example, a replica moves here and gets revision 3 at once. Its database fails in revision 3,
+    and the rollout pauses. The replica would stay down unless it ran its rollback target meanwhile.
+
+    This device sees only its own failures. A dependency on another device counts as failed once it
+    is overdue (`has_overdue_dependency`).
     """
     place = chosen.place
     signed = chosen.deployment

@@ -24,14 +24,20 @@ from node.rollout.rollback import RollbackPolicy
 
 
 class ResolvedChoice(Struct, frozen=True, kw_only=True):
-    """A replica with its chosen revision, or None if none may run here, and the refused ones."""
+    """The result of choosing one replica's revision.
+
+    ``replica`` is None if no revision is allowed here. ``refused`` says why revisions were refused.
+    """
 
     replica: ResolvedReplica | None = None
     refused: tuple[Refused, ...] = ()
 
 
 class Resolution(Struct, frozen=True, kw_only=True):
-    """The replicas that could run on this device, by replica ID."""
+    """The revision chosen for each replica that this device has, is assigned or has taken over.
+
+    The keys are replica IDs. The next stage drops the replicas that a neighbour owns.
+    """
 
     unreadable: Mapping[str, ResolvedReplica]
     """The replicas that stay as they are, because their deployment is corrupt on disk."""
@@ -43,7 +49,7 @@ class Resolution(Struct, frozen=True, kw_only=True):
 
 
 def resolve_replicas(inputs: DesiredStateInput) -> Resolution:
-    """Return each replica that could run on this device, with its revisions and workloads."""
+    """Choose a revision for each replica that this device has, is assigned or has taken over."""
     policy = inputs.rollback_policy
     ours = inputs.site.ownership.ours
     checked = assigned.check_assignment(
@@ -91,7 +97,7 @@ def _resolve_assigned(
 def _resolve(
     choice: RevisionChoice, present: ReplicaPlace | None, inputs: DesiredStateInput
 ) -> ResolvedChoice:
-    """Return a replica with the signed deployment and workload of each revision that it could run.
+    """Look up the signed deployment and workload for three revisions of one replica.
 
     These are the revision in ``choice``, the one that it runs now (``present``), and its rollback
     target. The target is left out if it is too old to open the replica's data.
@@ -149,11 +155,11 @@ def _replicated_volumes(revision: ReplicaRevision) -> frozenset[str]:
 def _missed_update(
     choice: RevisionChoice, candidates: Candidates, inputs: DesiredStateInput
 ) -> RevisionChoice | None:
-    """Return a corrected ``choice`` for a replica that a neighbour updated while it ran there.
+    """Return a corrected ``choice`` for a replica that was updated while it ran on a neighbour.
 
-    The replica is returning to this device, and must not go back to its older revision. If it
-    cannot run the newer one here, the result may have no revision at all. Return None if the
-    replica has missed no update, so that ``choice`` stands.
+    For example, the replica left this device at revision 2, and returns after an update to 3. It
+    must continue at 3, because 2 may be unable to use its data. If this device refuses 3, the
+    result can be a choice without a revision. Return None if ``choice`` needs no correction.
     """
     place = choice.place
     if place is None or place.slot in inputs.site.ownership.others:
@@ -191,10 +197,10 @@ def choose_takeover(slot: str, term: int, policy: RollbackPolicy) -> RevisionCho
 
 
 def standby_replica(slot: str, term: int, policy: RollbackPolicy) -> ReplicaPlace | None:
-    """Return the replica to prepare for a takeover or a move.
+    """Return the replica to prepare for a takeover or a move; None if its revision lacks it.
 
-    A refused revision is prepared too: a move with data waits for that, and the hub may then assign
-    a revision that this device is eligible for. A replica that the revision lacks is not.
+    It is prepared even if this device refuses that revision, because a move with data would
+    otherwise stall. The hub can then assign a revision that this device accepts.
     """
     choice = choose_takeover(slot, term, policy)
     place = choice.place or choice.last_refused

@@ -15,9 +15,11 @@ from node.rollout.limits import PlacementRules
 def yields_to(place: ReplicaPlace, rival: tuple[int, int], rules: PlacementRules) -> bool:
     """Return whether the local replica ``place`` must stop for a neighbour's rolled-back copy.
 
-    ``rival`` is the (revision, term) of that copy. It must be at the rollback target, and that
-    revision must have no failover. A replica with an unreplicated volume does not stop for a copy
-    with a higher term, because that copy may have started with an empty volume.
+    ``rival`` is the (revision, term) of that copy. The local replica stops if that revision is the
+    rollback target and has no failover.
+
+    A replica with an unreplicated volume keeps running if the neighbour has a higher term. The
+    neighbour then took it over from here, and may have started with an empty volume.
     """
     version, term = rival
     workload = rules.workload(place)
@@ -44,10 +46,10 @@ def is_duplicate(place: ReplicaPlace, rules: PlacementRules) -> bool:
 
 
 def _pinning_revision(place: ReplicaPlace, rules: PlacementRules) -> int:
-    """Return the revision to which a replica must roll back, if it has ``failover = "none"`` there.
+    """Return a replica's rollback target if the rollback switches its failover off, or else 0.
 
-    Return 0 otherwise, and also while the failover plan still lists the replica at another
-    revision.
+    The result stays 0 while the failover plan lists the replica at another revision. The hub has
+    not chosen an owner yet, so both devices could stop the replica.
     """
     newest = rules.deployments.get(place.deployment)
     if newest is None or not 0 < newest.fallback < place.version:

@@ -52,9 +52,9 @@ def _last_revision(slot: str, device: DeviceStatus) -> int:
 def missed_revision(place: ReplicaPlace, device: DeviceStatus, *, is_assigned: bool) -> int:
     """Return the revision that a local replica had on a neighbour while this device was away, or 0.
 
-    Neighbours forward the failover plan, but not this device's assignment. The revision in that
-    assignment may therefore be older than the replica's data. ``is_assigned`` means that ``place``
-    comes from the assignment. The plan then counts only if it has a higher term.
+    A device that returns without the hub still has its old assignment, and could start an old
+    revision on newer data. Its neighbours forward the failover plan, which shows the update. If
+    ``place`` comes from the assignment (``is_assigned``), the plan must have a higher term.
     """
     planned = device.planned.get(place.slot)
     if planned is None or planned.node == device.name or place.slot not in device.ownership.ours:
@@ -145,10 +145,10 @@ def _defining_revision(
 ) -> Deployment:
     """Return the revision whose failover settings apply to a replica.
 
-    That is normally the newest revision. It can be the older one that the replica runs (``in_use``)
-    if the newest renames, removes or regroups the replica, or changes its failover mode. Such a
-    replica runs until the rollout reaches it, and permanently after a rollback. It must keep its
-    failover and its lease meanwhile.
+    That is normally the newest revision. But an update may rename, remove or regroup the replica,
+    or change its failover mode. The revision that the replica still runs (``in_use``) can then
+    apply instead. Otherwise the replica would lose its failover and its lease before the rollout
+    reaches it, and permanently after a rollback.
     """
     name = deployment_of(slot)
     newest = ledger.deployments[name]
@@ -193,9 +193,9 @@ def _switches_failover(previous: Deployment, newest: Deployment) -> bool:
 def _has_left_group(previous: Deployment, newest: Deployment, scheduled: Iterable[str]) -> bool:
     """Return whether an update has taken the rest of a ``together`` group away from this site.
 
-    That is so if ``newest`` keeps some workloads of the group in ``previous``, but none of their
-    replicas is in ``scheduled``, the site's replica IDs. They then run at another site or without
-    failover, so a takeover of the old group must not start them.
+    That is so if some members of the group in ``previous`` still exist in ``newest``, and all of
+    those are missing from ``scheduled``, the site's replica IDs. They now run at another site or
+    without failover. A takeover of the old group would start them a second time.
     """
     started = {each.name for each in previous.workloads if each.replicas or each.every}
     surviving = _group_members(previous) & started & newest.workloads_by_name.keys()
