@@ -75,8 +75,8 @@ def limit_replicas(
 def _handed_over(decided: DecidedUnit) -> tuple[str, ...]:
     """Return the replicas that this device gives up, because it has sent their data to a neighbour.
 
-    The result is empty if that neighbour is now unreachable, and this device may run the replicas
-    again on the data that it still has. Without that exception, it would give them up and take them
+    If that neighbour is lost, this device may be allowed to run the replicas again on the data that
+    it still has. The result is then empty. Otherwise the device would give them up and take them
     back in an endless loop.
     """
     inputs = decided.inputs
@@ -234,10 +234,11 @@ def _lease_wait(inputs: UnitInput, failover: FailoverInput) -> float:
 
 
 def _partly_taken(inputs: UnitInput) -> list[Slot]:
-    """Return all of a unit's replicas if a neighbour runs them with only some of their volumes.
+    """Return all of a unit's replicas if a neighbour has taken them over with only some volumes.
 
-    A neighbour that waits to run them counts too. Otherwise the result is empty. Such a neighbour
-    cannot become healthy, so the conflict rules do not require that of its claim.
+    Otherwise the result is empty. Such a neighbour cannot become healthy until this device gives
+    the replicas up. If this device waited for a healthy claim as usual, the conflict would never
+    end.
     """
     for peer in inputs.peers:
         is_rival = peer.is_present and (peer.notice.is_running or peer.notice.is_waiting)

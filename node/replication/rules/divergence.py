@@ -112,9 +112,9 @@ class ForkDetector(Struct):
 def note_current_copies(record: UnitRecord, copies: CopyList) -> UnitRecord:
     """Return the primary's record with ``min_rank`` set to the oldest of the current ``copies``.
 
-    If a standby takes over from a copy older than that, the data here counts as a fork. The time
-    since the last sync cannot show this, because this primary may have gone on syncing to other
-    standbys without learning of the takeover.
+    If a standby takes over from an older copy, the data here counts as a fork. For example, n2 is
+    cut off and takes over, while this primary goes on syncing to n3. The last sync is recent, but
+    n2 lacks many writes. They would otherwise count as a tail, which can be removed automatically.
     """
     if not copies.current:
         return record

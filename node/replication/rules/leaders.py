@@ -65,10 +65,11 @@ def promote(
     """Return the record change for an operator's ``promote`` of a ``leader`` workload's volume.
 
     The change lets the local replica lead although it is not on the in-sync list. ``empty`` is the
-    record to start from if this device has none.
+    record to start from if this device has none. Raise `ConfigError` in these cases:
 
-    Raise `ConfigError` if a replica leads, or may still be elected without losing writes. Also
-    raise it if this device has never had complete data, unless the request allows an empty start.
+    * A replica already leads.
+    * The local replica is starting, or could still be elected without losing writes.
+    * This device has never had complete data, and the request lacks ``--empty``.
     """
     problem = f"cannot promote {inputs.volume_name}"
     record = inputs.record

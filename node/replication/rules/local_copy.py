@@ -40,8 +40,8 @@ def folder_name(unit: Unit, existing: Container[str]) -> str:
 def replaces_standbys(inputs: UnitInput, record: UnitRecord) -> bool:
     """Return whether the local copy, on the primary's own disk, stands in for standbys' copies.
 
-    It does if the unit has no standbys. The exception is a unit that is configured to have standbys
-    and once had one, because that unit is really missing a copy.
+    It does if the unit is configured without standbys, or has never had one. If the unit has lost
+    its standbys, the local copy must not hide that a copy is missing.
     """
     if inputs.settings is None or not inputs.keeps_points:
         return False

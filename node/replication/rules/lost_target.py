@@ -1,14 +1,14 @@
 """Lets replicated data fail over if a device dies just after the data was moved to it.
 
-That device is the move's *target*. An operator's move or a drain chooses it, or it is the device on
-which an update brings a ``together`` group's volumes together. Until the target's first sync, no
-standby has its data, so the usual rules would treat every copy as outdated.
+That device is the move's *target*. The data moved there for an operator's move, for a drain, or
+because an update formed a ``together`` group. Until the target's first sync, the usual rules treat
+every other copy as outdated, so the replicas would stay down.
 
 Invariant: a device ignores the lost target's newer data only if that loses no more writes than an
 ordinary failover. Newer data on any other device still counts (`outdated`). There are two cases:
 
-* Volumes that were never sent to the target are still current. Their device must have seen the
-  target without them until contact was lost, and must not have been isolated or stopped since.
+* Volumes that were never sent to the target are still current. To be sure of that, their device
+  must have watched the target until it failed, and stayed running and connected since.
 * A copy lacks only the writes since its last sync with the target, and may be used if that time is
   within ``max_lag``. After a move, only the data on the move's source qualifies, because the other
   copies lack the move's last sync.

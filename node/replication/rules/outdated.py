@@ -88,8 +88,9 @@ def awaits_owner(inputs: UnitInput, history: History) -> bool:
 def next_generation(inputs: UnitInput, own: int) -> int:
     """Return the generation to give this device's data, so that it supersedes all other copies.
 
-    The result is above ``own``, the data's present generation, and above every known one. It also
-    allows for one promotion by each offline device that has owned the replicas since.
+    The result is above ``own``, the data's present generation, and above every known one. It is one
+    higher still for each offline device that has owned the replicas since. Such a device may have
+    promoted its copy unseen, and its data could otherwise win when it returns.
     """
     history = inputs.record.history if inputs.record else History()
     unknown = sum(each not in inputs.reachable for each in history.later_owners)
@@ -97,11 +98,13 @@ def next_generation(inputs: UnitInput, own: int) -> int:
 
 
 def _unheard(inputs: UnitInput, history: History, newer: set[str]) -> tuple[str, ...]:
-    """Return the devices to whose newer copies this running primary will not give way.
+    """Return the devices whose newer copies must not make this primary's data count as outdated.
 
-    Its replicas have started without those copies, and clients may have written since. The result
-    has the devices that were offline when the replicas started after a boot and have not answered
-    yet. It also has the ``newer`` devices, which have announced newer data while the replicas ran.
+    The replicas have started here without those copies. Switching to one now would lose what
+    clients have written since. The result has:
+
+    * The devices that were offline when the replicas started after a boot, until they answer.
+    * The ``newer`` devices, which announced newer data while the replicas were running.
     """
     devices = set(history.unheard)
     if history.marks.is_unverified:

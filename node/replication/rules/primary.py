@@ -364,9 +364,10 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     def _has_arrived(self, inputs: UnitInput, record: UnitRecord) -> bool:
         """Return whether a move of the data to this device can now be marked as complete.
 
-        It can once the replicas are healthy here, or if the data may not be sent back to the source
-        anyway. Sending it back is ruled out if the source has since been drained with
-        ``--leave-data``, because the data would stay there without its replicas.
+        The move normally stays open until the replicas are healthy here, so that the data can go
+        back to the source if they fail. If it cannot go back, the move is complete at once. For
+        example, the source has been drained with ``--leave-data``, and would keep the data without
+        its replicas.
         """
         may_return = record.may_return and record.peer not in inputs.leaving_data
         return bool(record.peer) and not self.move and (inputs.local.is_healthy or not may_return)
@@ -637,8 +638,8 @@ def _is_outranked(inputs: UnitInput, record: UnitRecord) -> bool:
 def _successor_after_sickness(inputs: UnitInput, record: UnitRecord) -> str:
     """Return the neighbour that has taken over while this device was sick, or "".
 
-    Also return "" if this device has recovered and the neighbour's replicas do not run yet. This
-    device's replicas then need not stop.
+    This device must stop its replicas for that neighbour. If it has recovered, it keeps them
+    running until the neighbour's replicas run, and the result is "" until then.
     """
     rival = inputs.primary
     if rival is None or not (rival.is_successor and _is_outranked(inputs, record)):
@@ -667,11 +668,13 @@ def _describe_new_hold(old: UnitRecord, new: UnitRecord, condition: UnitDecision
 
 
 def _answering(inputs: UnitInput, record: UnitRecord) -> tuple[str, ...]:
-    """Return the standbys that may get a sync now, which is normally all of them.
+    """Return the standbys that can get a sync now, which is normally all of them.
 
-    In two cases, what may be sent depends on the standby's Tutti release: the replicas have not
-    been healthy since a reboot, or the unit has volumes that no replica mounts. A standby is then
-    left out until its gossip, which shows its release, has had time to arrive.
+    In two cases, a standby must first have had time to gossip which Tutti release it has:
+
+    * The replicas have not been healthy since a reboot. An old release keeps no restore point, so
+      the sync could overwrite the last good copy.
+    * The unit has volumes that no replica mounts, which an old release would refuse.
     """
     if not (record.history.marks.is_unverified or record.unit.unmounted):
         return record.standbys

@@ -12,7 +12,14 @@ SEARCHING = "looking for a backup of its volumes"
 
 
 def may_restore(inputs: UnitInput) -> bool:
-    """Return whether a backup may be restored: neither the hub nor a neighbour knows of data."""
+    """Return whether this device should restore a unit's volumes from a backup.
+
+    All of these must hold, so that an old backup does not replace newer data:
+
+    * The replicas are assigned here, with permission to restore.
+    * The volumes are missing here, or that permission allows replacing them.
+    * The neighbours have had time to answer, and none of them has the data.
+    """
     local = inputs.local
     if not (_needs_restore(inputs) and local.is_assigned and local.has_volumes is not None):
         return False

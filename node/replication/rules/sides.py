@@ -135,13 +135,15 @@ class SplitOutcome(Struct):
 def superseding_device(inputs: UnitInput, side: Side, generation: int, *, is_boot: bool) -> str:
     """Return a neighbour whose newer data means that this primary must stop its replicas, or "".
 
-    The failover rules resolve a conflict only if the replicas run on both devices. This covers the
-    other cases: the device that took over may have failed or rebooted since, or this former primary
-    may have booted first after a power cut.
+    The failover rules resolve a conflict only while the replicas run on both devices. Here, a
+    neighbour whose data is above this device's ``generation`` also wins in these cases:
 
-    ``side`` is how well this device was connected, and ``generation`` is that of its data.
-    ``is_boot`` means that its replicas were not running when the daemon started, and nothing has
-    confirmed its data since.
+    * It has a copy, and no other primary is reachable.
+    * It is a primary, and this device was unplugged during the split.
+    * It is a primary, and this device merely booted first after a power cut.
+
+    ``side`` is how well this device was connected. If it reached a majority, it never stops.
+    ``is_boot`` means that its replicas started after the daemon did, on data not yet confirmed.
     """
     if side in {Side.UNKNOWN, Side.MAJORITY}:
         return ""

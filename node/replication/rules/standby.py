@@ -275,11 +275,11 @@ def step_without_data(inputs: UnitInput, original: OriginalTracker) -> RecordCha
 
 
 def _more_complete_original(inputs: UnitInput) -> PeerData | None:
-    """Return the primary if it has all of a unit's volumes while this device has only some.
+    """Return the primary if it has all of a unit's volumes and this device only some, or else None.
 
-    Otherwise return None. This happens if an update forms a ``together`` group, and the failover
-    rules give the whole group to this device because one member still runs here. The other members
-    would then start without their data.
+    For example, an update forms a ``together`` group. The failover rules give the whole group to
+    this device, because one member still runs here. That member must stop, or the other members
+    would start here without their data.
     """
     source = inputs.primary
     unit = inputs.unit

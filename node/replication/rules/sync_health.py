@@ -71,9 +71,9 @@ class SyncHealth(Struct):
     def is_working(self, inputs: UnitInput, now: float, *, can_wait: bool) -> bool:
         """Return whether a unit's syncs work, for the health gate of an upgrade.
 
-        They work if one has succeeded recently, or if a long one is still making progress.
-        ``can_wait`` means that the gate has time left to wait for a sync to finish. Progress alone
-        is then not enough, unless an earlier sync has succeeded.
+        They work if one has succeeded recently, or if a long one is still making progress. While
+        the gate has time left (``can_wait``), the first sync must finish, and not just make
+        progress.
         """
         unit_id = inputs.unit.id
         limit = inputs.settings.lag_limit if inputs.settings else 0.0

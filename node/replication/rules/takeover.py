@@ -51,10 +51,10 @@ def with_receivers(
 ) -> tuple[str, ...]:
     """Return the devices that may take a unit's replicas over, the best first.
 
-    Normally these are the ``holders``, the standbys that have a copy. If the owner is lost and all
-    holders are drained or cordoned, the other devices that may receive the data are added. One of
-    those then takes the replicas, and the holder with the best copy promotes that copy and moves it
-    there.
+    Normally these are the ``holders``, the standbys that have a copy. But if the owner is lost and
+    all holders are drained or cordoned, the replicas would stay down. The other devices that are
+    allowed to receive the data are then added. One of them takes the replicas over, and the holder
+    with the best copy sends it the data.
     """
     is_schedulable = any(nodes[each].scheduling == "active" for each in holders if each in nodes)
     has_resigned = any(e.device == inputs.owner and not e.is_present for e in inputs.peers)

@@ -113,9 +113,12 @@ class TailPruner(Struct):
     def _is_needed(self, tail: StoredTail) -> bool:
         """Return whether a tail must be kept even though disk space is short.
 
-        It must while it is still being set aside, or while an operator's command works on its
-        deployment. It must also be kept if a workload mounts or has mounted it, or if it may be the
-        only data left because the primary is lost.
+        It is kept in any of these cases:
+
+        * It is still being set aside.
+        * An operator's command is working on its deployment.
+        * A workload mounts it, or has mounted it.
+        * It may be the only data left, because the primary is lost.
         """
         coordinator = self.coordinator
         agent = coordinator.loop.agent

@@ -195,9 +195,9 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
     def _restore_permit(self, slot: str) -> RestorePermit | None:
         """Return the permission to restore a replica's volumes from a backup or create them empty.
 
-        Return None if there is none, because the data may exist on another device. The hub puts the
-        permission into the assignment if it knows of no device with the data. A new replica from an
-        offline bundle has it automatically.
+        The hub puts it into the assignment if it knows of no device with the data. A new replica
+        from an offline bundle has it automatically. All other replicas get None, because a restore
+        could replace newer data on another device.
         """
         assignment = self.agent.ledger.assignment
         if (place := self.agent.assigned.get(slot)) is None:

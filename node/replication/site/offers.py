@@ -62,9 +62,11 @@ def require_acceptable(
 def _may_send(site: SiteObservation, spec: UnitSpec, inputs: UnitInput, sender: str) -> bool:
     """Return whether to accept a sync from ``sender``.
 
-    The replicas' owner may send, and so may the partner of the last sync. Stopped replicas have no
-    owner, so their primary may send. If the replicas are assigned here, any neighbour may send that
-    could have their data.
+    These devices are accepted:
+
+    * The replicas' owner, or their primary if they are stopped and so have no owner.
+    * The other device of the last sync.
+    * Any neighbour that is trusted to have the data, if the replicas are assigned here.
     """
     owner = inputs.owner or (inputs.primary.device if inputs.primary else "")
     if sender in {owner, inputs.record.peer if inputs.record else ""}:

@@ -52,7 +52,7 @@ def releasing(
 
 
 def freeze(folder: PointFolder, copy: CopyStore) -> None:
-    """Base a copy's points on a duplicate of it."""
+    """Give a copy's restore points their own base files, so that they outlast the copy."""
     drop_invalid_points(folder)
     for volume in [each.volume.name for each in folder.saved.attached_to(copy.folder.name)]:
         spare = folder.spare(volume)

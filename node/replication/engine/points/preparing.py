@@ -48,8 +48,8 @@ def clone_size(folder: PointFolder, copy: CopyStore) -> int:
     """Return the bytes needed to duplicate a copy for its restore points when it is promoted.
 
     Return 0 if every volume already has such a duplicate (a spare base), or is getting one.
-    Otherwise return the size of all the volumes, because freeing disk space begins by deleting the
-    existing spare bases.
+    Otherwise return the size of all the volumes. Making room for the missing duplicate may delete
+    the existing ones, and those must then be made again.
     """
     volumes = [each.volume.name for each in folder.saved.attached_to(copy.folder.name)]
     for spare in map(folder.spare, volumes):

@@ -96,9 +96,11 @@ class PointTaker:
             self._copy.commit(snapshot)
 
     def freeze(self) -> None:
-        """Give the restore points their own base files now, so that promoting the copy is quick.
+        """Give the restore points their own base files early in a planned move of the data here.
 
-        A failure is ignored, because the promotion then does this work itself.
+        This may duplicate the whole copy, so it is done while the replicas still run on the old
+        device. Otherwise the promotion would do it while they are stopped, and their outage would
+        be longer. A failure is ignored, because it only causes that delay.
         """
         with self._folder.locked(), suppress(*STORAGE_ERRORS):
             self._drop_unusable()

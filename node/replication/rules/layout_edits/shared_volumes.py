@@ -13,12 +13,13 @@ SUPERSEDED = "its volumes belong to a replica of a later revision"
 def waits_outside_unit(
     inputs: UnitInput, decision: UnitDecision, replicas: Collection[Replica]
 ) -> dict[str, str]:
-    """Return the replicas that must wait because they mount a unit's volumes from outside the unit.
+    """Map each replica that must not start on a unit's volumes yet to the reason.
 
-    The result maps each replica ID to the reason. Such a replica belongs to another revision than
-    the unit. If its revision is older, it must not start on volumes that the unit's replicas mount.
-    If an update adds it, it waits only while the unit itself waits or stops, because the update may
-    need it to run.
+    This covers replicas that mount the volumes, but are from another revision than the unit:
+
+    * A replica of an older revision waits if the unit's own replicas mount one of its volumes.
+    * A replica that an update adds waits only while the unit itself waits or stops, because the
+      update may need it to run.
     """
     if not (inputs.settings and (inputs.owner or inputs.local.is_assigned)):
         return {}  # after a rollback, the unit's own replicas may never come

@@ -109,9 +109,9 @@ class Grouping(Struct, frozen=True, kw_only=True):
     def _taken_over_part(self, record: UnitRecord) -> frozenset[str]:
         """Return the volumes that a neighbour has taken over, if they are only part of this unit.
 
-        Otherwise the result is empty. They count as only a part if some device gossips about the
-        unit's other volumes separately. If none does, the neighbour has taken over the whole unit,
-        from a copy made before those other volumes were added.
+        For example, the unit has the volumes A and B, and a neighbour has become the primary of A.
+        If any device gossips about B separately, the result is A. Otherwise it is empty: the
+        neighbour has taken over the whole unit, from a copy made before B was added.
         """
         if record.role != "primary":
             return frozenset()
@@ -190,10 +190,11 @@ class Grouping(Struct, frozen=True, kw_only=True):
         return replace(change, is_ready=record.history.is_linked or self.has_met_peers)
 
     def _make_way(self, record: UnitRecord, unit: Unit) -> Regroup | None:
-        """Return a change that frees a unit's ID by renaming the old ``record`` under it, or None.
+        """Return a change that moves the old ``record`` from a unit's ID to an unused ID, or None.
 
-        That is needed if an update has made the unit's replicas mount other volumes, and a
-        neighbour has the data of those. The old record keeps its own volumes, under an unused ID.
+        For example, an update makes the unit mount volume B instead of A, and a neighbour has B's
+        data. The record for A must give up the unit's ID, so that this device can store a record
+        for B.
         """
         for each in self.announcements:
             if each.notice.has_data and each.is_about(unit) and not each.is_about(record.unit):

@@ -31,9 +31,11 @@ def removed_without_data(in_use: RevisionsInUse) -> Iterator[str]:
 def removed_units(in_use: RevisionsInUse, running: list[UnitSpec]) -> list[UnitSpec]:
     """Return the replicated units of workloads that a rollout is removing but that still run.
 
-    Their data keeps being replicated until they stop. A unit that shares volumes with one of the
-    ``running`` units, which stay, is left out. So is one that was replicated only through its group
-    or a shared volume, because it would compete with the remaining workloads for one stored record.
+    Their data keeps being replicated until they stop. To be included, a unit must meet two
+    conditions, or it would compete with the remaining workloads for one stored record:
+
+    * One of its own workloads asks for replication. Inheriting it from a group is not enough.
+    * Its volumes are separate from those of the ``running`` units, which stay.
     """
     removed: dict[tuple[str, int], list[str]] = {}
     for slot, (revision, workload) in in_use.outgoing.items():
