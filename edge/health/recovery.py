@@ -38,10 +38,10 @@ def is_interrupted(rows: FleetRows, row: ReplicaRow) -> bool:
 
 
 def recovery_time(rows: FleetRows, row: ReplicaRow) -> float:
-    """Return how many seconds a replica may need to run again without an operator's help.
+    """Estimate the seconds until a replica runs again without an operator's help.
 
     It is meant for a replica that has lost its device, its lease or its data. The estimate covers
-    the wait for a takeover and the takeover itself. It includes a start time if the replica is
+    the wait for a takeover and the takeover itself. It adds time for the start if the replica is
     already starting, or has dependencies. The result is 0 if no automatic recovery is expected.
     """
     own_wait = _wait(rows, row)

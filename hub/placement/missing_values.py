@@ -1,8 +1,8 @@
-"""Lets a rollback move a replica off a device that lacks a ``@{key}`` value of the older revision.
+"""Lets a rollback move a replica off a device that lacks a value which the older revision needs.
 
-For example, revision 2 drops a placeholder, so the replica can move to a device without that value.
-If revision 2 fails, the device cannot start revision 1. It keeps the failed revision until the hub
-moves the replica.
+For example, revision 1 has the placeholder ``@{port}``, and only n1 has a value for it. Revision 2
+drops the placeholder, and the replica moves to n2. If revision 2 then fails, n2 cannot start
+revision 1. So n2 keeps the failed revision until the hub moves the replica away.
 """
 
 from edge import substitution

@@ -525,7 +525,10 @@ def _replay(state: HubState, stored: DocumentRow, versions: Collection[int]) -> 
 
 
 def _replay_report(state: HubState, row: DeviceReportRow) -> None:
-    """Load a device's stored last report, even if it is revoked: that shows which data it had."""
+    """Load a device's last report from the database.
+
+    A revoked device's report is loaded too, because the report shows which volumes the device had.
+    """
     ledger = state.ledger
     if ledger.is_revoked(row.device):
         ledger = dataclasses.replace(ledger, gone=frozenset(), closed=frozenset())

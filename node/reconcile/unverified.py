@@ -51,9 +51,9 @@ def find_reloaded_process(
 ) -> str:
     """Return the `Container.process_key` of a replica that got new files without a restart, or "".
 
-    With ``reload``, the running process is only told to read its changed files. It may have
-    rejected them, so its health does not prove that they work. ``before`` remembers such a process
-    after the files were replaced.
+    If a workload sets ``reload``, its running process is only told to read the changed files. The
+    process may have rejected them, so its health does not prove that they work. ``before`` is the
+    replica's last record. A process that it names is returned for as long as that process runs.
     """
     if not (replica.workload.reload and replica.workload.files):
         return ""

@@ -48,11 +48,11 @@ def with_hosts(
 def _count_hosts(
     name: str, rollout: Rollout, fleet: Sequence[RolloutDevice]
 ) -> dict[int, dict[str, int]]:
-    """Return wave index → workload → the number of working devices that run it in that wave.
+    """Count the working devices that run each workload, for each wave of the deployment ``name``.
 
-    The last wave is left out. A workload counts at least 1 in its earliest wave, even if its
-    devices there are all down. Otherwise later waves would get it untested. ``name`` is the
-    deployment's name.
+    The counts say which workloads a wave must have tested before the next one opens, so the last
+    wave needs none. A workload counts at least 1 in its earliest wave, even if its devices there
+    are all down. With 0, the next wave would not wait for a test of that workload.
     """
     wave_of = finder(name, rollout)
     tested: set[str] = set()
