@@ -47,6 +47,7 @@ from node.telemetry import endpoint
 from node.telemetry.collector import MetricsCollector
 from node.telemetry.endpoint import CustomMetricsServer
 from node.telemetry.loop import MetricsReporter
+from node.upgrade import system_file
 from node.upgrade.exchange import Exchange
 from node.uplink import spool
 from node.uplink.hub_connection import HubConnection
@@ -252,6 +253,7 @@ class _Daemon:
             networks=str(state / "network"),
             files=str(state / "files"),
             outputs_folder=str(state / "handed"),
+            debian=system_file.read_debian_release(),
         )
 
     def _build_failover(self) -> FailoverService:

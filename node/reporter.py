@@ -15,6 +15,7 @@ from edge.model import ReplicaStatus, VolumeStatus
 from edge.placement import volumes
 from edge.services import site_dns
 from edge.trust.versions import SEQUENCE_JUMP_MAX
+from edge.upgrades import debian_releases
 from edge.util.async_events import wait_for_any
 from edge.util.text_utils import quoted_command
 from node import status
@@ -22,7 +23,7 @@ from node.containers.stored_volumes import StoredVolume
 from node.desired.report import build_report
 from node.desired.volume_inventory import VolumeInventory
 from node.services import DaemonParts, ServiceRegistry
-from node.upgrade import boot_counter
+from node.upgrade import boot_counter, system_file
 from node.uplink.report_pacing import ReportPacer, RoutineWork
 
 REPORT_DEBOUNCE = 0.02
@@ -45,6 +46,8 @@ class StatusReporter:
         self._hub = daemon.hub
         self._services = services
         self._boot_features = boot_counter.detect_features()
+        if debian := system_file.read_debian_release():
+            self._boot_features += (f"{debian_releases.FEATURE_PREFIX}{debian}",)
         self._send_due = asyncio.Event()
         profile = daemon.settings.uplink_profile
         self._pacer = ReportPacer(profile.report_every, profile.summary_every)

@@ -25,6 +25,7 @@ from edge.image.content.parts import ImageParts, ProgressCallback
 from edge.image.content.systems import System
 from edge.image.layout import gpt, tryboot
 from edge.image.layout.card import ConfigPartitionFiles
+from edge.upgrades import debian_releases
 from edge.upgrades.releases import BOOT_BLOB, ROOT_BLOB, release_id
 from edge.util import decoding
 from edge.util.units import MIB
@@ -108,6 +109,7 @@ def describe_release(system: System, parts: ImageParts) -> Release:
         paths = {ROOT_BLOB: parts.root, BOOT_BLOB: parts.root.with_name(tryboot.BOOT_BLOB_FILE)}
     words = (word for word in parts.options.split() if not word.startswith("root="))
     options = {"boot": parts.boot, "cmdline": " ".join(words)}
+    options[debian_releases.OPTION] = str(system.recipe.debian)
     chosen = system.options
     flags = {
         "ssh": chosen.ssh_key,

@@ -45,6 +45,7 @@ from edge.names import (
 )
 from edge.placement import platforms, volumes
 from edge.rollout import replacement
+from edge.upgrades import debian_releases
 from node.containers import log_config, secret_mounts, vm_spec
 from node.containers.config import config_mounts, run_mounts
 from node.containers.network import network_spec
@@ -69,6 +70,9 @@ DEVICE_FOLDERS_LABEL = f"{TUTTI_PREFIX}.device-folders"
 MOUNTED_IMAGES_LABEL = f"{TUTTI_PREFIX}.mounted-images"
 JOB_RUN_LABEL = f"{TUTTI_PREFIX}.run"
 JOB_ATTEMPT_LABEL = f"{TUTTI_PREFIX}.attempt"
+
+DEBIAN_SEPARATOR = "+debian"
+"""Separates the digest in `SPEC_DIGEST_LABEL` from the Debian release that made the container."""
 
 PODMAN_RESTART_TRIES = 5
 """How often Podman restarts a crashed container before the daemon's backoff takes over."""
@@ -125,6 +129,8 @@ class HostSettings(Struct, frozen=True, kw_only=True):
     """The folder for the output that workflow steps pass to later steps."""
     networks: str = ""
     """The folder of each container's /etc/hosts and /etc/resolv.conf."""
+    debian: int = 0
+    """The Debian release of the device's image; 0 for a packaged device."""
 
 
 class ContainerLabels(Struct, frozen=True, kw_only=True):
@@ -193,6 +199,25 @@ def spec_digest(replica: Replica, host: HostSettings) -> str:
     device = [host.fleet, host.node, host.secrets]
     parts = (SPEC_VERSION, shape, is_strict, fence, identity, device)
     return hashlib.sha256(msgspec.json.encode(parts, order="deterministic")).hexdigest()
+
+
+def read_spec_digest(label: str, host: HostSettings) -> str:
+    """Return the digest in a container's label; "" if a later Debian release created it."""
+    digest, _, debian = label.partition(DEBIAN_SEPARATOR)
+    return "" if debian.isdecimal() and int(debian) > host.debian else digest
+
+
+def _spec_label(replica: Replica, host: HostSettings) -> str:
+    """Return a label that makes a system with an earlier Debian release replace the container.
+
+    Debian 12's crun refuses the OCI version with which Podman 5 stores a container. After a
+    rollback, every release of Tutti replaces a container whose label is not the plain digest.
+    A job's container is never started again, and must keep its result.
+    """
+    digest = spec_digest(replica, host)
+    if replica.attempt or host.debian <= debian_releases.FIRST_RELEASE:
+        return digest
+    return f"{digest}{DEBIAN_SEPARATOR}{host.debian}"
 
 
 def replica_id_labels(slot: str) -> dict[str, str]:
@@ -342,7 +367,7 @@ def _labels(replica: Replica, host: HostSettings) -> dict[str, str]:
         WORKLOAD_LABEL: replica.workload.name,
         REVISION_LABEL: str(replica.version),
         FAILOVER_COUNT_LABEL: str(replica.term),
-        SPEC_DIGEST_LABEL: spec_digest(replica, host),
+        SPEC_DIGEST_LABEL: _spec_label(replica, host),
         NAMED_VOLUMES_LABEL: " ".join(sorted(volumes.named_volumes(replica.workload))),
     }
 

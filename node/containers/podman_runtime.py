@@ -492,6 +492,7 @@ class PodmanRuntime:
         process = ProcessInfo(entry.id, entry.state, entry.pid, entry.exit_code, entry.started_at)
         last = self._exits.last_exit(process)
         missing = devfs.missing_devices(identity.devices)
+        spec = container_spec.read_spec_digest(identity.spec, self._host)
         folders = devfs.missing_folders(labels.get(container_spec.DEVICE_FOLDERS_LABEL, ""))
         return Container(
             id=entry.id,
@@ -501,7 +502,7 @@ class PodmanRuntime:
             workload=identity.workload,
             version=identity.version,
             term=identity.term,
-            spec="" if devfs.device_numbers_changed(identity.devices) else identity.spec,
+            spec="" if devfs.device_numbers_changed(identity.devices) else spec,
             image_id=image_store.with_sha256_prefix(entry.image_id),
             disk_id=labels.get(VM_DISK_IMAGE_LABEL, ""),
             named_volumes=frozenset(labels.get(container_spec.NAMED_VOLUMES_LABEL, "").split()),

@@ -7,7 +7,7 @@ from msgspec import Struct
 
 from edge.documents import Report
 from edge.documents.upgrades import REASON_MAX, Release, Upgrade, UpgradePermit, UpgradeStatus
-from edge.upgrades import releases, waves
+from edge.upgrades import debian_releases, releases, waves
 from edge.upgrades.states import UpgradeState
 from edge.util.text_utils import join_truncated
 from edge.util.units import MIB
@@ -129,7 +129,8 @@ def _install_step(inputs: UpgradeInput, upgrade: Upgrade, release: Release) -> S
         return Step(UpgradeState.PENDING if is_rolling_back(record) else UpgradeState.COMMITTED)
     if reason := _outdated_reason(inputs, upgrade, release):
         return Step(UpgradeState.UNAFFECTED, reason)
-    if reason := _too_large_reason(record, release) or _unreadable_reason(inputs, release.schema):
+    unfit = _lower_debian_reason(record, release) or _too_large_reason(record, release)
+    if reason := unfit or _unreadable_reason(inputs, release.schema):
         return Step(UpgradeState.BLOCKED, reason)
     if upgrade.action == "pause":
         return Step(UpgradeState.PENDING, "the upgrade is paused")
@@ -151,6 +152,12 @@ def _outdated_reason(inputs: UpgradeInput, upgrade: Upgrade, release: Release) -
     if record.running is None and is_older:
         return f"it runs Tutti {inputs.version}, which is newer than {release.version}"
     return ""
+
+
+def _lower_debian_reason(record: Record, release: Release) -> str:
+    """Return why the updater would refuse a system's Debian release, which saves the download."""
+    running = debian_releases.number_of_release(record.running) if record.running else 0
+    return debian_releases.downgrade_reason(running, debian_releases.number_of_release(release))
 
 
 def _too_large_reason(record: Record, release: Release) -> str:

@@ -24,7 +24,8 @@ from node.upgrade.exchange import Exchange
 from node.upgrade.installer import Installer
 from node.upgrade.messages import Record
 from node.upgrade.package import RELEASE_FILE, PackageInstaller
-from node.upgrade.slots import SYSTEM_FILE, SlotInstaller
+from node.upgrade.slots import SlotInstaller
+from node.upgrade.system_file import SYSTEM_FILE
 from node.upgrade.updater import Updater
 
 IMAGE_SETTINGS_FILE = Path("/run/tutti/node.toml")

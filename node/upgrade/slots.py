@@ -16,18 +16,17 @@ import msgspec
 from edge.documents.upgrades import Release, ReleaseBlob
 from edge.errors import ConfigError, Damaged
 from edge.install import system
-from edge.upgrades import deadlines, releases
+from edge.upgrades import deadlines, debian_releases, releases
 from edge.upgrades.tryboot import AUTOBOOT_FILE
 from edge.util import decoding, files
 from edge.util.units import MIB
 from node.boot.bootcount import TRIAL_PARAMETER
-from node.upgrade import boot_loader, self_test
+from node.upgrade import boot_loader, self_test, system_file
 from node.upgrade.boot_loader import OTHER_SLOT, ROOT_PARAMETER, BootLoader, SystemdBoot
 from node.upgrade.installer import Installed
+from node.upgrade.system_file import SYSTEM_FILE
 from node.upgrade.tryboot import Tryboot
 
-SYSTEM_FILE = Path("/usr/lib/tutti/system.json")
-"""Exists only on a device that runs one of Tutti's images."""
 WATCHDOG_FILE = "run/tutti-trial/armed"
 """Created by the initrd. The boot watchdog resets the device if it still exists at the timeout."""
 
@@ -69,6 +68,7 @@ class SlotInstaller:
 
     def stage(self, release: Release, blobs: Mapping[str, Path]) -> None:
         targets = self._targets(release)
+        self._refuse_lower_debian(release)
         for blob in release.blobs:  # a damaged download must not cost the previous system
             _verify(blobs[blob.name], blob, "the download is damaged")
         self._loader.disable(self._other)
@@ -86,6 +86,7 @@ class SlotInstaller:
         release = self._release(self._other)
         if not self._loader.saved_cmdline(self._other) and not release:
             raise ConfigError(f"cannot go back: slot {self._other} holds no system")
+        self._refuse_lower_debian(release)
         if release:  # Tutti 0.2.0 did not record its digests
             targets = self._targets(release)
             for blob in release.blobs:
@@ -123,6 +124,15 @@ class SlotInstaller:
 
     def _is_on_trial(self) -> bool:
         return TRIAL_PARAMETER in self._cmdline and self._loader.is_on_trial(self._running)
+
+    def _refuse_lower_debian(self, release: Release | None) -> None:
+        """Raise `ConfigError` for a lower Debian release; None is a system of Tutti 0.2.0."""
+        running = system_file.read_debian_release(self._root)
+        wanted = debian_releases.FIRST_RELEASE
+        if release:
+            wanted = debian_releases.number_of_release(release)
+        if reason := debian_releases.downgrade_reason(running, wanted):
+            raise ConfigError(reason)
 
     def _targets(self, release: Release) -> dict[str, Path]:
         """Return where the blobs of a release go; raise `ConfigError` if it does not fit."""

@@ -66,15 +66,24 @@ def list_recipes(opts: GlobalOptions, *, recipes: Path) -> None:
     """List the recipes from which bootable device images can be built."""
     names = recipe.list_image_recipes(recipes)
     available = [recipe.read_image_recipe(recipes, name) for name in names]
-    fields = ("name", "title", "architecture", "suite")
+    fields = ("name", "title", "architecture", "suite", "debian_choices")
     data = [tables.pick_fields(each, fields) for each in available]
-    lines = ((each.name, each.architecture, each.title) for each in available)
-    opts.print_table(data, ("RECIPE", "ARCHITECTURE", "DESCRIPTION"), lines)
+    lines = (
+        (each.name, each.architecture, ", ".join(map(str, each.debian_choices)), each.title)
+        for each in available
+    )
+    opts.print_table(data, ("RECIPE", "ARCHITECTURE", "DEBIAN", "DESCRIPTION"), lines)
 
 
 @image.command()
 @click.argument("name", metavar="RECIPE")
 @click.option("--system", help="The system to build, if the upgrade file has several.")
+@click.option(
+    "--debian",
+    type=click.IntRange(min=1),
+    metavar="RELEASE",
+    help="The Debian release, such as 13 (default: the first in `image list`).",
+)
 @click.option("--join", type=PATH_PARAM, required=True, help="Join file (from `token create`).")
 @NETWORK_OPTION
 @WIFI_OPTION
@@ -92,6 +101,7 @@ def build(  # noqa: PLR0913 - one parameter for each option
     name: str,
     *,
     system: str | None,
+    debian: int | None,
     join: Path,
     network: Path | None,
     wifi: Path | None,
@@ -108,7 +118,10 @@ def build(  # noqa: PLR0913 - one parameter for each option
     can add devices to the fleet.
     """
     extras = BuildOptions(
-        ssh_key=read_ssh_key(ssh_key), has_firmware=firmware, has_usb_import=usb_import
+        ssh_key=read_ssh_key(ssh_key),
+        has_firmware=firmware,
+        has_usb_import=usb_import,
+        debian=debian or 0,
     )
     selected = select_system(name, system, extras, recipes.resolve())
     join_text = read_optional_file(join, JOIN_MAX)
@@ -178,9 +191,11 @@ def select_system(source: str, name: str | None, options: BuildOptions, recipes:
     if not source.lower().endswith(".toml"):
         if name:
             raise click.UsageError("--system needs an upgrade file instead of a recipe")
-        return systems.recipe_system(recipe.read_image_recipe(recipes, source), options)
+        spec = recipe.read_image_recipe(recipes, source, options.debian)
+        return systems.recipe_system(spec, options)
     if options != BuildOptions():
-        raise click.UsageError(f"set ssh_key, firmware and usb_import in {source}, not as options")
+        keys = "debian, ssh_key, firmware and usb_import"
+        raise click.UsageError(f"set {keys} in {source}, not as options")
     text = contexts.read_text(Path(source), parser.MAX_MANIFEST_BYTES)
     root = parser.load_toml_table(text, source, systems.TOP_LEVEL_KEYS)
     return systems.choose_system(root, name, recipes)

@@ -13,6 +13,7 @@ from edge.ctl.upgrade.older_releases import bridge
 from edge.ctl.upgrade.older_releases.bridge import Bridge
 from edge.ctl.upgrade.session import UpgradeSession
 from edge.image import releases
+from edge.image.content import recipe
 from edge.image.content.systems import System
 from edge.rollout.shapes import Rollout
 from edge.upgrades.older_releases.bridge import OLD_SCHEMA, BridgeOrder
@@ -68,6 +69,8 @@ def bridge_fleet(
     if devices:
         terminal.print_message(f"  deploys {options.image} with root access to the hosts")
         terminal.print_message("  each device with an image reboots now; windows do not apply")
+    for warning in recipe.find_warnings(system.recipe, system.options):
+        terminal.print_message(f"warning: {warning}")
     if system.recipe.architecture == "arm64":
         for line in plan.format_limited_rollback({each.name: "possible" for each in devices}):
             terminal.print_message(line)

@@ -13,9 +13,10 @@ from edge.documents.upgrades import Release
 from edge.errors import ConfigError
 from edge.placement import volumes
 from edge.services import policy
-from edge.upgrades import deadlines, releases
+from edge.upgrades import deadlines, debian_releases, releases
 from edge.upgrades.deadlines import SLOW_RESTART
 from edge.upgrades.releases import version_key
+from edge.upgrades.states import ACTIVE_STATES
 from edge.util.text_utils import join_truncated, pluralise
 from edge.util.units import format_duration, format_size
 
@@ -46,6 +47,10 @@ class ReleasePlan(Struct, frozen=True, kw_only=True):
     reboots: bool
     loses: tuple[str, ...] = ()
     """Build options of the running release that this one lacks, such as SSH access."""
+    debian: int = 0
+    """The system's Debian release; 0 for a package."""
+    from_debian: tuple[int, ...] = ()
+    """The lower Debian releases that its devices run now."""
 
 
 class Impact(Struct, frozen=True, kw_only=True):
@@ -103,7 +108,9 @@ def left_out_reason(node: NodeRow, offered: Sequence[Release]) -> str:
     if root and 0 < status.capacity < root.size:
         sizes = f"{format_size(root.size)}, and its slot holds {format_size(status.capacity)}"
         return f"the root file system has {sizes}; remove packages or files"
-    return ""
+    is_on_trial = status.state in ACTIVE_STATES
+    committed = 0 if is_on_trial else debian_releases.number_of_device(node.features, release)
+    return debian_releases.downgrade_reason(committed, debian_releases.number_of_release(release))
 
 
 def devices_to_change(release: Release, nodes: Iterable[NodeRow]) -> list[NodeRow]:
@@ -111,6 +118,13 @@ def devices_to_change(release: Release, nodes: Iterable[NodeRow]) -> list[NodeRo
     release_id = releases.release_id(release)
     others = (each for each in nodes if each.upgrade and each.upgrade.release != release_id)
     return [each for each in others if not left_out_reason(each, [release])]
+
+
+def lower_debian_releases(release: Release, devices: Iterable[NodeRow]) -> tuple[int, ...]:
+    """Return `ReleasePlan.from_debian`."""
+    running = {debian_releases.number_of_device(each.features, release) for each in devices}
+    wanted = debian_releases.number_of_release(release)
+    return tuple(sorted(each for each in running if 0 < each < wanted))
 
 
 def find_limited_rollbacks(
@@ -244,6 +258,7 @@ def format_plan(plan: UpgradePlan) -> list[str]:
         lines.append(f"  {each.system} ({each.architecture}): {summary}")
         if each.packages:
             lines.append(f"    changed packages: {join_truncated(each.packages)}")
+        lines += _describe_debian_change(each)
         if any(version_key(old) > version_key(each.version) for old in each.from_versions):
             lines.append(f"warning: {each.version} is a downgrade for devices of {each.system}")
         lines += [f"warning: devices of {each.system} will lose {lost}" for lost in each.loses]
@@ -272,6 +287,13 @@ def format_plan(plan: UpgradePlan) -> list[str]:
         *format_limited_rollback(plan.limited_rollback),
         *format_left_out(plan.left_out),
     ]
+
+
+def _describe_debian_change(change: ReleasePlan) -> Iterator[str]:
+    if old := ", ".join(map(str, change.from_debian)):
+        yield f"    Debian {old} → {change.debian}"
+        risk = f"a device that commits Debian {change.debian} cannot go back to Debian {old}"
+        yield f"warning: {risk}, even by `upgrade abort`; a failed trial still rolls back"
 
 
 def _warn_of_weaker_gate(changes: Sequence[ReleasePlan]) -> Iterator[str]:

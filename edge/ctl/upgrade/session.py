@@ -17,7 +17,7 @@ from edge.errors import ConfigError, TemporaryError
 from edge.image.releases import dropped_features
 from edge.rollout.shapes import Rollout
 from edge.trust import authority
-from edge.upgrades import waves
+from edge.upgrades import debian_releases, waves
 from edge.upgrades.releases import PACKAGE_SYSTEM, release_id
 
 STREAM = "upgrade"
@@ -168,6 +168,8 @@ class UpgradeSession:
             packages=release_store.changed_packages(base, found) if base and found else (),
             reboots=release.system != PACKAGE_SYSTEM,
             loses=tuple(sorted({e for old in replaced for e in dropped_features(old, release)})),
+            debian=debian_releases.number_of_release(release),
+            from_debian=plan.lower_debian_releases(release, devices),
         )
 
 

@@ -22,6 +22,7 @@ class BuildOptions:
     ``ssh_key`` is one public key, or "" for no SSH server. ``has_firmware`` adds the recipe's
     non-free firmware. ``has_usb_import`` imports offline bundles from USB drives. ``packages``
     are extra Debian packages, and ``files`` is a folder that is copied over the root.
+    ``debian`` is the Debian release that was chosen, or 0 for the recipe's default.
     """
 
     ssh_key: str = ""
@@ -29,6 +30,7 @@ class BuildOptions:
     has_usb_import: bool = False
     packages: tuple[str, ...] = ()
     files: Path | None = None
+    debian: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

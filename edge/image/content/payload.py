@@ -53,6 +53,7 @@ def render_system_file(system: System) -> str:
         "system": system.name,
         "architecture": system.recipe.architecture,
         "recipe": system.recipe.name,
+        "debian": system.recipe.debian,
         "firmware": options.has_firmware,
         "usb_import": options.has_usb_import,
         "ssh_key": options.ssh_key,

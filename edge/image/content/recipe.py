@@ -3,6 +3,8 @@
 ``recipe.toml`` has the settings of one image. ``common/``, next to the recipes, has
 what all images share: ``packages``, ``exclude`` (files to leave out), ``tree`` (files
 to copy in) and ``hooks`` (scripts that run on the installed system).
+
+A table such as ``[debian.13]`` holds the settings that differ on another Debian release.
 """
 
 import tomllib
@@ -33,6 +35,9 @@ OPTIONAL_FIELD_TYPES = {
     "boot": str,
     "warning": str,
 }
+DEBIAN_RELEASES = {"bookworm": 12, "trixie": 13, "forky": 14, "duke": 15}
+CURRENT_DEBIAN = 13
+"""Earlier releases have only long-term support."""
 OLD_U_BOOT_SUITES = frozenset({"bookworm", "trixie"})
 """Their U-Boot is older than 2025.07, and cannot count boot attempts."""
 SSH_PACKAGE = "openssh-server"
@@ -48,6 +53,7 @@ class ImageRecipe:
     ``packages`` are Debian package names, ``firmware`` those from non-free-firmware
     (for ``--firmware``), and ``options`` extra kernel parameters. ``sources`` are further
     suites on Debian's mirror, each with its components, and ``python`` is the suite's version.
+    ``debian_choices`` are the Debian releases that the recipe can build, the default first.
     """
 
     name: str
@@ -63,17 +69,23 @@ class ImageRecipe:
     python: str = PYTHON_VERSION
     boot: Boot = "systemd-boot"
     warning: str = ""
+    debian_choices: tuple[int, ...] = ()
+
+    @property
+    def debian(self) -> int:
+        """Return the number of the suite's Debian release; 0 unless it is a known code name."""
+        return DEBIAN_RELEASES.get(self.suite, 0)
 
 
 def list_image_recipes(folder: Path) -> list[str]:
     return sorted(each.parent.name for each in folder.glob("*/recipe.toml"))
 
 
-def read_image_recipe(folder: Path, name: str) -> ImageRecipe:
-    """Read the recipe ``name`` from ``folder``.
+def read_image_recipe(folder: Path, name: str, debian: int = 0) -> ImageRecipe:
+    """Read the recipe ``name`` from ``folder``, for a Debian release or else for its default.
 
     Raises:
-        ImageError: it does not exist or is invalid.
+        ImageError: it does not exist, is invalid, or cannot build that release.
     """
     path = folder / name / "recipe.toml"
     if name not in list_image_recipes(folder):
@@ -83,10 +95,29 @@ def read_image_recipe(folder: Path, name: str) -> ImageRecipe:
         table = tomllib.loads(_read_text(path))
     except tomllib.TOMLDecodeError as error:
         raise ImageError(f"cannot read the recipe {path}: {error}") from error
-    if problem := _validate(table):
+    overrides = table.pop("debian", {})
+    if problem := _validate(table) or _validate_overrides(table, overrides):
         raise ImageError(f"cannot use the recipe {path}: {problem}")
+    default = DEBIAN_RELEASES.get(table["suite"], 0)
+    choices = tuple(filter(None, dict.fromkeys((default, *map(int, overrides)))))
+    if debian and debian not in choices:
+        offered = " and ".join(f"Debian {each}" for each in choices) or table["suite"]
+        raise ImageError(f"the recipe {name} cannot build Debian {debian}, only {offered}")
+    table |= overrides.get(str(debian or default), {})
     lists = {key: tuple(value) for key, value in table.items() if isinstance(value, list)}
-    return ImageRecipe(name=name, common=folder / "common", **{**table, **lists})
+    return ImageRecipe(name=name, common=folder / "common", debian_choices=choices, **table | lists)
+
+
+def _validate_overrides(table: dict[str, Any], overrides: object) -> str:
+    if not isinstance(overrides, dict) or not all(isinstance(e, dict) for e in overrides.values()):
+        return "debian must hold tables, such as [debian.13]"
+    for number, changes in overrides.items():
+        merged = table | changes
+        if problem := _validate(merged):
+            return f"[debian.{number}]: {problem}"
+        if str(DEBIAN_RELEASES.get(merged["suite"])) != number or not number.isdecimal():
+            return f"[debian.{number}]: suite must be the code name of Debian {number}"
+    return ""
 
 
 def _validate(table: dict[str, Any]) -> str:
@@ -111,6 +142,12 @@ def find_warnings(recipe: ImageRecipe, build_options: BuildOptions) -> Iterator[
     """Yield a recipe's warnings, including any reason why a failed boot would not roll back."""
     if recipe.warning:
         yield recipe.warning
+    if 0 < recipe.debian < CURRENT_DEBIAN and not build_options.debian:
+        problem = f"{recipe.name} builds Debian {recipe.debian}, which has only long-term support"
+        advice = f"set debian = {CURRENT_DEBIAN} in upgrade.toml, or pass --debian to `image build`"
+        if CURRENT_DEBIAN not in recipe.debian_choices:
+            advice = f"add a [debian.{CURRENT_DEBIAN}] table to the recipe, as in Tutti's own"
+        yield f"{problem}; {advice}"
     hook = recipe.common / "hooks/essential"
     script = "\n".join(read_recipe_list_file(hook))
     needed = ["boot-watchdog", *(["boot-counter"] if recipe.boot == "systemd-boot" else [])]

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from edge import names
-from edge.errors import EdgeError
+from edge.errors import EdgeError, ImageError
 from edge.image.content import custom_files, recipe
 from edge.image.content.parts import BuildOptions
 from edge.image.content.recipe import ImageRecipe
@@ -18,7 +18,7 @@ from edge.util.units import KIB
 
 TOP_LEVEL_KEYS = dict.fromkeys(("system", "rollout", "packages"), "")
 SYSTEM_KEYS = dict.fromkeys(
-    ("recipe", "firmware", "usb_import", "ssh_key", "packages", "files"), ""
+    ("recipe", "debian", "firmware", "usb_import", "ssh_key", "packages", "files"), ""
 )
 DEBIAN_PACKAGE_PATTERN = re.compile(r"[a-z0-9][a-z0-9+.-]+")
 MAX_SSH_KEY_BYTES = 16 * KIB
@@ -84,8 +84,22 @@ def _read_system(name: str, table: TomlTable, folder: Path, recipes: Path) -> Sy
         has_usb_import=table.read("usb_import", scalars.parse_bool, default=False),
         packages=tuple(sorted(table.read_list("packages", _parse_package))),
         files=Path(tree) if tree else None,
+        debian=table.read("debian", _parse_debian, 0),
     )
-    return System(name=name, recipe=recipe.read_image_recipe(recipes, recipe_name), options=options)
+    spec = recipe.read_image_recipe(recipes, recipe_name)
+    if options.debian:
+        try:
+            spec = recipe.read_image_recipe(recipes, recipe_name, options.debian)
+        except ImageError as error:
+            raise table.error("debian", str(error)) from error
+    return System(name=name, recipe=spec, options=options)
+
+
+def _parse_debian(value: object) -> int:
+    if not scalars.is_integer(value) or value < 1:
+        advice = f"write the number of a Debian release, such as {recipe.CURRENT_DEBIAN}"
+        raise scalars.invalid_value_error(value, f"{advice}, without quotes")
+    return value
 
 
 def _parse_package(value: object) -> str:

@@ -12,7 +12,9 @@ from edge.image.content import debian, payload, recipe
 from edge.image.content.parts import BuildOptions
 from edge.image.content.systems import System
 from edge.image.releases import BuiltRelease
+from edge.upgrades import debian_releases
 from edge.upgrades.releases import release_id
+from node.upgrade import system_file
 from tests.support import images
 from tests.support.labs import ROOT
 
@@ -92,3 +94,14 @@ def test_boot_files_must_fit_the_boot_partition_twice(tmp_path):
     os.truncate(parts.initrd, releases.BOOT_FILES_MAX)
     with pytest.raises(ImageError):
         releases.describe_release(System(name="shop", recipe=AMD64, options=BuildOptions()), parts)
+
+
+@pytest.mark.parametrize("number", [12, 13])
+def test_release_and_system_file_record_the_debian_release(tmp_path, number):
+    spec = recipe.read_image_recipe(ROOT / "firmware-images", "debian-amd64", number)
+    system = System(name="shop", recipe=spec, options=BuildOptions())
+    release = releases.describe_release(system, images.parts(tmp_path))
+    assert debian_releases.number_of_release(release) == number
+    (tmp_path / payload.SYSTEM_FILE).parent.mkdir(parents=True)
+    (tmp_path / payload.SYSTEM_FILE).write_text(payload.render_system_file(system))
+    assert system_file.read_debian_release(tmp_path) == number

@@ -222,6 +222,19 @@ def test_labels_round_trip():
 
 
 @pytest.mark.parametrize(
+    ("creator", "reader", "is_kept"),
+    [(0, 0, True), (12, 12, True), (12, 13, True), (13, 13, True), (13, 14, True), (13, 12, False)],
+)
+def test_container_is_replaced_only_on_an_earlier_debian_release(creator, reader, is_kept):
+    spec = container_spec.build_podman_spec(a_replica(), replace(HOST, debian=creator))
+    label = spec["labels"][container_spec.SPEC_DIGEST_LABEL]
+    host = replace(HOST, debian=reader)
+    digest = container_spec.spec_digest(a_replica(), host)
+    assert (container_spec.read_spec_digest(label, host) == digest) == is_kept
+    assert (label == digest) == (creator < 13)  # how Tutti 0.5.0 compares them
+
+
+@pytest.mark.parametrize(
     "change",
     [
         {container_spec.FLEET_LABEL: "other"},

@@ -134,3 +134,20 @@ def test_a_release_that_has_just_failed_is_no_proof_for_a_retry():
 
 def test_a_device_from_another_fleet_explains_why_it_ignores_the_upgrade():
     assert decisions.next_step(inputs({"version": 40})).reason
+
+
+@pytest.mark.parametrize(
+    ("running", "offered", "state"),
+    [
+        ({"debian": "13"}, {"debian": "12"}, "blocked"),
+        ({"debian": "13"}, {"boot": "systemd-boot"}, "blocked"),  # as Tutti 0.5.0 built it
+        ({"debian": "13"}, {"boot": "tryboot"}, "downloading"),
+        ({"debian": "13"}, {"debian": "13"}, "downloading"),
+        ({"debian": "13"}, {"debian": "0"}, "downloading"),
+        ({"boot": "systemd-boot"}, {"debian": "13"}, "downloading"),
+    ],
+)
+def test_no_download_of_a_lower_debian_release(running: dict, offered: dict, state: str):
+    upgrade = a.upgrade(2, releases=(a.release(options=offered),))
+    record = {"running": a.release("old", options=running)}
+    assert decisions.next_step(inputs(record, upgrade=upgrade)).state == state

@@ -192,3 +192,31 @@ def test_power_cut_while_overwriting_the_previous_system_never_starts_it(tmp_pat
         assert card.boot() == "second"
         (card.entries / "tutti-b.conf").unlink()
         assert not list(card.entries.glob("tutti-*")) or card.boot() == "old"
+
+
+def commit_debian_13(card):
+    card.installer.stage(*card.release("trixie", options=OPTIONS | {"debian": "13"}))
+    card.installer.activate(900)
+    assert card.boot() == "trixie"
+    description = '{"system": "shop", "architecture": "amd64", "debian": 13}'
+    (card.root / "usr/lib/tutti/system.json").write_text(description)
+    card.installer.commit()
+
+
+@pytest.mark.parametrize("recorded", [{}, {"debian": "12"}])
+def test_lower_debian_release_is_not_written(card, recorded):
+    commit_debian_13(card)
+    with pytest.raises(ConfigError, match="Debian 12"):
+        card.installer.stage(*card.release("bookworm", options=OPTIONS | recorded))
+    assert (card.root / "efi/a/vmlinuz").read_text() == "old kernel"
+    card.installer.stage(*card.release("next", options=OPTIONS | {"debian": "13"}))
+
+
+@pytest.mark.parametrize("has_release_file", [False, True])
+def test_revert_refuses_a_lower_debian_release(card, has_release_file):
+    if has_release_file:
+        card.upgrade("second")
+    commit_debian_13(card)
+    with pytest.raises(ConfigError, match="Debian 12"):
+        card.installer.stage_previous()
+    assert [card.boot() for _ in range(4)] == ["trixie"] * 4

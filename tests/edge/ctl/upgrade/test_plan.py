@@ -160,3 +160,26 @@ def test_another_build_of_the_same_version_is_named():
     )
     preview = plan.UpgradePlan(target=2, is_changed=True, releases=(build,))
     assert "abc123" in plan.format_plan(preview)[1]
+
+
+def debian_image(number):
+    return replace(IMAGE, options={"boot": "systemd-boot", "debian": str(number)})
+
+
+def test_a_device_that_has_committed_a_later_debian_release_is_left_out():
+    released = node("n1", upgrade=status())
+    committed = node("n2", upgrade=status(), features=("debian/13",))
+    on_trial = node("n3", upgrade=replace(status(), state="verifying"), features=("debian/13",))
+    nodes = [released, committed, on_trial]
+    assert plan.devices_to_change(debian_image(12), nodes) == [released, on_trial]
+    assert plan.devices_to_change(debian_image(13), nodes) == nodes
+
+
+def test_the_plan_names_the_debian_releases_that_devices_leave():
+    released = node(upgrade=status())
+    current = node(upgrade=status(), features=("debian/13",))
+    assert plan.lower_debian_releases(debian_image(13), [released, current]) == (12,)
+    assert plan.lower_debian_releases(debian_image(13), [current]) == ()
+    assert plan.lower_debian_releases(debian_image(12), [released]) == ()
+    pi = replace(IMAGE, options={"boot": "tryboot", "debian": "13"})
+    assert plan.lower_debian_releases(pi, [released]) == ()

@@ -122,3 +122,49 @@ def test_rejects_an_oversized_recipe(tmp_path):
     folder = write_recipe(tmp_path, VALID_RECIPE + "#" * recipe.MAX_RECIPE_FILE_BYTES)
     with pytest.raises(ImageError, match="longer than"):
         recipe.read_image_recipe(folder, "test")
+
+
+@pytest.mark.parametrize("name", ["debian-amd64", "debian-arm64"])
+def test_recipe_stays_on_debian_12_unless_13_is_chosen(name):
+    default = recipe.read_image_recipe(RECIPES, name)
+    chosen = recipe.read_image_recipe(RECIPES, name, 13)
+    assert (default.debian, default.suite, default.python) == (12, "bookworm", "3.11")
+    assert (chosen.debian, chosen.suite, chosen.python) == (13, "trixie", "3.13")
+    assert (chosen.name, chosen.architecture) == (name, default.architecture)
+    assert recipe.read_image_recipe(RECIPES, name, 12) == default
+    assert {*default.packages} <= {*chosen.packages}
+    assert {*default.firmware} <= {*chosen.firmware}
+
+
+@pytest.mark.parametrize(("name", "debian"), [("raspberry-pi", 12), ("debian-amd64", 14)])
+def test_rejects_a_debian_release_that_the_recipe_lacks(name, debian):
+    with pytest.raises(ImageError, match="Debian 13"):
+        recipe.read_image_recipe(RECIPES, name, debian)
+
+
+@pytest.mark.parametrize(("debian", "count"), [(0, 1), (12, 0), (13, 0)])
+def test_warns_of_debian_12_unless_it_was_chosen(debian, count):
+    spec = recipe.read_image_recipe(RECIPES, "debian-amd64", debian)
+    assert len(list(recipe.find_warnings(spec, BuildOptions(debian=debian)))) == count
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "debian = 13",
+        "[debian]\nsuite = 'trixie'",
+        "[debian.13]\npython = '3.13'",
+        "[debian.trixie]\nsuite = 'trixie'",
+        "[debian.None]\nsuite = 'sid'",
+        "[debian.13]\nsuite = 'trixie'\npackages = 'cron'",
+    ],
+)
+def test_rejects_an_invalid_table_of_a_debian_release(tmp_path, text):
+    with pytest.raises(ImageError, match=r"\[debian\."):
+        recipe.read_image_recipe(write_recipe(tmp_path, VALID_RECIPE + text), "test")
+
+
+def test_suite_need_not_be_a_code_name(tmp_path):
+    folder = write_recipe(tmp_path, VALID_RECIPE.replace("bookworm", "stable"))
+    spec = recipe.read_image_recipe(folder, "test")
+    assert (spec.suite, spec.debian, spec.debian_choices) == ("stable", 0, ())

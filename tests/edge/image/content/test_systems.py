@@ -44,6 +44,10 @@ def test_paths_are_relative_to_the_file(tmp_path):
         (f'{SHOP}packages = "cron"', "system.shop.packages", 3),
         (f'{SHOP}packages = ["cron", "a,b"]', "system.shop.packages[1]", 3),
         (f'{SHOP}packages = ["cron=3"]', "system.shop.packages[0]", 3),
+        (f'{SHOP}debian = "13"', "system.shop.debian", 3),
+        (f"{SHOP}debian = 0", "system.shop.debian", 3),
+        (f"{SHOP}debian = true", "system.shop.debian", 3),
+        (f"{SHOP}debian = 11", "system.shop.debian", 3),
         (f'{SHOP}firmware = "yes"', "system.shop.firmware", 3),
         (f'{SHOP}ssh_key = "missing.pub"', "system.shop.ssh_key", 3),
         (f'{SHOP}ssh_key = "private"', "system.shop.ssh_key", 3),
@@ -58,6 +62,12 @@ def test_error_names_its_place(tmp_path, text, path, line):
     with pytest.raises(ManifestError) as raised:
         choose(tmp_path, text)
     assert (raised.value.path, raised.value.line) == (path, line)
+
+
+@pytest.mark.parametrize(("line", "suite"), [("", "bookworm"), ("debian = 13", "trixie")])
+def test_system_keeps_its_name_on_each_debian_release(tmp_path, line, suite):
+    system = choose(tmp_path, SHOP + line)
+    assert (system.name, system.recipe.suite) == ("shop", suite)
 
 
 def test_one_of_several_systems_must_be_named(tmp_path):
