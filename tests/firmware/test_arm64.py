@@ -20,23 +20,26 @@ ARM64 = recipe.read_image_recipe(ROOT / "firmware-images", "debian-arm64")
 
 
 @pytest.mark.long
-def test_all_debian_packages_are_installable(tmp_path: Path) -> None:
+@pytest.mark.parametrize("release", ARM64.debian_choices)
+def test_all_debian_packages_are_installable(tmp_path: Path, release: int) -> None:
     """The packages, including firmware, exist for arm64 and do not conflict."""
     options = BuildOptions(ssh_key="ssh-ed25519 A", has_firmware=True)
-    command = debian.mmdebstrap_command(ARM64, options, tmp_path)
+    spec = recipe.read_image_recipe(ROOT / "firmware-images", ARM64.name, release)
+    command = debian.mmdebstrap_command(spec, options, tmp_path)
     # No arm64 code is executed, so the test machine does not need QEMU.
     command[1:1] = ["--simulate", "--skip=check/qemu"]
     output: list[str] = []
     tools.run_streaming(*command, on_line=output.append, env={})
     installed = {line.split()[1] for line in output if line.startswith("Inst ")}
-    assert {name.split(":")[0] for name in installed} >= set(recipe.debian_packages(ARM64, options))
+    assert {name.split(":")[0] for name in installed} >= set(recipe.debian_packages(spec, options))
 
 
-def test_all_dependencies_have_arm64_wheels(tmp_path: Path) -> None:
+@pytest.mark.parametrize("python", ["3.11", "3.13"])
+def test_all_dependencies_have_arm64_wheels(tmp_path: Path, python: str) -> None:
     """Wheels are precompiled and hash-checked, so nothing is built on a device."""
     lock = ARM64.common / "requirements.lock"
-    wheels.create_venv(ROOT, lock, "arm64", tmp_path / "payload")
-    site_packages = tmp_path / "payload" / wheels.VENV_DIR / wheels.SITE_PACKAGES
+    wheels.create_venv(ROOT, lock, "arm64", tmp_path / "payload", python)
+    site_packages = tmp_path / "payload" / wheels.VENV_DIR / f"lib/python{python}/site-packages"
     compiled = sorted(path.name for path in site_packages.rglob("*.so"))
     assert "_sodium.abi3.so" in compiled
     assert {elf_machine(path) for path in site_packages.rglob("*.so")} == {AARCH64}

@@ -4,11 +4,8 @@ The tests run in order on one device with 512 MiB, and use the commands of the u
 the custom system of the firmware guide. Every system is a real build.
 """
 
-import fcntl
 import re
 import shutil
-import subprocess
-import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -16,16 +13,12 @@ from pathlib import Path
 import pytest
 
 from edge.ctl.output.exits import ExitCode
-from edge.image import disk
-from edge.image.layout import fat, gpt
-from tests.support import debian, firmware, image_device, images, labs, systems, upgrade_guide
+from tests.support import firmware, image_device, labs, released_images, upgrade_guide
 from tests.support.image_device import DATA_FILE, IDENTITY_FILES, STORE, ImageDevice
-from tests.support.labs import ROOT, wait
+from tests.support.labs import wait
 from tests.support.release_commits import RELEASE_0_2
 
 OLD_RELEASE = RELEASE_0_2
-OLD_ENTRY = "loader/entries/tutti-a+3.conf"
-OLD_EDGECTL = "import sys; from edge.ctl.commands.image import image; image(sys.argv[1:])"
 ROLLOUT = '[rollout]\nhealthy_for = "10s"\nprogress_deadline = "15m"\n'
 UNIT = """\
 [Unit]
@@ -88,27 +81,6 @@ def digests(device: ImageDevice) -> str:
     return device.run(f"sha256sum {DATA_FILE} {IDENTITY_FILES}")
 
 
-def old_image() -> Path:
-    """Return a cached folder with an image that the old release has built, and its SSH key."""
-    folder = debian.CACHE / f"image-{OLD_RELEASE}"
-    debian.CACHE.mkdir(mode=0o700, parents=True, exist_ok=True)
-    with folder.with_suffix(".lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if not (folder / "old.img.sha256").exists():
-            shutil.rmtree(folder, ignore_errors=True)
-            (folder / "source").mkdir(parents=True)
-            (folder / "join.toml").write_text(images.join_text(closes_at=4e9))
-            script = f"""
-                git -c safe.directory='*' -C "$1" archive {OLD_RELEASE} | tar -x -C source
-                ssh-keygen -q -t ed25519 -N '' -f key
-                PYTHONPATH=source "$2" -c "$3" build debian-amd64 \\
-                    --join join.toml --ssh-key key.pub -o old.img
-            """
-            command = ("sh", "-ec", script, "sh", ROOT, sys.executable, OLD_EDGECTL)
-            subprocess.run(command, cwd=folder, check=True)
-    return folder
-
-
 def write_system(folder: Path, key: Path) -> None:
     """Write the manual's upgrade.toml and the files that it names."""
     (system,) = re.findall(r"```toml\n(\[system\..*?)```", firmware.PAGE.read_text(), re.DOTALL)
@@ -119,30 +91,15 @@ def write_system(folder: Path, key: Path) -> None:
         (folder / "root" / name).write_text(text)
 
 
-def speed_up_boots(folder: Path) -> None:
-    """Add kernel options for the emulator to the old image, and to a copy of the recipe."""
-    last, image = "console=ttyS0,115200", folder / "old.img"
-    faster = f"{last} {systems.KERNEL_OPTIONS}"
-    shutil.copytree(ROOT / "firmware-images", folder / "recipes", symlinks=True)
-    recipe = folder / "recipes/debian-amd64/recipe.toml"
-    recipe.write_text(recipe.read_text().replace(last, faster))
-    volume = fat.fat_volume_in_partition(image, disk.read_partition_table(image)[gpt.ESP_NAME], 0)
-    entry = fat.read_file(volume, OLD_ENTRY) or b""
-    fat.write_files(volume, {OLD_ENTRY: entry.replace(last.encode(), faster.encode())})
-
-
 @pytest.fixture(scope="module")
 def till(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Till]:
-    old, folder = old_image(), tmp_path_factory.mktemp("bridge")
+    old = released_images.build(OLD_RELEASE)
+    folder = tmp_path_factory.mktemp("bridge")
     write_system(folder, old / "key")
     with labs.lab(folder, "--nodes", "1") as lab:
-        firmware.write_network(lab, folder)
-        lab.edgectl("token", "create", "--site", firmware.SITE, "--file", "join.toml")
-        subprocess.run(("cp", "--sparse=always", old / "old.img", folder), check=True)
-        settings = ("--join", "join.toml", "--network", "network.toml")
-        lab.edgectl("image", "configure", "old.img", *settings)
-        speed_up_boots(folder)
-        device = image_device.plug_in(lab, folder / "old.img", old / "key")
+        card = released_images.write_card(lab, old)
+        released_images.speed_up_boots(folder)
+        device = image_device.plug_in(lab, card, old / "key")
         device.machine.start()
         try:
             (row,) = wait(

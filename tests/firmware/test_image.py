@@ -13,7 +13,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support import firmware
+from tests.support import firmware, released_images
 from tests.support.firmware import Shop
 from tests.support.labs import wait
 from tests.support.systemd_units import HIGHEST_WITH_DROP_INS
@@ -76,6 +76,10 @@ def test_image_is_small_and_has_a_package_list_and_sbom(shop: Shop) -> None:
     assert sbom["spdxVersion"] == "SPDX-2.3"
 
 
+def test_system_fits_the_cards_of_every_release(shop: Shop) -> None:
+    released_images.check_fit(shop.image)
+
+
 def test_device_enrols_unattended_after_power_on(shop: Shop) -> None:
     """The console shows its progress."""
     guest = shop.plug_in(2)
@@ -121,6 +125,12 @@ def test_deploy_runs_on_every_device(shop: Shop) -> None:
     shop.lab.edgectl("deploy", manifest, "--yes", "--timeout", "10m")
     for number in range(len(shop.guests)):
         shop.serves(number)
+
+
+def test_device_runs_the_chosen_debian_release(shop: Shop) -> None:
+    assert shop.inside(0, "cat /etc/debian_version").startswith("13")
+    name = firmware.members(shop.lab)[0]["name"]
+    assert "debian/13" in shop.lab.rows("describe", "node", name)["node"]["features"]
 
 
 def test_successful_boot_is_marked_good(shop: Shop) -> None:

@@ -922,6 +922,19 @@ FIRMWARE_PARTS = {
         firmware_with("bridge", "failed"),
         (*UPDATER, "edge/ctl/upgrade"),
     ),
+    "image-debian-13": Part(
+        30,
+        "an image of 0.5.0 goes from Debian 12 to 13, and fails over",
+        firmware_with("debian_upgrade", "healthy"),
+        (*UPDATER, *IMAGES),
+    ),
+    "image-debian-13-back": Part(
+        30,
+        "rollbacks from a broken Debian 13, and after power cuts",
+        firmware_without("debian_upgrade", "healthy"),
+        (*UPDATER, *IMAGES),
+    ),
+    "image-size": Part(5, "the largest system fits every card", firmware("image_size"), IMAGES),
     "image-proxy": Part(
         15,
         "an image behind a proxy that allows only port 443",

@@ -143,14 +143,14 @@ def members(lab: Lab, site: str = SITE) -> list[dict[str, Any]]:
     return [row for row in rows if row["site"] == site and row["state"] == "ready"]
 
 
-def wait_for_answer(url: str, within: float = JOINS_WITHIN) -> None:
-    """Wait until the URL returns a response."""
+def wait_for_answer(url: str, within: float = JOINS_WITHIN) -> str:
+    """Wait until the URL returns a response, and return its body."""
     words = ("curl", "-s", "-m", "2", url)
 
-    def answers() -> bool:
-        return subprocess.run(words, capture_output=True, check=False).stdout != b""
+    def fetch() -> bytes:
+        return subprocess.run(words, capture_output=True, check=False).stdout
 
-    wait(answers, url, within=within)
+    return wait(fetch, url, within=within).decode(errors="replace")
 
 
 @contextmanager
@@ -211,7 +211,8 @@ def build(made: Lab) -> None:
     """Build the documented image plus an SSH server, so that tests can inspect it."""
     began_at = time.monotonic()
     made.edgectl(
-        *("image", "build", RECIPE, "--join", "join.toml"),
+        *("image", "build", RECIPE, "--debian", "13", "--join", "join.toml"),
+        *(["--firmware"] if ARCHITECTURE == "arm64" else []),  # as for a Raspberry Pi 4
         *("--network", "network.toml", "--ssh-key", "key.pub", "-o", "shop.img.zst"),
     )
     size = (made.folder / "shop.img.zst").stat().st_size
