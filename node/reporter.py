@@ -64,10 +64,11 @@ class StatusReporter:
             group.create_task(self._report_loop())
 
     def count_start(self) -> bool:
-        """Increment the on-disk counter that orders status reports; return whether it is known.
+        """Increment the boot counter on disk; return whether the daemon now has a boot number.
 
-        It is called at startup, and again if the disk was restored from a backup and the hub knows
-        a higher value. Only a counter that cannot be read delays status reports.
+        The hub orders status reports by that number. This is called at startup, and again if the
+        hub knows a higher number, as after the disk was restored from a backup. Reports wait while
+        the counter cannot be read, but not if it merely cannot be written.
         """
         if self.boot_number <= self._hub.hub_boot_number:
             try:
@@ -259,9 +260,10 @@ class StatusReporter:
 def unsaved_counter(saved_boot: int, hub_boot: int, now: float) -> tuple[int, int]:
     """Return the boot and sequence numbers for a daemon that cannot save its boot counter.
 
-    It continues the last saved start, so that the next one that is saved supersedes its reports.
-    The clock puts its sequence numbers above those of earlier daemons. If the clock has gone back,
-    the hub rejects the reports and sends ``hub_boot``, as it does for a restored disk.
+    The hub orders status reports by these two numbers. The last saved boot number is reused, so
+    that the next daemon that can save one ranks higher. The sequence number comes from the clock,
+    so that it exceeds those of earlier daemons. If the clock has gone back, the hub rejects the
+    reports and sends ``hub_boot``, and the boot number after that one is used.
     """
     sequence = min(max(0, int(now * REPORTS_PER_SECOND_MAX)), SEQUENCE_JUMP_MAX // 2)
     return max(saved_boot, hub_boot + 1), sequence

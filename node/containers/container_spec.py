@@ -533,9 +533,10 @@ def _secret_mounts(replica: Replica, host: HostSettings) -> list[dict[str, Any]]
 
 
 def socket_folders(replica: Replica, host: HostSettings) -> dict[str, str]:
-    """Return the host folders of a workload's sockets to the daemon, by path in the container.
+    """Map each container path with a socket to the daemon to the host folder mounted there.
 
-    They are on disk, not in /run, so that they can still be mounted after a power cut.
+    The sockets are for metrics and leader election. Their folders are on disk, not in /run, so that
+    they still exist when the container starts after a power cut.
     """
     folders = {}
     if replica.workload.telemetry:
