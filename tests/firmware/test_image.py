@@ -56,7 +56,7 @@ Port 53 belongs to aardvark-dns, on a container network's bridge.
 """
 SCANNED = 10_000
 
-pytestmark = pytest.mark.timeout(1800)
+pytestmark = pytest.mark.timeout(3600)  # the first test includes an emulated build for arm64
 long = pytest.mark.long
 work = pytest.mark.work
 

@@ -1,6 +1,7 @@
 """Blank virtual devices that boot an image built by edgectl and join a lab's hub."""
 
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -17,6 +18,7 @@ from edge.image.qemu_command import VmHardware
 from edge.image.qemu_guest import SHUTDOWN_TIMEOUT, QemuGuest
 from edge.lab import processes, state
 from edge.lab.network import guests
+from tests.support import download_cache
 from tests.support.labs import ROOT, Lab, lab, wait
 
 PAGE = ROOT / "docs/guides/firmware.md"
@@ -193,8 +195,10 @@ def shop(folder: Path, *, uses: int = 3, network: str = "") -> Iterator[Shop]:
     """
     with lab(folder, "--nodes", "1") as made:
         opened = Shop(made, folder / "shop.img")
-        keygen = ("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(opened.key))
-        subprocess.run(keygen, check=True)
+        # With the same key, edgectl finds the system of an earlier run in its cache.
+        keys = download_cache.cached_folder("image-key", ROOT / "firmware-images/common", _keygen)
+        for name in ("key", "key.pub"):
+            shutil.copy(keys / name, folder)
         write_network(made, folder, network)
         token = made.edgectl("token", "create", "--site", SITE, "--uses", str(uses))
         (folder / "join.toml").write_text(token.stdout)
@@ -205,6 +209,11 @@ def shop(folder: Path, *, uses: int = 3, network: str = "") -> Iterator[Shop]:
         finally:
             for guest in opened.guests:
                 guest.kill()
+
+
+def _keygen(folder: Path) -> None:
+    command = ("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", folder / "key")
+    subprocess.run(command, check=True)
 
 
 def build(made: Lab) -> None:
