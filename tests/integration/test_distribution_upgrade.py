@@ -18,15 +18,14 @@ import pytest
 
 from edge.image.package.debian import HUB_PACKAGE, NODE_PACKAGE
 from edge.install.release_paths import NODE_RELEASES
-from tests.integration import test_hub_upgrade
-from tests.integration.test_package_upgrades import BASE, variant
-from tests.integration.test_replication_systemd import DATA, NOTES
 from tests.stock.device import Device
-from tests.support import distribution_upgrade, leader_program, packaged_fleet
+from tests.support import distribution_upgrade, leader_program, packaged_fleet, packaged_hub
 from tests.support.distribution_upgrade import identity, processes, run_step, uncompiled_modules
 from tests.support.firmware import SITE
 from tests.support.labs import Lab
+from tests.support.package_upgrades import BASE, variant
 from tests.support.packaged_fleet import apt_install, edit_package
+from tests.support.packaged_replication import DATA, NOTES
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(3600)]
 UPGRADE = '[rollout]\nwaves = ["100%"]\nhealthy_for = "4s"\n'
@@ -72,8 +71,8 @@ def install_with_pip(device: Device, wheel: Path) -> None:
 
 def install_hub(device: Device, folder: Path) -> None:
     (folder / "hub").mkdir()
-    test_hub_upgrade.install_mosquitto(device, folder / "apt")
-    apt_install(device, test_hub_upgrade.build_package(folder / "hub"))
+    packaged_hub.install_mosquitto(device, folder / "apt")
+    apt_install(device, packaged_hub.build_package(folder / "hub"))
     url = f"https://{device.address}:8443"
     proof = re.findall(r"--fingerprint \S+", device.run(f"edge-hub install --url {url}"))[0]
     init = ("fleet", "init", "shop", "--hub", url, "--site", SITE, "--no-passphrase")

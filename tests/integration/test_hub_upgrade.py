@@ -4,27 +4,22 @@ The tests share one machine and run in order.
 """
 
 import re
-import shutil
 import subprocess
 from collections.abc import Iterator
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
-from edge.image.content import wheels
 from edge.image.package import build
-from edge.image.package.debian import HUB_PACKAGE
 from edge.install.release_paths import COMMITTED_UNIT_DIR, HUB_RELEASES, HUB_TRIAL
 from hub.settings import DEFAULT_STATE_FOLDER as STATE
 from hub.store.database import SCHEMA_REVISION
 from tests.stock.device import Device
 from tests.support import packaged_fleet, postgres, upgrade_guide
 from tests.support.firmware import SITE
-from tests.support.labs import ROOT
+from tests.support.packaged_hub import NODE_DEB, build_package, install_mosquitto
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
-NODE_DEB = "tutti-node_0.2.0_amd64.deb"
 CRASH = {"hub/daemon.py": "def require_plausible_clock(*_): raise SystemExit('it crashes')"}
 MIGRATION = {
     "hub/store/database.py": "SCHEMA_REVISION = '9999'",
@@ -34,29 +29,6 @@ revision, down_revision = '9999', '{SCHEMA_REVISION}'
 def upgrade(): op.execute('CREATE TABLE added (id INTEGER)')""",
 }
 VARIANTS = {"good": {}, "crashes": CRASH, "migrates": MIGRATION, "both": MIGRATION | CRASH}
-
-
-def build_package(folder: Path) -> Path:
-    def add_node_package(home: Path) -> None:
-        (home / build.DEVICE_PACKAGES_DIR).mkdir(parents=True)
-        shutil.copy(packaged_fleet.released_package(), home / build.DEVICE_PACKAGES_DIR / NODE_DEB)
-
-    return build.build_deb(HUB_PACKAGE, "amd64", wheels.build_wheel(ROOT, folder), add_node_package)
-
-
-def install_mosquitto(hub: Device, folder: Path) -> None:
-    """The machine has no package source, so the host downloads what it lacks."""
-    (folder / "partial").mkdir(parents=True)
-    options = (
-        f"-oDir::State::status={hub.machine.root}/var/lib/dpkg/status",
-        "-oDir::Log=/dev/null",
-    )
-    cache = (f"-oDir::Cache::archives={folder}", "-oDir::Cache::pkgcache=", "-oDebug::NoLocking=1")
-    download = ("install", "-qqy", "--download-only", "--no-install-recommends", "mosquitto")
-    subprocess.run(("apt-get", *options, *cache, *download), check=True)
-    for deb in folder.glob("*.deb"):
-        hub.machine.put(deb)
-    hub.run("dpkg -i ./*.deb && rm ./*.deb")
 
 
 @pytest.fixture(scope="module")

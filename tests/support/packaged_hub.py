@@ -1,0 +1,37 @@
+"""Builds the hub's Debian package, and installs its broker on a machine under systemd."""
+
+import shutil
+import subprocess
+from pathlib import Path
+
+from edge.image.content import wheels
+from edge.image.package import build
+from edge.image.package.debian import HUB_PACKAGE
+from tests.stock.device import Device
+from tests.support import packaged_fleet
+from tests.support.labs import ROOT
+
+NODE_DEB = "tutti-node_0.2.0_amd64.deb"
+
+
+def build_package(folder: Path) -> Path:
+    def add_node_package(home: Path) -> None:
+        (home / build.DEVICE_PACKAGES_DIR).mkdir(parents=True)
+        shutil.copy(packaged_fleet.released_package(), home / build.DEVICE_PACKAGES_DIR / NODE_DEB)
+
+    return build.build_deb(HUB_PACKAGE, "amd64", wheels.build_wheel(ROOT, folder), add_node_package)
+
+
+def install_mosquitto(hub: Device, folder: Path) -> None:
+    """The machine has no package source, so the host downloads what it lacks."""
+    (folder / "partial").mkdir(parents=True)
+    options = (
+        f"-oDir::State::status={hub.machine.root}/var/lib/dpkg/status",
+        "-oDir::Log=/dev/null",
+    )
+    cache = (f"-oDir::Cache::archives={folder}", "-oDir::Cache::pkgcache=", "-oDebug::NoLocking=1")
+    download = ("install", "-qqy", "--download-only", "--no-install-recommends", "mosquitto")
+    subprocess.run(("apt-get", *options, *cache, *download), check=True)
+    for deb in folder.glob("*.deb"):
+        hub.machine.put(deb)
+    hub.run("dpkg -i ./*.deb && rm ./*.deb")
