@@ -17,6 +17,8 @@ class Installed(Struct, frozen=True, kw_only=True):
     running: Release | None
     """None if apt or pip installed the running release."""
     is_on_trial: bool = False
+    is_commit_final: bool = False
+    """Whether the system on trial has a later Debian release, so no revert can follow a commit."""
     has_failed_trial: bool = False
     """Whether the boot loader has given up on the other release."""
     capacity: int = 0

@@ -56,11 +56,14 @@ class SlotInstaller:
     def inspect(self) -> Installed:
         description = msgspec.json.decode((self._root / SYSTEM_FILE.relative_to("/")).read_bytes())
         floor = files.read_small_file_or_empty(str(self._esp / "floor")).strip()
+        is_on_trial = self._is_on_trial()
+        is_final = is_on_trial and self._lower_debian_reason(self._release(self._other))
         return Installed(
             system=description["system"],
             architecture=description["architecture"],
             running=self._release(self._running),
-            is_on_trial=self._is_on_trial(),
+            is_on_trial=is_on_trial,
+            is_commit_final=bool(is_final),
             has_failed_trial=self._loader.is_on_trial(self._other),
             capacity=self._capacity(),
             floor=int(floor) if floor.isdecimal() else 0,
@@ -126,13 +129,16 @@ class SlotInstaller:
         return TRIAL_PARAMETER in self._cmdline and self._loader.is_on_trial(self._running)
 
     def _refuse_lower_debian(self, release: Release | None) -> None:
-        """Raise `ConfigError` for a lower Debian release; None is a system of Tutti 0.2.0."""
+        if reason := self._lower_debian_reason(release):
+            raise ConfigError(reason)
+
+    def _lower_debian_reason(self, release: Release | None) -> str:
+        """Return why a release's Debian is too old, or ""; None is a system of Tutti 0.2.0."""
         running = system_file.read_debian_release(self._root)
         wanted = debian_releases.FIRST_RELEASE
         if release:
             wanted = debian_releases.number_of_release(release)
-        if reason := debian_releases.downgrade_reason(running, wanted):
-            raise ConfigError(reason)
+        return debian_releases.downgrade_reason(running, wanted)
 
     def _targets(self, release: Release) -> dict[str, Path]:
         """Return where the blobs of a release go; raise `ConfigError` if it does not fit."""

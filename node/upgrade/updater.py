@@ -14,7 +14,7 @@ from edge.documents import schemas
 from edge.documents.upgrades import Release, Upgrade
 from edge.errors import ConfigError, EdgeError, StoreError, TrustError
 from edge.rollout.health_timer import HealthTimer
-from edge.upgrades import releases
+from edge.upgrades import debian_releases, releases
 from node.device.device import STATE_FORMAT_VERSION
 from node.upgrade import health_gate
 from node.upgrade.exchange import Exchange
@@ -186,8 +186,33 @@ class Updater(Struct, kw_only=True):
             self.installer.self_test()
         except (EdgeError, OSError) as error:
             self._fail(Regression(str(error)))
+            return
+        if reason := self._cancellation_reason():
+            self._fail(Regression(reason))
         else:
             self._commit()
+
+    def _cancellation_reason(self) -> str:
+        """Return how an operator has taken back a new Debian release during its trial, or "".
+
+        Any other release is committed regardless, because the device can go back afterwards.
+        """
+        installed = self.installer.inspect()
+        target = self.record.target  # 0 for the bridge, which signs no upgrade
+        if not (installed.is_commit_final and installed.running and target):
+            return ""
+        try:
+            upgrade = self.load_upgrade()
+        except (EdgeError, OSError):
+            return ""
+        if upgrade.target == target and upgrade.action == "abort":
+            return "the upgrade was aborted during the trial"
+        release = releases.find_release(upgrade, installed.system, installed.architecture)
+        wanted = debian_releases.number_of_release(release) if release else 0
+        running = debian_releases.number_of_release(installed.running)
+        if upgrade.target > target and 0 < wanted < running:
+            return f"upgrade {upgrade.target}, which has Debian {wanted}, arrived during the trial"
+        return ""
 
     def _await_health(self) -> Regression | None:
         """Return None once the daemon has been healthy for long enough, else the last problem."""

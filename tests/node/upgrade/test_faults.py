@@ -13,7 +13,7 @@ from node.upgrade.exchange import Exchange
 from node.upgrade.messages import Health, Request
 from node.upgrade.updater import Updater
 from tests.node.upgrade import memory_card
-from tests.node.upgrade.memory_card import Card, PowerCut
+from tests.node.upgrade.memory_card import OPTIONS, Card, PowerCut
 from tests.support import builders as a
 from tests.support.packaged_device import HEALTHY, PackagedDevice
 
@@ -33,8 +33,8 @@ class ImageDevice:
     def record(self):
         return self.exchange.read_record()
 
-    def sign(self, name):
-        release, paths = self.card.release(name)
+    def sign(self, name, **options):
+        release, paths = self.card.release(name, options=OPTIONS | options)
         for blob in release.blobs:
             files.write(self.exchange.blob_file(blob.digest), paths[blob.name].read_bytes())
         self.upgrade = a.upgrade(self.upgrade.target + 1, releases=(release,), rollout=ROLLOUT)
@@ -129,6 +129,30 @@ def test_a_revert_never_starts_the_failed_system_in_the_other_slot(device):
     device.upgrade = good
     assert device.switch(is_revert=True)
     assert device.boot() == "new"
+
+
+@pytest.mark.parametrize(
+    ("debian", "order", "system"),
+    [
+        ("13", "run", "new"),
+        ("13", "pause", "new"),
+        ("13", "abort", "old"),
+        ("13", "12", "old"),
+        ("13", "13", "new"),
+        ("12", "abort", "new"),  # the revert follows the commit
+    ],
+)
+def test_a_new_debian_release_is_not_committed_once_it_is_taken_back(device, debian, order, system):
+    device.sign("new", debian=debian)
+    device.switch()
+    description = f'{{"system": "shop", "architecture": "amd64", "debian": {debian}}}'
+    (device.card.root / "usr/lib/tutti/system.json").write_text(description)
+    if order.isdecimal():
+        device.sign("next", debian=order)
+    else:
+        device.upgrade = replace(device.upgrade, action=order)
+    assert [device.boot() for _ in range(3)] == ["new", system, system]
+    assert device.record.phase == ("committed" if system == "new" else "failed")
 
 
 def fill_state_partition(patch, exchange):
