@@ -29,7 +29,7 @@ from edge.ctl.waiting import loop
 from edge.ctl.waiting.loop import Poller
 from edge.ctl.waiting.operation import Progress
 from edge.ctl.waiting.upgrade import FleetUpgrade, format_progress
-from edge.documents.upgrades import Upgrade
+from edge.documents.upgrades import Release, Upgrade
 from edge.errors import ManifestError
 from edge.image.content import systems
 from edge.manifest.parser import MAX_MANIFEST_BYTES
@@ -201,9 +201,20 @@ def undo(opts: GlobalOptions, *, timeout: float | None, yes: bool) -> None:
             draft = session.draft(earlier, partial(upgrade_file.add_canaries, before.rollout))
             _sign(session, draft, (), is_yes=yes)
             last = _watch(fleet, draft, timeout)
+            _require_undone(session, earlier)
             opts.print_json(last)
             return
     _run_action(opts, "abort", is_yes=yes, timeout=timeout)
+
+
+def _require_undone(session: UpgradeSession, earlier: Sequence[Release]) -> None:
+    """Exit with 6 if devices were left out because they have committed a later Debian release."""
+    kept = [n.name for n in session.nodes if any(plan.lower_debian_reason(n, e) for e in earlier)]
+    if kept:
+        target = session.require_upgrade().target
+        problem = f"upgrade {target} was not undone on {join_truncated(kept)}"
+        cause = "a device cannot go back once it has committed a later Debian release"
+        raise CommandExit(ExitCode.ROLLOUT_FAILED, f"{problem}: {cause}")
 
 
 def _sign(

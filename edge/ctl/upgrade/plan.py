@@ -108,8 +108,15 @@ def left_out_reason(node: NodeRow, offered: Sequence[Release]) -> str:
     if root and 0 < status.capacity < root.size:
         sizes = f"{format_size(root.size)}, and its slot holds {format_size(status.capacity)}"
         return f"the root file system has {sizes}; remove packages or files"
-    is_on_trial = status.state in ACTIVE_STATES
-    committed = 0 if is_on_trial else debian_releases.number_of_device(node.features, release)
+    return lower_debian_reason(node, release)
+
+
+def lower_debian_reason(node: NodeRow, release: Release) -> str:
+    """Return why a device refuses the Debian release of a system that is meant for it, or ""."""
+    status = node.upgrade
+    if status is None or status.state in ACTIVE_STATES or kind_of(release) != device_kind(node):
+        return ""
+    committed = debian_releases.number_of_device(node.features, release)
     return debian_releases.downgrade_reason(committed, debian_releases.number_of_release(release))
 
 
