@@ -50,7 +50,7 @@ WIFI_OPTION = click.option("--wifi", type=PATH_PARAM, help="TOML file with extra
 
 @click.group()
 def image() -> None:
-    """Build, configure, test and flash bootable device images."""
+    """Build, configure, test and flash firmware images."""
 
 
 image.add_command(run)
@@ -63,7 +63,7 @@ image.add_command(push_disk)
 @RECIPES_OPTION
 @global_options
 def list_recipes(opts: GlobalOptions, *, recipes: Path) -> None:
-    """List the recipes from which bootable device images can be built."""
+    """List the recipes from which firmware images can be built."""
     names = recipe.list_image_recipes(recipes)
     available = [recipe.read_image_recipe(recipes, name) for name in names]
     fields = ("name", "title", "architecture", "suite", "debian_choices")
