@@ -69,32 +69,40 @@ class VmFiles:
 
 
 def build_command(hardware: VmHardware, state: VmFiles, prefix: tuple[str, ...] = ()) -> list[str]:
-    """Return the QEMU command, with QMP on its stdin and stdout.
-
-    ``prefix`` is a command that enters a namespace first. QEMU is killed when its
-    parent exits.
-    """
+    """Return the QEMU command of a device with UEFI."""
     arch = hardware.architecture
-    tap = f"tap,id=lan,ifname={hardware.tap},script=no,downscript=no"
     edk2 = (*_flash(UEFI_CODE_FILES[arch], "on"), *_flash(state.variables, "off"))
     return [
-        *("setpriv", "--pdeathsig", "KILL", *prefix),
-        QEMU_PROGRAMS[arch],
+        *common_command(QEMU_PROGRAMS[arch], hardware, state.console, prefix),
         *MACHINE_ARGS[arch],
         *(word for each in hardware.accelerators for word in ("-accel", each)),
         *("-rtc", f"base={hardware.clock}"),
-        *("-smp", "1", "-m", str(hardware.memory), "-display", "none", "-nodefaults"),
+        *("-smp", "1", "-m", str(hardware.memory)),
         *(("-machine", "pc", "-bios", hardware.bios) if hardware.bios else edk2),
-        *("-drive", f"if=virtio,format=qcow2,file={_escape(state.disk)}"),
-        *("-netdev", tap if hardware.tap else "user,id=lan"),
+        *("-drive", f"if=virtio,format=qcow2,file={escape(state.disk)}"),
         *("-device", f"virtio-net-pci,netdev=lan,mac={hardware.mac},romfile="),
         *("-smbios", f"type=1,manufacturer=QEMU,product=Guest,serial={hardware.serial}"),
         *("-device", "i6300esb", "-watchdog-action", "reset"),
         *("-device", "virtio-rng-pci"),
         *(_clear_firmware_stack(hardware.memory, state.zeros) if arch == "amd64" else ()),
-        *("-chardev", f"file,id=console,append=on,path={_escape(state.console)}"),
-        *("-serial", "chardev:console", "-qmp", "stdio"),
         *hardware.extra_args,
+    ]
+
+
+def common_command(
+    program: str, hardware: VmHardware, console: str, prefix: tuple[str, ...]
+) -> list[str]:
+    """Return the start of every QEMU command: the network ``lan``, the console, and QMP on stdio.
+
+    ``prefix`` is a command that enters a namespace first. QEMU is killed when its parent exits.
+    """
+    tap = f"tap,id=lan,ifname={hardware.tap},script=no,downscript=no"
+    return [
+        *("setpriv", "--pdeathsig", "KILL", *prefix),
+        *(program, "-display", "none", "-nodefaults"),
+        *("-netdev", tap if hardware.tap else "user,id=lan"),
+        *("-chardev", f"file,id=console,append=on,path={escape(console)}"),
+        *("-serial", "chardev:console", "-qmp", "stdio"),
     ]
 
 
@@ -106,13 +114,13 @@ def _clear_firmware_stack(memory: int, zeros: str) -> tuple[str, str]:
     """
     low = memory if memory < SPLIT_MEMORY_MIB else SPLIT_LOW_MEMORY_MIB
     address = low * MIB - FIRMWARE_STACK_BYTES
-    return ("-device", f"loader,file={_escape(zeros)},addr={address:#x},force-raw=on")
+    return ("-device", f"loader,file={escape(zeros)},addr={address:#x},force-raw=on")
 
 
 def _flash(path: str, readonly: str) -> tuple[str, str]:
-    return ("-drive", f"if=pflash,format=raw,readonly={readonly},file={_escape(path)}")
+    return ("-drive", f"if=pflash,format=raw,readonly={readonly},file={escape(path)}")
 
 
-def _escape(path: str) -> str:
+def escape(path: str) -> str:
     """Escape a path for a QEMU option by doubling its commas."""
     return path.replace(",", ",,")

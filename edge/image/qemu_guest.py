@@ -60,9 +60,20 @@ class QemuGuest:
         if self.is_running:
             return
         self._prepare()
-        command = qemu_command.build_command(self.hardware, self._files, self._prefix)
-        qemu = qemu_command.QEMU_PROGRAMS[self.hardware.architecture]
-        for program in (command[0], *self._prefix[:1], qemu):
+        self._launch(self._build_command())
+
+    def poll(self) -> bool:
+        """Return whether the device is on. A `PiGuest` needs these calls to reboot."""
+        return self.is_running
+
+    def _build_command(self) -> list[str]:
+        tools.find_program(qemu_command.QEMU_PROGRAMS[self.hardware.architecture])
+        with Path(self._files.zeros).open("wb") as zeros:
+            zeros.truncate(qemu_command.FIRMWARE_STACK_BYTES)
+        return qemu_command.build_command(self.hardware, self._files, self._prefix)
+
+    def _launch(self, command: list[str]) -> None:
+        for program in (command[0], *self._prefix[:1]):
             tools.find_program(program)
         log_path = self.folder / "qemu.log"
         with (self.folder / "qmp.log").open("wb") as qmp_log, log_path.open("wb") as log:
@@ -76,9 +87,11 @@ class QemuGuest:
             )
         if self._ends_within(QEMU_START_CHECK_DELAY):
             self._close()
-            output = log_path.read_text(errors="replace").strip()[-MAX_ERROR_CHARS:]
-            raise ImageError(f"cannot power on {self.folder.name}: {output}")
+            raise ImageError(f"cannot power on {self.folder.name}: {self._last_messages()}")
         self._send_qmp(QMP_HANDSHAKE)
+
+    def _last_messages(self) -> str:
+        return (self.folder / "qemu.log").read_text(errors="replace").strip()[-MAX_ERROR_CHARS:]
 
     @property
     def is_running(self) -> bool:
@@ -148,8 +161,6 @@ class QemuGuest:
             self.folder.mkdir(parents=True)
             self._create_disk(image)
             stamp_file.write_text(stamp)
-        with Path(self._files.zeros).open("wb") as zeros:
-            zeros.truncate(qemu_command.FIRMWARE_STACK_BYTES)
         console = Path(self._files.console)
         self._console_offset = console.stat().st_size if console.exists() else 0
 

@@ -1,4 +1,4 @@
-"""Builds the Raspberry Pi image, and checks what can be checked without a board.
+"""Builds the Raspberry Pi image, and inspects the parts that an emulator does not use.
 
 Needs root, and qemu-user on a machine that is not arm64.
 """
@@ -13,14 +13,11 @@ import pytest
 
 from edge.documents.upgrades import Release
 from edge.image import disk, releases
-from edge.image.content import recipe, tools
-from edge.image.content.parts import BuildOptions
-from edge.image.content.systems import System
+from edge.image.content import tools
 from edge.image.layout import fat
 from edge.image.layout.card import ConfigPartitionFiles
 from edge.upgrades.releases import release_id
-from tests.support import images
-from tests.support.labs import ROOT
+from tests.support import images, raspberry_pi
 
 pytestmark = [pytest.mark.timeout(3600), pytest.mark.long]
 
@@ -66,11 +63,10 @@ def module_names(paths: str) -> set[str]:
 def card(tmp_path_factory):
     folder = tmp_path_factory.mktemp("pi")
     made = Card(folder / "pi.img", folder / "boot", folder / "root")
-    spec = recipe.read_image_recipe(ROOT / "firmware-images", "raspberry-pi")
-    system = System(name=spec.name, recipe=spec, options=BuildOptions(has_firmware=True))
+    system = raspberry_pi.system()
     settings = ConfigPartitionFiles(join=images.join_text())
     with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("XDG_CACHE_HOME", str(folder))
+        patch.setenv("XDG_CACHE_HOME", str(raspberry_pi.PI_CACHE))
         releases.build_image(system, settings, 0, made.image, images.ignore_progress)
         table = disk.read_partition_table(made.image)
         made.boot.mkdir()
@@ -139,6 +135,13 @@ def test_root_has_the_network_drivers_and_the_tryboot_module(card):
     assert magic.split()[0] == modules.name
     assert (card.root / "usr/lib/systemd/system/tutti-tryboot.service").exists()
     assert not list(card.root.glob("usr/bin/*gcc*"))
+
+
+def test_watchdog_times_leave_the_driver_its_longest_timeout(card):
+    """The driver programs a time modulo 16 s, and the kernel feeds it every 8 s."""
+    config = (card.root / "etc/systemd/system.conf.d/tutti.conf").read_text()
+    times = re.findall(r"(?m)^(?:Runtime|Reboot)WatchdogSec=(\d+)s$", config)
+    assert [int(each) % 16 for each in times] == [15, 15]
 
 
 def test_daemon_imports_on_the_images_python(card):

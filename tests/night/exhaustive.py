@@ -997,7 +997,16 @@ FIRMWARE_PARTS = {
     "image-boards": Part(20, "Wi-Fi and USB on a booted image", firmware("boards"), IMAGES),
     "image-arm64": Part(20, "the arm64 image, emulated", ("image-test-arm64",), IMAGES),
     "image-pi": Part(
-        30, "building the Raspberry Pi image", ("_emulation", *firmware("raspberry_pi")), IMAGES
+        30,
+        "the Raspberry Pi image: its build, and an emulated first boot",
+        ("_emulation", *firmware("raspberry_pi raspberry_pi_boot")),
+        IMAGES,
+    ),
+    "image-pi-upgrade": Part(
+        30,
+        "its upgrade and a rollback; reuses the build of image-pi",
+        ("_emulation", *firmware("raspberry_pi_upgrade")),
+        UPDATER,
     ),
 }
 

@@ -16,8 +16,9 @@ import click
 
 from edge.ctl.output import progress_bar, terminal
 from edge.errors import LabError
-from edge.image import disk, qemu_command
+from edge.image import disk, pi_guest, qemu_command
 from edge.image.layout import compression, gpt
+from edge.image.pi_guest import PiGuest
 from edge.image.qemu_command import VmHardware
 from edge.image.qemu_guest import SHUTDOWN_TIMEOUT, QemuGuest
 from edge.lab import layout, state
@@ -56,17 +57,22 @@ def run(  # noqa: PLR0913 - one parameter for each option
     """Boot IMAGE in QEMU and show the consoles; Ctrl-C shuts down.
 
     Without --lab, the devices get their own network, in which this machine is 10.0.2.2.
+    A Raspberry Pi image needs QEMU 10, and Ctrl-C cuts its power.
     """
     folder = file.with_name(file.name + VM_STATE_FOLDER_SUFFIX)
     if fresh:
         shutil.rmtree(folder, ignore_errors=True)
     raw = _raw(file, folder)
-    architecture = gpt.detect_architecture(disk.read_partition_table(raw))
+    table = disk.read_partition_table(raw)
+    is_pi = pi_guest.is_pi_image(table)
+    if is_pi:
+        _reject_hardware_options()
+    guest_class = PiGuest if is_pi else QemuGuest
     ports = [_attach_to_lab(lab_name, number) for number in range(1, nodes + 1)]
-    machines = []
+    machines: list[QemuGuest] = []
     for number, port in enumerate(ports, 1):
         hardware = VmHardware(
-            architecture=architecture,
+            architecture=gpt.detect_architecture(table),
             serial=f"tutti-g{number}",
             mac=port.mac if port else f"52:54:00:00:00:{number:02x}",
             tap=port.tap if port else "",
@@ -74,9 +80,16 @@ def run(  # noqa: PLR0913 - one parameter for each option
             accelerators=("kvm",) if kvm else ("tcg",),
         )
         prefix = port.nsenter_prefix if port else ()
-        machines.append(QemuGuest(raw, folder / f"g{number}", hardware, prefix))
+        machines.append(guest_class(raw, folder / f"g{number}", hardware, prefix))
     with _powered(machines):
         _print_consoles(machines)
+
+
+def _reject_hardware_options() -> None:
+    context = click.get_current_context()
+    for name in ("memory", "kvm"):
+        if context.get_parameter_source(name) is not click.core.ParameterSource.DEFAULT:
+            raise click.UsageError(f"QEMU's Raspberry Pi has fixed hardware; leave out --{name}")
 
 
 def _raw(file: Path, folder: Path) -> Path:
@@ -126,11 +139,12 @@ def _print_consoles(machines: list[QemuGuest]) -> None:
     printed = [0] * len(machines)
     is_running = True
     while is_running:
-        is_running = any(guest.is_running for guest in machines)
+        are_on = [guest.poll() for guest in machines]
+        is_running = any(are_on)
         for number, guest in enumerate(machines):
             lines = guest.console().split("\n")
             # The last line is incomplete while the machine is running.
-            whole = lines[:-1] if guest.is_running else lines
+            whole = lines[:-1] if are_on[number] else lines
             for line in whole[printed[number] :]:
                 if text := replace_unprintable(ESCAPE_SEQUENCE.sub("", line)).rstrip():
                     click.echo(f"{guest.folder.name} │ {text}")

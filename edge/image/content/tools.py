@@ -28,6 +28,8 @@ DEBIAN_PACKAGE_BY_PROGRAM = {
     "mmd": "mtools",
     "mtype": "mtools",
     "sfdisk": "fdisk",
+    "dtc": "device-tree-compiler",
+    "fdtoverlay": "device-tree-compiler",
     "zstd": "zstd",
     "tar": "tar",
     "x86_64-linux-gnu-strip": "binutils-x86-64-linux-gnu",

@@ -101,6 +101,11 @@ def read_file(volume: FatVolume, name: str) -> bytes | None:
     return content
 
 
+def copy_file(volume: FatVolume, name: str, target: Path) -> None:
+    """Copy a file of any size out of a FAT volume; raise `ImageError` if it does not exist."""
+    _mtools(volume, "mcopy", "-n", f"::/{name}", str(target))
+
+
 def list_folder(volume: FatVolume, folder: str = "") -> list[str]:
     """Return the names in a folder. Folder names end in a slash."""
     printed = _mtools(volume, "mdir", "-b", f"::/{folder}", ignore_error="not found")
