@@ -39,6 +39,7 @@ def test_idle_daemon_imports_no_unused_service_or_archive_library() -> None:
         "node.upgrade.boot_counter",
         "node.upgrade.exchange",
         "node.upgrade.messages",
+        "node.upgrade.system_file",
         "node.upgrade.triggers",
     }
 
