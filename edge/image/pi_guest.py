@@ -19,7 +19,7 @@ from edge.upgrades.tryboot import AUTOBOOT_FILE, PARTITION_NAMES
 CARD_FILE = "card.img"
 RANDOM_SEED_BYTES = 64
 RESET_REASON = '"guest-reset"'
-"""In QMP's SHUTDOWN event, this tells a reboot from a power-off."""
+"""In QMP's SHUTDOWN event, this distinguishes a reboot from a power-off."""
 INSTALL_HINT = (
     "install QEMU 10, which is the package qemu-system-arm of Debian 13 or of bookworm-backports"
 )

@@ -1,4 +1,4 @@
-"""Tells the site which devices are sick, and stops the replicas that a sick device gives up."""
+"""Reports sick devices to the site, and stops the replicas that a sick device gives up."""
 
 from collections.abc import Callable, Collection, Container, Iterable, Mapping
 from contextlib import suppress

@@ -43,7 +43,7 @@ class SuccessorTracker(Struct):
     _serving: frozenset[str] = frozenset()
 
     def step(self, movable: Mapping[Slot, MovableReplica], on_change: Callable[[], None]) -> None:
-        """Work out which renamed replicas must stop, and tell the lease manager.
+        """Work out which renamed replicas must stop, and notify the lease manager.
 
         Call ``on_change`` if the set of old replicas that must keep running has changed.
         """
