@@ -220,7 +220,10 @@ class Updater(Struct, kw_only=True):
         timer = HealthTimer()
         ends_at = record.deadline + (0.0 if self.installer.reboots else self.clock())
         problem = Regression(f"edge-node did not stay up for {record.healthy_for:g} s")
+        can_be_cancelled = self.installer.reboots and self.installer.inspect().is_commit_final
         while True:
+            if can_be_cancelled and (reason := self._cancellation_reason()):
+                return Regression(reason)
             health = self._read_trial_health()
             now = self.clock()
             regression = health_gate.find_regression(record.baseline, health, now)

@@ -155,6 +155,25 @@ def test_a_new_debian_release_is_not_committed_once_it_is_taken_back(device, deb
     assert device.record.phase == ("committed" if system == "new" else "failed")
 
 
+def test_an_abort_ends_the_long_trial_of_a_new_debian_release_at_once(device):
+    device.sign("new", debian="13")
+    rollout = a.rollout(healthy_for=8 * 3600, progress_deadline=9 * 3600)
+    device.upgrade = replace(device.upgrade, rollout=rollout)
+    device.switch()
+    description = '{"system": "shop", "architecture": "amd64", "debian": 13}'
+    (device.card.root / "usr/lib/tutti/system.json").write_text(description)
+    sleep = device.sleep
+
+    def abort_meanwhile(seconds):
+        sleep(seconds)
+        device.upgrade = replace(device.upgrade, action="abort")
+
+    device.sleep = abort_meanwhile
+    assert device.boot() == "new"
+    assert device.now < 600
+    assert device.boot() == "old"
+
+
 def fill_state_partition(patch, exchange):
     write = files.write
 
