@@ -80,14 +80,13 @@ def _devices_to_skip(progress: UpgradeProgress) -> list[str]:
     failed = progress_rules.failed_devices(progress)
     if progress.phase in UNDONE_PHASES or any(each.is_revert for each in progress.devices):
         # Skipping the device whose failure started a rollback would stop the rollback.
-        return [each.name for each in failed if each.is_revert or each.is_stuck]
+        refusing = (e for e in progress.devices if e.is_revert and progress_rules.is_blocked(e))
+        return [each.name for each in (*failed, *refusing) if each.is_revert or each.is_stuck]
     unfinished = (e for e in progress.devices if e.state not in progress_rules.DONE_STATES)
     blocked = (
         each
         for each in unfinished
-        if each.state == UpgradeState.BLOCKED
-        # During each retry, a blocked device reports a download, with its last error.
-        or (each.state == UpgradeState.DOWNLOADING and each.reason)
+        if progress_rules.is_blocked(each)
         or not (each.is_online or each.wave or each.state in ACTIVE_STATES)
     )
     return [each.name for each in (*failed, *blocked)]

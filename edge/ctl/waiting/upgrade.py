@@ -24,6 +24,15 @@ def failed_devices(progress: UpgradeProgress) -> list[UpgradeDeviceRow]:
     ]
 
 
+def is_blocked(device: UpgradeDeviceRow) -> bool:
+    """Return whether a device is blocked, or retries the step that blocked it.
+
+    During each retry, a device reports a download, with its last error as the reason.
+    """
+    is_retrying = device.state == UpgradeState.DOWNLOADING and bool(device.reason)
+    return device.state == UpgradeState.BLOCKED or is_retrying
+
+
 def format_progress(progress: UpgradeProgress) -> list[str]:
     """Return the phase, the open waves, and the devices that are busy or need attention."""
     if not progress.target:

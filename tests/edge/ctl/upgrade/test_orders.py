@@ -32,6 +32,11 @@ def test_resume_skips_a_blocked_device_during_its_retry():
     assert orders.apply_action(UPGRADE, current, "resume").skipped == ("n1",)
 
 
+def test_resume_skips_a_device_that_cannot_go_back_during_its_retry():
+    current = progress("downloading", "reverted", is_revert=True, reason="it has Debian 13")
+    assert orders.apply_action(UPGRADE, current, "resume").skipped == ("n1",)
+
+
 def test_a_retry_keeps_the_fallback():
     old, new = (builders.release("old"),), (builders.release("new"),)
     before, done = builders.upgrade(releases=new, fallback=old), UpgradeProgress(phase="complete")
