@@ -110,7 +110,8 @@ def start(  # noqa: PLR0913 - one parameter for each option
         local = sources.read_packages(fleet, root, packages, kinds, Path(work))
         local += sources.build_systems(root, recipes.resolve(), kinds, terminal.print_message)
         resolve = partial(upgrade_file.resolve_waves, rollout, nodes=session.nodes, file=str(file))
-        draft = session.draft([each.release for each in local], resolve)
+        offered = [each.release for each in local]
+        draft = session.draft(offered, resolve)
         if draft is session.before and upgrade_file.differs(rollout, draft.rollout):
             terminal.print_message("note: changes to [rollout] take effect with the next release")
         if dry_run:
@@ -120,6 +121,7 @@ def start(  # noqa: PLR0913 - one parameter for each option
         _sign(session, draft, local, is_yes=yes)
     with open_fleet(opts.context) as fleet:  # the built files are gone before the long wait
         last = _watch(fleet, draft, timeout) if draft.target else session.progress
+    _require_no_later_debian(session, offered, "the upgrade was not installed")
     opts.print_json(last)
 
 
@@ -198,21 +200,25 @@ def undo(opts: GlobalOptions, *, timeout: float | None, yes: bool) -> None:
         session = UpgradeSession(fleet)
         before = session.require_upgrade()
         if session.trusted and (earlier := orders.releases_to_restore(before)):
+            outcome = f"upgrade {before.target} was not undone"
+            if all(plan.left_out_reason(each, earlier) for each in session.nodes):
+                _require_no_later_debian(session, earlier, outcome)
             draft = session.draft(earlier, partial(upgrade_file.add_canaries, before.rollout))
             _sign(session, draft, (), is_yes=yes)
             last = _watch(fleet, draft, timeout)
-            _require_undone(session, earlier)
+            _require_no_later_debian(session, earlier, outcome)
             opts.print_json(last)
             return
     _run_action(opts, "abort", is_yes=yes, timeout=timeout)
 
 
-def _require_undone(session: UpgradeSession, earlier: Sequence[Release]) -> None:
-    """Exit with 6 if devices were left out because they have committed a later Debian release."""
-    kept = [n.name for n in session.nodes if any(plan.lower_debian_reason(n, e) for e in earlier)]
+def _require_no_later_debian(
+    session: UpgradeSession, offered: Sequence[Release], outcome: str
+) -> None:
+    """Exit with 6 if devices are left out because they have committed a later Debian release."""
+    kept = [n.name for n in session.nodes if any(plan.lower_debian_reason(n, e) for e in offered)]
     if kept:
-        target = session.require_upgrade().target
-        problem = f"upgrade {target} was not undone on {join_truncated(kept)}"
+        problem = f"{outcome} on {join_truncated(kept)}"
         cause = "a device cannot go back once it has committed a later Debian release"
         raise CommandExit(ExitCode.ROLLOUT_FAILED, f"{problem}: {cause}")
 

@@ -346,20 +346,32 @@ def test_an_image_is_a_delta_against_the_card_and_skips_a_small_slot(operator, m
     assert operator.signed.skipped == ("n2",)
 
 
-def test_undo_fails_if_a_device_has_committed_a_later_debian_release(operator, monkeypatch):
+def build_debian(operator, monkeypatch, debian):
+    built = image(operator.folder, debian.encode(), boot="systemd-boot", debian=debian)
+    monkeypatch.setattr(images, "build_release", lambda *_: built)
+    return built
+
+
+@pytest.mark.parametrize("command", ["undo", "start"])
+def test_a_command_fails_if_a_device_has_committed_a_later_debian_release(
+    operator, monkeypatch, command
+):
     file = operator.folder / "upgrade.toml"
     file.write_text('[system.shop]\nrecipe = "debian-amd64"\n')
     operator.report("n1", system="shop")
     for debian in ("12", "13"):
-        built = image(operator.folder, debian.encode(), boot="systemd-boot", debian=debian)
-        monkeypatch.setattr(images, "build_release", lambda *_, built=built: built)
+        built = build_debian(operator, monkeypatch, debian)
         assert operator.start(b"same", file) == 7
         status = {"target": operator.signed.target, "state": "committed", "attempts": 1}
         running = release_id(built.release)
         operator.report("n1", f"debian/{debian}", system="shop", release=running, **status)
         operator.finish("n2")
         assert operator.run("upgrade", "watch") == 0
-    assert operator.run("upgrade", "undo", "--timeout", "30s") == 6
+    if command == "undo":
+        assert operator.run("upgrade", "undo", "--timeout", "30s") == 6
+    else:
+        build_debian(operator, monkeypatch, "12")
+        assert operator.start(b"same", file) == 6
     assert "n1" in operator.err.splitlines()[-1]
 
 
