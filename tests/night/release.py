@@ -39,8 +39,8 @@ RELEASE_PARTS = {
         ),
     ),
     "release-rollouts": Part(
-        20,
-        "rollouts, secret rotation, bundles, deploy keys and operators",
+        25,
+        "rollouts, update windows, secret rotation, bundles, deploy keys and operators",
         on_labs(
             "offline_bundles",
             "secret_rotation",
@@ -48,6 +48,7 @@ RELEASE_PARTS = {
             "rollout_failover::a_restarted_standby_takes_over_the_new_revision_without_the_hub",
             "update_order::update_with_a_rollout",
             "busy_updates",
+            "site_windows",
             "ctl_rollout",
             "fail_on::idle_line_waits_and_rolls_back_without_the_hub",
             "pipelines::the_examples_release_an_image",
@@ -62,7 +63,7 @@ RELEASE_PARTS = {
     ),
     "release-workloads": Part(
         20,
-        "functions, autoscaling, VMs, GPUs, builds, image sharing and alerts",
+        "functions, autoscaling, VMs, GPUs, builds, shared and mounted images, and alerts",
         on_labs(
             "kubernetes_lab::a_client_reads_the_old_rows_through_the_generated_route",
             "alerts::lost_device_alerts_once_by_edgectl_mqtt_and_webhook",
@@ -78,6 +79,8 @@ RELEASE_PARTS = {
             "builds::a_small_change_is_uploaded_as_a_delta",
             "deploy_watch::each_save_is_deployed_and_its_log_is_printed",
             "image_sharing::three_devices_download_each_layer_once",
+            "image_mounts::images_are_mounted_read_only_and_lead_nowhere_on_the_host",
+            "inventory::the_inventory_agrees_with_the_device",
             "shared_network",
             "swarm_stack::services_run_where_the_stack_file_says",
             "self_healing::stale_pid_file_heals_after_a_power_cut",
@@ -93,6 +96,8 @@ RELEASE_PARTS = {
             "replication_boots::restored_disk_yields_to_the_newer_copy",
             "volume_versions::dropped_table_returns_after_the_printed_undo",
             "backup_replacements::all_three_devices_of_a_shop_are_replaced",
+            "backup_exclusions::a_deploy_warns_of_a_repository_that_the_server_refuses",
+            "backup_exclusions::excluded_files_are_neither_copied_nor_uploaded",
             "full_disk::device_that_boots_with_a_full_disk_is_repaired_remotely",
             "reboot::a_site_reboots_without_losing_a_request_or_data",
         ),
@@ -111,8 +116,8 @@ RELEASE_PARTS = {
         ),
     ),
     "release-network": Part(
-        20,
-        "sites, gateways, DNS, IPv6, link stalls, enrolment, several hubs and the lab",
+        25,
+        "sites, gateways, proxies, DNS, IPv6, link stalls, enrolment, several hubs and the lab",
         on_labs(
             "hubs_lab::status_doctor_and_events_show_the_leader",
             "hubs_lab::follower_replaces_a_lost_leader[kill-boot]",
@@ -125,6 +130,8 @@ RELEASE_PARTS = {
             "stalls::only_the_first_stall_causes_a_takeover_and_doctor_names_the_link",
             "hub_proxy",
             "proxied_site::a_fault_is_named_and_the_site_returns[tls-inspection-proxy-tls-TLS]",
+            "network_trials::a_confirmed_proxy_outlasts_a_power_cut_and_can_be_removed",
+            "shared_port::a_client_hello_in_several_segments_reaches_the_broker",
             "indirect_reports",
             "lab_changes",
             "mesh::mdns_finds_devices_after_all_addresses_change",
@@ -135,8 +142,8 @@ RELEASE_PARTS = {
         ),
     ),
     "release-upgrades": Part(
-        25,
-        "upgrades from the last release, packages under systemd, the hub's image, log forwarding",
+        30,
+        "upgrades from the last release, packages under systemd, SSH, and the hub's image",
         on_labs(
             "package_upgrades::a_released_device_upgrades_rolls_back_and_upgrades_twice",
             "hub_upgrade::release_that_migrates_and_crashes_is_rolled_back_with_the_backup",
@@ -145,6 +152,7 @@ RELEASE_PARTS = {
             f"upgrade::a_fleet_goes_over_machine_by_machine[{LAST_RELEASE}-hub]",
             f"upgrade::a_fleet_goes_over_machine_by_machine[{LAST_RELEASE}-devices]",
             f"upgrade::the_way_back[{LAST_RELEASE}]",
+            "device_access::ssh_runs_a_command_without_podman_and_is_audited",
             "log_forwarding::logs_arrive_once_both_manifests_allow_it",
         ),
     ),
@@ -173,5 +181,10 @@ RELEASE_PARTS = {
         30,
         "a device image: one build, one rollback and one upgrade",
         firmware_with("upgrade_rollbacks", "\"'crash or second_wave'\""),
+    ),
+    "release-debian-13": Part(
+        30,
+        "an image of the last release upgrades to Debian 13 with its data",
+        firmware_with("debian_upgrade", "committed"),
     ),
 }
