@@ -72,7 +72,7 @@ def list_recipes(opts: GlobalOptions, *, recipes: Path) -> None:
         (each.name, each.architecture, ", ".join(map(str, each.debian_choices)), each.title)
         for each in available
     )
-    opts.print_table(data, ("RECIPE", "ARCHITECTURE", "DEBIAN", "DESCRIPTION"), lines)
+    opts.print_table(data, ("RECIPE", "ARCHITECTURE", "DEBIAN", "DEFAULT BUILD"), lines)
 
 
 @image.command()
