@@ -118,7 +118,10 @@ def sign_document(document: Document, signer: Signer) -> bytes:
 def extract_secret_record(
     secret: Secret, sealed: envelope.Envelope, signers: frozenset[str]
 ) -> bytes:
-    """Return the record that a secret's verified ``signers`` added to its envelope, or b""."""
+    """Return the signed audit log entry that `sign_document` added to a secret's envelope.
+
+    The result is b"" unless each of the secret's verified ``signers`` has signed the entry.
+    """
     body = msgspec.json.encode(summarise_secret(secret))
     record = envelope.decode(envelope.sign(RECORD_TYPE, body, ()))
     valid: dict[str, envelope.Signature] = {}

@@ -470,7 +470,10 @@ def _affects_sickness(before: ReceivedReport | None, after: ReceivedReport) -> b
 
 
 def _is_upgrading(state: HubState, device: str) -> bool:
-    """Return whether an upgrade may be waiting for this device, also as a voter."""
+    """Return whether an upgrade may be waiting for this device to come back online.
+
+    A running upgrade may need any device, because a neighbour's reboot can depend on its vote.
+    """
     plan = state.upgrade_plan
     is_running = plan.progress.phase in {"running", "reverting"}
     return is_running or state.ledger.members[device].member.name in plan.unfinished

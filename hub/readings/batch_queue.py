@@ -38,7 +38,10 @@ class BatchQueue:
         return True
 
     def take(self) -> list[tuple[str, bytes]]:
-        """Remove the batches of one commit, each with its device's name."""
+        """Remove the oldest batches for the next transaction, about `COMMIT_BYTES` in all.
+
+        Each batch is returned with its device's name.
+        """
         batches = []
         remaining = max(self.size - COMMIT_BYTES, 0)
         while self.size > remaining:

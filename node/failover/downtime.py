@@ -101,7 +101,10 @@ class DowntimeTracker(Struct, kw_only=True):
 
     @property
     def gossip(self) -> bytes:
-        """Return this device's gossip entry, or b"" if it needs none."""
+        """Return the gossip entry that announces planned downtime, or b"" if there is none.
+
+        It has this device's own notice, and acknowledges the notices of its neighbours.
+        """
         acks = tuple(each.id for device, each in sorted(self.active.items()) if device != self.me)
         body = GossipBody(self.active.get(self.me), acks[:MAX_ACKS])
         return b"" if body == GossipBody() else msgspec.msgpack.encode(body)

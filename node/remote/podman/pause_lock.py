@@ -14,8 +14,10 @@ POLL_INTERVAL = 0.02
 
 @asynccontextmanager
 async def prevent_pauses(folder: Path | None) -> AsyncIterator[bool]:
-    """Wait for the end of a pause, and delay the next one; yield whether the lock is held.
+    """Keep volume snapshots from pausing containers; yield whether that succeeded.
 
+    A snapshot locks ``folder`` while it pauses containers, and this function waits for that lock.
+    After a timeout, the caller continues without it, at the risk that its command cannot start.
     The folder does not exist on a device that has never taken a snapshot.
     """
     with ExitStack() as stack:
