@@ -101,7 +101,11 @@ def _refuse_changed_hold(parent: Deployment, newest: Deployment) -> None:
             before = parent.held_sites.get(site)
             option = f"--to {before}" if before else "--off"
             problem = f"revision {newest.version} only changed the hold of site {site}"
-            advice = f"run `edgectl rollout hold {newest.name} --site {site} {option}`"
+            advice = (
+                f"to change that back, run `edgectl rollout hold {newest.name} --site {site} "
+                f"{option}`; to undo a deploy, pass --to with a revision from "
+                f"`edgectl rollout history {newest.name}`"
+            )
             raise CommandExit(ExitCode.FAILURE, f"cannot undo {newest.name}: {problem}; {advice}")
 
 
