@@ -32,7 +32,8 @@ def build_systems(
     found = []
     for system in systems.read_systems(root, Path(root.place.source.file).parent, recipes):
         if (system.name, system.recipe.architecture) not in kinds:
-            notify(f"note: no device runs {system.name}, so it is not built")
+            advice = "`edgectl describe node NAME` shows the name of a device's system"
+            notify(f"note: no device runs {system.name}, so it is not built; {advice}")
             continue
         if sys.platform != "linux":
             raise ConfigError(f"cannot build {system.name}: that needs a Linux machine")
