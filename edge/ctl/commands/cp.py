@@ -17,7 +17,7 @@ from edge.remote import bodies
 from edge.remote.bodies import CopyDestinationInfo, CopyVolumeRequest
 
 FOLDER_CONTENTS_SUFFIXES = ("/.", "/./")
-"""A source path with one of these endings copies only the folder's contents, as in `docker cp`."""
+"""A local source with one of these endings copies only the folder's contents, as in `docker cp`."""
 PLAIN_COPY_WARNING = (
     "warning: a plain copy does not keep owners or special permissions; "
     "to back up or move a volume, use --archive"
@@ -61,8 +61,8 @@ def cp(  # noqa: PLR0913 - one for each option
     Either SOURCE or TARGET must be remote: WORKLOAD:/PATH for a container, or
     volume/DEPLOYMENT/VOLUME[@NODE]:/PATH for a volume, which needs no running container.
 
-    Folders are copied recursively, and FOLDER/. copies only the contents. If TARGET is a folder,
-    the copy is placed inside it. A file appears only once it is complete.
+    Folders are copied recursively, and a local FOLDER/. copies only the contents. If TARGET is a
+    folder, the copy is placed inside it. A file appears only once it is complete.
 
     A plain copy does not keep owners. To keep them, use --archive. To back up a volume that is in
     use, run `edgectl volumes backup`.
