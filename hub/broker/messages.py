@@ -12,9 +12,12 @@
 - Only documents missing from the device's last report are sent. If the device has a newer version,
   or other content under the same number, `hub.store.recovery` reports it.
 - A message stays below the size limit for a batch of documents; the rest follows the next report.
+- In a large fleet, the broker does not retain a large ``desired`` message. The hub sends it again
+  when the device reconnects.
 - A revoked device gets nothing, and all its topics are cleared.
 """
 
+import math
 from collections.abc import Iterable, Iterator, Mapping
 
 import msgspec
@@ -49,6 +52,8 @@ It also retains every version that changed the root keys.
 """The order in which retained messages are published."""
 RESOLVED_ALERT_TTL = 3600.0
 """Seconds for which a resolved alert stays retained, for clients that connect late."""
+UNRETAINED_DESIRED_SCHEMA = 14
+"""Devices with a lower schema version always get their desired state as a retained message."""
 DEPLOYMENT_PREFIX = "deployment/"
 NO_HEALTH_REPORTS = HealthReportsForDevice()
 
@@ -103,7 +108,7 @@ def alert_messages(fleet: FleetName, alerts: Alerts, now: float) -> Iterator[Ret
         )
 
 
-def messages_for_device(  # noqa: PLR0913 - the last two are optional
+def messages_for_device(  # noqa: PLR0913 - the last three are optional
     fleet: FleetName,
     cache: DocumentCache,
     status: DeviceStatus,
@@ -111,10 +116,12 @@ def messages_for_device(  # noqa: PLR0913 - the last two are optional
     evidence: HealthReportsForDevice = NO_HEALTH_REPORTS,
     *,
     withheld: frozenset[str] = frozenset(),
+    retained_bytes_max: float = math.inf,
 ) -> tuple[RetainedMessage, ...]:
     """Return the retained MQTT messages with a device's secrets and desired state.
 
-    ``withheld`` names the secrets that wait for the device's turn in a rotation.
+    ``withheld`` names the secrets that wait for the device's turn in a rotation. A desired state
+    that is larger than ``retained_bytes_max`` is not retained.
     """
     if status.is_revoked:
         cleared = retained_topics(fleet, status.name)
@@ -131,10 +138,12 @@ def messages_for_device(  # noqa: PLR0913 - the last two are optional
     last = _cached_documents(cache, [f"assignment/{status.device}"])
     reserved = sum(len(each.envelope) + JSON_COMMA_BYTES for each in last)
     fitted = document_cache.documents_within_size_limit(missing, reserved, len(last))
+    must_retain = status.schema < UNRETAINED_DESIRED_SCHEMA
     desired = RetainedMessage(
         topic=topics.desired(fleet, status.name),
         documents=(*fitted, *last),
         surplus=evidence.surplus.union(each.digest for each in held.values()),
+        retained_bytes_max=math.inf if must_retain else retained_bytes_max,
         rank=PUBLISH_ORDER_DESIRED,
     )
     return _secrets(fleet, cache, status, assigned, withheld), desired

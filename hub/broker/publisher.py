@@ -10,6 +10,7 @@ and a full queue drops messages. A device that connects to it, or does not answe
 """
 
 import asyncio
+import math
 from collections.abc import Iterable, Iterator
 from typing import Protocol
 
@@ -22,12 +23,19 @@ from edge.mqtt.messages import Question
 from edge.names import FleetName, NodeName
 from edge.telemetry.series import StoredBatches
 from edge.util.async_events import wait_for_event
+from edge.util.units import MIB
 from hub.broker import messages, site_messages
 from hub.broker.reply_tracker import DeviceReplyTracker
 from hub.broker.site_messages import FailoverPlanDocuments
 from hub.fleet import devices, retained
 from hub.fleet.devices import DeviceStatus
-from hub.fleet.retained import ClearRetained, PublishRetained, RetainedMessage, RetainedTopicUpdate
+from hub.fleet.retained import (
+    ClearRetained,
+    PublishRetained,
+    PublishUnretained,
+    RetainedMessage,
+    RetainedTopicUpdate,
+)
 from hub.intake.work_queue import PublishBatch
 from hub.intake.writer import StateWriter
 from hub.integrations import home_assistant, home_assistant_sensors
@@ -40,6 +48,12 @@ NODES_PER_BATCH = 200
 
 This limits memory use at start-up, when all devices need messages. One batch of 3,000 devices
 permanently added 90 MB.
+"""
+RETAINED_DESIRED_BYTES_MAX = 64 * MIB
+"""The built-in broker's memory for retained desired state. Each device has an equal share.
+
+The broker keeps a separate copy for each device. Without a limit, a rollout to 10,000 sites added
+250 MB. An external broker retains everything, because it also serves devices while the hub is down.
 """
 TOPICS_EXPECTING_REPLY = frozenset({"desired", "secrets", "plan"})
 RETRY_CHECK_INTERVAL = 5.0  # seconds between checks for missing replies
@@ -65,6 +79,8 @@ class Publisher:
         """Topic → digests of the signed documents retained there. Omitted if unknown."""
         self._partly_retained: set[str] = set()
         """Topics whose content took several messages. The broker retains only the last."""
+        self._unretained: set[str] = set()
+        """Topics whose content was sent only to the connected device. The broker retains none."""
         self._writer = writer
         self._client = client
         self._is_builtin = is_builtin
@@ -123,7 +139,7 @@ class Publisher:
                 fleet = FleetName(state.ledger.fleet)
                 now = self._writer.clock()
                 self._invalidate(fleet, batch)
-                desired = desired_retained_messages(state, batch, now)
+                desired = desired_retained_messages(state, batch, now, self._retained_share(state))
                 if batch.is_fleet_due:
                     alerts = self._writer.alerts
                     desired += tuple(messages.alert_messages(fleet, alerts, now))
@@ -173,6 +189,12 @@ class Publisher:
             await self._client.publish(topics.series_value(fleet, digest), value, qos=0)
             await asyncio.sleep(0)
 
+    def _retained_share(self, state: HubState) -> float:
+        """Return how many bytes of desired state the broker may retain for each device."""
+        if not self._is_builtin:
+            return math.inf
+        return RETAINED_DESIRED_BYTES_MAX / max(1, len(state.ledger.names))
+
     async def _retain(self, topic: str, text: bytes) -> None:
         desired = (RetainedMessage(topic=topic, text=text),)
         for action in retained.plan_retained_topic_updates(desired, self.published):
@@ -220,13 +242,20 @@ class Publisher:
         for name in map(NodeName, stale):
             for topic in (*messages.retained_topics(fleet, name), topics.versions(fleet, name)):
                 self.published.pop(topic, None)
-        for node in due.connected:
-            topic = topics.plan(fleet, NodeName(node))
-            if topic in self._partly_retained:
-                self.published.pop(topic, None)
+        for node in map(NodeName, due.connected):
+            desired = topics.desired(fleet, node)
+            plan = topics.plan(fleet, node)
+            if desired in self._unretained:
+                self.published.pop(desired, None)
+            # The plan's old revisions are accepted only after the newest one, in the desired state.
+            if plan in self._partly_retained or desired in self._unretained:
+                self.published.pop(plan, None)
 
     async def _perform(self, action: RetainedTopicUpdate) -> None:
+        is_cleared = action.topic in self._unretained and action.topic in self.published
+        is_retained = not isinstance(action, PublishUnretained)
         self._partly_retained.discard(action.topic)
+        self._unretained.discard(action.topic)
         match action:
             case PublishRetained():
                 payload = action.payload
@@ -236,10 +265,16 @@ class Publisher:
                     if await self._send_unretained(action.topic, batch) is PublishResult.OFFLINE:
                         self.published.pop(action.topic, None)
                         return
+            case PublishUnretained():
+                payload = action.payload
+                self._unretained.add(action.topic)
             case ClearRetained():
                 payload = b""
-        delivery = await self._client.publish(action.topic, payload, retain=True)
+        delivery = await self._client.publish(action.topic, payload, retain=is_retained)
         self._count(action.topic, payload)
+        if not (is_retained or is_cleared):  # or a reconnecting device would get the old content
+            await self._client.publish(action.topic, b"", retain=True)
+            self._count(action.topic, b"")
         if delivery is PublishResult.OFFLINE:
             self.published.pop(action.topic, None)
             return
@@ -262,9 +297,12 @@ class Publisher:
 
 
 def desired_retained_messages(
-    state: HubState, due: PublishBatch, now: float
+    state: HubState, due: PublishBatch, now: float, retained_bytes_max: float = math.inf
 ) -> tuple[RetainedMessage, ...]:
-    """Return the retained message that each queued MQTT topic should have."""
+    """Return the retained message that each queued MQTT topic should have.
+
+    ``retained_bytes_max`` limits the size of one device's retained desired state.
+    """
     fleet = FleetName(state.ledger.fleet)
     desired: list[RetainedMessage] = []
     if due.is_fleet_due:
@@ -290,7 +328,13 @@ def desired_retained_messages(
         health = health_reports.health_reports_for_device(sources, status, assignment, proof)
         withheld = secret_rotation.withheld_secrets(state.ledger, state.rotations, status)
         own = messages.messages_for_device(
-            fleet, state.cache, status, assignment, health, withheld=withheld
+            fleet,
+            state.cache,
+            status,
+            assignment,
+            health,
+            withheld=withheld,
+            retained_bytes_max=retained_bytes_max,
         )
         desired += own
         if not status.is_revoked:

@@ -39,6 +39,8 @@ class RetainedMessage(Struct, frozen=True, kw_only=True):
     """Digests of documents that are no longer needed but may stay in the retained message."""
     surplus_max: float = math.inf
     """How many unneeded documents may stay in the retained message before it is republished."""
+    retained_bytes_max: float = math.inf
+    """If `documents` are larger, their message is sent unretained, and the topic is cleared."""
     rank: int = 0
     """The publishing order: messages with a lower rank are sent first."""
 
@@ -77,6 +79,22 @@ class PublishRetained(Struct, frozen=True, kw_only=True):
         return self.text or envelope.bundle(each.envelope for each in self.documents)
 
 
+class PublishUnretained(Struct, frozen=True, kw_only=True):
+    """The action of sending a topic's content once, and removing its retained message.
+
+    The content is never split, because a device verifies health reports only together with the
+    enrolment records in the same message.
+    """
+
+    topic: str
+    document_digests: tuple[str, ...]
+    documents: tuple[CachedDocument, ...]
+
+    @property
+    def payload(self) -> bytes:
+        return envelope.bundle(each.envelope for each in self.documents)
+
+
 class ClearRetained(Struct, frozen=True, kw_only=True):
     """The action of removing a retained message."""
 
@@ -88,7 +106,7 @@ class ClearRetained(Struct, frozen=True, kw_only=True):
         return ()
 
 
-RetainedTopicUpdate = PublishRetained | ClearRetained
+RetainedTopicUpdate = PublishRetained | PublishUnretained | ClearRetained
 DocumentDigestsByTopic = Mapping[str, tuple[str, ...]]
 """The digests of the documents published on each MQTT topic; no entry if that is unknown."""
 
@@ -105,6 +123,12 @@ def plan_retained_topic_updates(
 def _action(desired: RetainedMessage, published: tuple[str, ...]) -> RetainedTopicUpdate:
     if not desired.document_digests:
         return ClearRetained(topic=desired.topic)
+    if sum(len(each.envelope) for each in desired.documents) > desired.retained_bytes_max:
+        return PublishUnretained(
+            topic=desired.topic,
+            document_digests=desired.document_digests,
+            documents=desired.documents,
+        )
     return PublishRetained(
         topic=desired.topic,
         document_digests=desired.document_digests,

@@ -69,7 +69,7 @@ class MessageEffects(Struct, frozen=True, kw_only=True):
     node: str = ""
     """The name of a device whose retained MQTT messages must be brought up to date."""
     connected: str = ""
-    """The device that has just connected."""
+    """The device that has just connected, or has requested its retained messages again."""
     must_report: str = ""
     """The device to ask for a complete report, because the hub may have missed one."""
     reported: str = ""
@@ -249,6 +249,7 @@ class MessageHandler(Struct, kw_only=True):
             events += self._route_events(state, previous, now)
         return MessageEffects(
             node=report.node,
+            connected=report.node if previous and _has_new_trust(previous, report) else "",
             reported=report.device,
             needs_decision=has_changed
             or offline_sites.awaits_report(state.assignments.get(report.device), before)
@@ -446,6 +447,16 @@ class MessageHandler(Struct, kw_only=True):
         label = prefix if prefix in KNOWN_TOPIC_SUFFIXES else "message"
         self.counters[f"{label}: {reason}"] += 1
         return NO_EFFECTS
+
+
+def _has_new_trust(before: Report, report: Report) -> bool:
+    """Return whether a device has received a new list of trusted keys since its previous report.
+
+    The device then requests its retained messages again, because it may have rejected a new
+    operator's documents. It also needs the messages that the broker has not retained.
+    """
+    old, new = ([e for e in each.held if e.stream == "trust"] for each in (before, report))
+    return bool(old) and old != new
 
 
 def _affects_upgrade(state: HubState, before: Report | None, report: Report) -> bool:

@@ -133,7 +133,8 @@ CHANNELS: Mapping[str, MqttChannel] = {
         qos=0,
     ),
     "desired": _hub_to_device(
-        "A device's desired state, with the signed deployments that it does not have yet.",
+        "A device's desired state, with the signed deployments that it does not have yet. "
+        "In a large fleet, a large message for a device with schema 14 or later is not retained.",
         _bundle(
             *_types_for("device"),
             *_types_for("fleet"),

@@ -15,7 +15,7 @@ from random import Random
 import pytest
 
 from edge import documents, tls, topics
-from edge.documents import Assignment, CertificateRequest, Deployment, Secret
+from edge.documents import Assignment, CertificateRequest, Deployment, Secret, schemas
 from edge.mqtt.client import MqttClient
 from edge.mqtt.connection import MqttSettings
 from edge.mqtt.events import Connected, Disconnected, MqttMessage
@@ -168,6 +168,35 @@ async def test_recovers_from_a_wiped_broker(hub):
         hub.wipe_broker()
         await device.until(Connected)
         assert (await device.assigned()).seq == 1
+
+
+@pytest.mark.long
+async def test_a_large_revision_reaches_offline_devices_of_a_large_fleet(hub):
+    """The broker retains it only for the device of release 0.5.0."""
+    hub.accept(real_hub.voucher(identity="many", uses=400))
+    hub.accept(*(builders.member(Device(f"x{n}"), voucher="many") for n in range(400)))
+    certificates = {device: hub.enrol(device) for device in (N1, N2)}
+    for device, schema in ((N1, schemas.newest_schema()), (N2, 13)):
+        async with probe(hub, device, certificates[device]) as connected:
+            await connected.report(schemas=schemas.encode_capabilities(schema))
+    hub.until("both report", lambda: list(nodes(hub).values()).count("ready") == 2)
+    files = {f"/etc/{n}": "x" * 15_000 for n in range(10)}
+    hub.accept(deployment(workloads=(builders.workload("web", replicas=2, files=files),)))
+    for device in (N1, N2):
+        await revision_after_connect(hub, device, certificates[device])
+    assert not (await revision_after_connect(hub, N1, certificates[N1])).retain
+    assert (await revision_after_connect(hub, N2, certificates[N2])).retain
+
+
+async def revision_after_connect(hub: RealHub, device: Device, certificate: bytes) -> MqttMessage:
+    """Connect as a device does, and return the first desired state that has a large revision."""
+    async with probe(hub, device, certificate) as connected:
+        await connected.broker.publish(topics.status(FLEET, device.name), b'{"state":"online"}')
+        while True:
+            message = await connected.until(MqttMessage)
+            is_desired = message.topic == topics.desired(FLEET, device.name)
+            if is_desired and len(message.payload) > 150_000:
+                return message
 
 
 async def test_killed_hub_resumes_without_signing_twice(hub):

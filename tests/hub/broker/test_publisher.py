@@ -4,9 +4,11 @@ import pytest
 
 from edge import envelope
 from edge.documents import schemas
+from edge.model import Held
 from edge.mqtt.events import PublishResult
 from hub.broker import site_messages
 from hub.broker.publisher import Publisher
+from hub.intake.writer import StateWriter
 from node.uplink import recovery
 from tests.support import builders, offline_hub
 from tests.support.builders import Device, signed
@@ -14,6 +16,9 @@ from tests.support.offline_hub import FakePublisher
 
 N1, N2 = Device("n1"), Device("n2")
 ROOT = "edge/v1/shop"
+DESIRED = f"{ROOT}/nodes/n1/desired"
+CURRENT = schemas.encode_capabilities(schemas.newest_schema())
+RELEASE_0_5 = schemas.encode_capabilities(13)
 
 
 @pytest.fixture
@@ -145,6 +150,127 @@ async def test_resends_unretained_documents_to_a_reconnected_device(
         writer.queue.queue_reconnected_device("n2")
         await publisher.publish_queued_topics()
         assert broker.sent == [topic, topic]
+
+
+@pytest.fixture
+def small_broker(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Leave each of two devices room for an assignment and a small revision, as 20,000 have."""
+    monkeypatch.setattr("hub.broker.publisher.RETAINED_DESIRED_BYTES_MAX", 2 * 3000)
+
+
+async def deploy(writer: StateWriter, publisher: Publisher, version: int, size: int) -> None:
+    """Publish a revision that has a variable of ``size`` bytes."""
+    workload = builders.workload("web", env={"TEXT": "x" * size})
+    revision = builders.deployment(version=version, workloads=(workload,))
+    assert (await offline_hub.post(writer, signed(revision))).status == 200
+    await publisher.publish_queued_topics()
+
+
+def take_unretained(broker: FakePublisher) -> list[bytes]:
+    """Return and forget the messages that n1 got on its ``desired`` topic without retention."""
+    payloads = [payload for topic, payload in broker.passed if topic == DESIRED]
+    broker.passed.clear()
+    return payloads
+
+
+@pytest.mark.usefixtures("small_broker")
+async def test_large_desired_state_is_sent_whole_but_not_retained(folder: Path) -> None:
+    async with offline_hub.open_writer(folder) as writer:
+        await offline_hub.adopt_and_enrol(writer, N1, N2)
+        offline_hub.report(writer, N1, schemas=CURRENT)
+        broker = FakePublisher()
+        publisher = Publisher(writer, broker)
+        await deploy(writer, publisher, 1, size=10)
+        assert kinds(broker, "nodes/n1/desired") == ["Deployment", "Assignment"]
+        assert take_unretained(broker) == []
+        await deploy(writer, publisher, 2, size=3000)
+        assert broker.retained[DESIRED] == b""
+        external = FakePublisher()
+        complete = Publisher(writer, external, is_builtin=False)
+        complete.republish_all()
+        await complete.publish_queued_topics()
+        assert take_unretained(broker) == [external.retained[DESIRED]]
+        broker.sent.clear()
+        writer.queue.publish("n1")
+        await publisher.publish_queued_topics()
+        assert broker.sent == []
+        await deploy(writer, publisher, 3, size=3000)
+        assert broker.sent.count(DESIRED) == 1
+
+
+@pytest.mark.usefixtures("small_broker")
+async def test_large_desired_state_stays_retained_for_a_released_device(folder: Path) -> None:
+    async with offline_hub.open_writer(folder) as writer:
+        await offline_hub.adopt_and_enrol(writer, N1, N2)
+        offline_hub.report(writer, N1, schemas=RELEASE_0_5)
+        broker = FakePublisher()
+        await deploy(writer, Publisher(writer, broker), 1, size=3000)
+        assert kinds(broker, "nodes/n1/desired") == ["Deployment", "Assignment"]
+        assert take_unretained(broker) == []
+
+
+@pytest.mark.usefixtures("small_broker")
+async def test_unretained_desired_state_is_resent_until_the_device_has_it(folder: Path) -> None:
+    async with offline_hub.open_writer(folder) as writer:
+        await offline_hub.adopt_and_enrol(writer, N1, N2)
+        offline_hub.report(writer, N1, schemas=CURRENT)
+        broker = FakePublisher()
+        publisher = Publisher(writer, broker)
+        await deploy(writer, publisher, 1, size=3000)
+        missed = take_unretained(broker)
+        broker.sent.clear()
+        writer.queue.queue_reconnected_device("n1")
+        await publisher.publish_queued_topics()
+        assert take_unretained(broker) == missed
+        assert broker.sent.index(DESIRED) < broker.sent.index(f"{ROOT}/nodes/n1/plan")
+        digest = writer.state.ledger.heads["deployment/web"].digest
+        held = (Held(stream="deployment/web", version=1, digest=digest),)
+        offline_hub.report(writer, N1, 2, schemas=CURRENT, held=held)
+        writer.queue.queue_reconnected_device("n1")
+        await publisher.publish_queued_topics()
+        assert take_unretained(broker) == []
+        assert kinds(broker, "nodes/n1/desired") == ["Assignment"]
+
+
+@pytest.mark.usefixtures("small_broker")
+async def test_unretained_desired_state_is_resent_after_a_change_of_keys(folder: Path) -> None:
+    """The device may have rejected it, and requests only the retained messages by itself."""
+
+    def report_trust(seq: int) -> None:
+        head = writer.state.ledger.heads["trust"]
+        held = (Held(stream="trust", version=head.counter[0], digest=head.digest),)
+        offline_hub.report(writer, N1, seq, schemas=CURRENT, held=held)
+
+    async with offline_hub.open_writer(folder) as writer:
+        await offline_hub.adopt_and_enrol(writer, N1, N2)
+        report_trust(1)
+        broker = FakePublisher()
+        publisher = Publisher(writer, broker)
+        await deploy(writer, publisher, 1, size=3000)
+        rejected = take_unretained(broker)
+        report_trust(2)
+        await offline_hub.post(writer, signed(offline_hub.trust_for(writer.identity, 2)))
+        await publisher.publish_queued_topics()
+        assert take_unretained(broker) == []
+        report_trust(3)
+        await publisher.publish_queued_topics()
+        assert take_unretained(broker) == rejected != []
+
+
+@pytest.mark.usefixtures("small_broker")
+async def test_old_desired_state_is_cleared_again_after_a_broker_restart(folder: Path) -> None:
+    async with offline_hub.open_writer(folder) as writer:
+        await offline_hub.adopt_and_enrol(writer, N1, N2)
+        offline_hub.report(writer, N1, schemas=CURRENT)
+        broker = FakePublisher()
+        publisher = Publisher(writer, broker)
+        await deploy(writer, publisher, 1, size=10)
+        saved = dict(broker.retained)
+        await deploy(writer, publisher, 2, size=3000)
+        broker.retained = saved
+        publisher.republish_all()
+        await publisher.publish_queued_topics()
+        assert broker.retained[DESIRED] == b""
 
 
 async def test_external_broker_resends_all_messages_to_a_reconnected_device(folder: Path) -> None:
