@@ -28,6 +28,7 @@ from edge.model import (
     Neighbour,
     ReplicaPlace,
     ReplicaStatus,
+    SystemInfo,
     VolumeStatus,
 )
 from edge.model.replication import REPLICATION_FEATURE, DataStatus
@@ -58,6 +59,8 @@ SICKNESS_WITNESSES_MIN = 2
 """Neighbours that must agree before the hub acts against a connected device. One may lie."""
 NEIGHBOUR_CACHE_SIZE = 16_384
 """How many neighbour entries from status reports are cached, so that equal ones share memory."""
+SOFTWARE_CACHE_SIZE = 64
+"""How many combinations of release and system software are cached, for the same reason."""
 
 NodeState = Literal["revoked", "pending", "offline", "drained", "cordoned", "not ready", "ready"]
 
@@ -297,8 +300,11 @@ def to_received_report(
     neighbours = tuple(map(_intern, report.neighbours))
     suspects = tuple(each for each in neighbours if each.state != "alive")
     earlier = previous.suspicions if previous else {}
+    capabilities, system = _intern_software(report.schemas, report.system)
     return ReceivedReport(
-        report=msgspec.structs.replace(report, neighbours=neighbours),
+        report=msgspec.structs.replace(
+            report, neighbours=neighbours, schemas=capabilities, system=system
+        ),
         received_at=at,
         facts=facts,
         labels=labels,
@@ -312,6 +318,14 @@ def to_received_report(
 def _intern(neighbour: Neighbour) -> Neighbour:
     """Return one shared object for equal neighbour entries, which many status reports repeat."""
     return neighbour
+
+
+@lru_cache(maxsize=SOFTWARE_CACHE_SIZE)
+def _intern_software(
+    capabilities: tuple[str, ...], system: SystemInfo | None
+) -> tuple[tuple[str, ...], SystemInfo | None]:
+    """Return shared objects for the devices that have the same release and system software."""
+    return capabilities, system
 
 
 def device_statuses(

@@ -27,6 +27,7 @@ from edge.documents import (
 )
 from edge.documents.older_releases import compatible
 from edge.errors import WireError
+from edge.model import Held
 from edge.trust import Ledger
 from edge.util.units import KIB
 from hub.fleet.revisions import RevisionHistory, revision_kept_for_rollback
@@ -78,8 +79,9 @@ class DocumentCache(Struct):
 
     def put(self, document: Document, digest: str, data: bytes) -> CachedDocument:
         """Cache an accepted document, replacing its previous version."""
+        previous = self.newest.get(stream := document.stream)
         cached = CachedDocument(
-            stream=document.stream,
+            stream=previous.stream if previous else stream,  # shares the string with the key
             counter=document.counter,
             digest=digest,
             envelope=data,
@@ -88,7 +90,7 @@ class DocumentCache(Struct):
             schema=_signed_schema(document, data),
             copy_digest=compatible.copy_digest(document),
         )
-        self.newest[document.stream] = cached
+        self.newest[stream] = cached
         if isinstance(document, Trust):
             if self._root not in {None, document.root}:
                 self._root_changes.append(len(self.trust))
@@ -103,6 +105,16 @@ class DocumentCache(Struct):
     def get(self, stream: str) -> CachedDocument | None:
         """Return the latest version of the document with this name."""
         return self.newest.get(stream)
+
+    def share_strings(self, held: Held) -> Held:
+        """Return an equal entry of a status report that uses the cache's name and digest strings.
+
+        The hub keeps every device's latest report, and these strings are a third of its memory.
+        """
+        cached = self.newest.get(held.stream)
+        if cached is None or cached.digest != held.digest:
+            return held
+        return Held(stream=cached.stream, version=held.version, digest=cached.digest)
 
     def required_revisions(self, cached: CachedDocument) -> Iterator[CachedDocument]:
         """Yield a deployment's rollback target and its handover to a scope, oldest first."""

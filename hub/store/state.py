@@ -372,6 +372,8 @@ class HubState(Struct, kw_only=True):
         # Another start of the daemon may be another release, or follow a reboot.
         if report.system is None and before and before.report.instance == report.instance:
             report = msgspec.structs.replace(report, system=before.report.system)
+        held = tuple(map(self.cache.share_strings, report.held))
+        report = msgspec.structs.replace(report, held=held)
         self.reports[report.device] = devices.to_received_report(report, at, latest_facts, before)
         instances = self.instances.get(report.device, ())
         self.instances[report.device] = enrolment.record_daemon_start(instances, report.instance)

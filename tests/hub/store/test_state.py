@@ -1,3 +1,5 @@
+from edge.documents import Report, codec, schemas
+from edge.model import Held, SystemInfo
 from edge.names import NodeName, Slot
 from hub.placement.inputs import ReplicaOwner
 from hub.rollouts.manager import RolloutRecord
@@ -32,6 +34,30 @@ def test_state_is_rebuilt_from_the_stored_documents() -> None:
     assert loaded.cache.get("deployment/web") is not None
     assert loaded.placed == loaded.ledger.deployments
     assert loaded.damaged == []
+
+
+def test_stored_reports_are_unchanged_and_share_what_they_have_in_common() -> None:
+    """Each copy would take memory for every device of the fleet."""
+    n2 = Device("n2")
+    web = builders.deployment()
+    loaded = restored(*enrolled(N1, n2), signed(web))
+    held = (
+        Held(stream="deployment/unknown", version=1, digest=builders.digest(web)),
+        Held(stream="deployment/web", version=1, digest=builders.digest(web)),
+        Held(stream="trust", version=1, digest=builders.digest(web)),  # the hub has another one
+    )
+    capabilities = schemas.encode_capabilities(schemas.newest_schema())
+    for device in (N1, n2):
+        sent = builders.report(device, held=held, schemas=capabilities, system=SystemInfo(os="Pi"))
+        received = codec.parse_unverified(signed(sent))
+        assert isinstance(received, Report)
+        loaded.add_device_report(received, NOW, None)
+        assert loaded.reports[device.id].report == received
+    first, second = (each.report for each in loaded.reports.values())
+    assert first.held[1].stream is second.held[1].stream
+    assert first.held[1].digest is second.held[1].digest
+    assert first.schemas is second.schemas
+    assert first.system is second.system
 
 
 def test_replacement_device_survives_later_revocations() -> None:
