@@ -8,8 +8,9 @@ failure.
 
 import asyncio
 import os
+import socket
 from collections.abc import Callable, Mapping
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from urllib.parse import urlsplit
 
 from msgspec import Struct
@@ -28,9 +29,10 @@ from node.containers.replica import Container, Replica
 from node.containers.runtime import Runtime
 
 MAX_STATUS_LINE_BYTES = 1024  # bytes of a status line; RFC 9112 suggests far more for requests only
+RECEIVE_BYTES = 64 * 1024
+"""Enough for a usual response. Closing a socket with unread data resets the connection."""
 STATUS_CODE_SLICE = slice(9, 12)  # of "HTTP/1.1 200 OK"
 PolicyGetter = Callable[[], EgressPolicy]
-TcpStreamPair = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 class ProbeContext(Struct, frozen=True):
@@ -112,10 +114,9 @@ class Prober:
             target = DialTarget(address, port)
         else:
             return "cannot connect: the replica has no address"
-        streams = await _connect(target, health.timeout)
-        if health.http:
-            return await _probe_http(health.http, target, streams, variables)
-        streams[1].close()
+        with await _connect(target, health.timeout) as connection:
+            if health.http:
+                return await _probe_http(health.http, target, connection, variables)
         return ""
 
     async def _address(self, container: Container, workload: Workload) -> str:
@@ -163,21 +164,27 @@ async def ask_if_busy(
     return None
 
 
-async def _connect(target: DialTarget, within: float) -> TcpStreamPair:
-    """Connect to the first of the probe target's allowed addresses that accepts."""
+async def _connect(target: DialTarget, within: float) -> socket.socket:
+    """Connect to the first of the probe target's allowed addresses that accepts.
+
+    The probes use plain sockets, because asyncio's streams take more CPU time.
+    """
+    kind = socket.SOCK_STREAM | socket.SOCK_NONBLOCK
     failure = OSError()
-    for _, address in await dial.resolve_broker_addresses(target, within):
+    for family, address in await dial.resolve_broker_addresses(target, within):
         try:
-            host = str(address[0])
-            port = int(address[1])
-            return await asyncio.open_connection(host, port, limit=MAX_STATUS_LINE_BYTES)
+            with ExitStack() as on_error:
+                connection = on_error.enter_context(socket.socket(family, kind))
+                await asyncio.get_running_loop().sock_connect(connection, address)
+                on_error.pop_all()
+                return connection
         except OSError as error:
             failure = error
     raise failure
 
 
 async def _probe_http(
-    url: str, target: DialTarget, streams: TcpStreamPair, variables: Mapping[str, str]
+    url: str, target: DialTarget, connection: socket.socket, variables: Mapping[str, str]
 ) -> str:
     parts = urlsplit(url)
     path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
@@ -186,15 +193,20 @@ async def _probe_http(
     for name, value in variables.items():
         request += f"{name.replace('_', '-').title()}: {value}\r\n"
     request += "User-Agent: tutti\r\nAccept: */*\r\nConnection: close\r\n\r\n"
-    reader, writer = streams
-    try:
-        writer.write(request.encode("ascii", "replace"))
-        line = await reader.readuntil(b"\n")
-    except (asyncio.IncompleteReadError, asyncio.LimitOverrunError):
-        return "the answer is not HTTP"
-    finally:
-        writer.close()
-    return _check_status(line)
+    await asyncio.get_running_loop().sock_sendall(connection, request.encode("ascii", "replace"))
+    return _check_status(await _read_status_line(connection))
+
+
+async def _read_status_line(connection: socket.socket) -> bytes:
+    """Return the first line of the response, or b"" if it is incomplete or too long."""
+    received = b""
+    while b"\n" not in received and len(received) <= MAX_STATUS_LINE_BYTES:
+        chunk = await asyncio.get_running_loop().sock_recv(connection, RECEIVE_BYTES)
+        if not chunk:
+            return b""
+        received += chunk
+    line = received.partition(b"\n")[0]
+    return line if len(line) <= MAX_STATUS_LINE_BYTES else b""
 
 
 def _target(health: Health) -> str:

@@ -1,6 +1,7 @@
 """Health probes against real loopback sockets."""
 
 import asyncio
+import socket
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
@@ -56,12 +57,40 @@ async def probe_once(health: Health, runtime: FakeRuntime | None = None, **workl
         (b"SSH-2.0-OpenSSH\r\n", "the answer is not HTTP"),
         (b"HTTP/1.1 \xff\xff\xff\r\n\r\n", "the answer is not HTTP"),
         (b"no end of line", "the answer is not HTTP"),
+        (b"HTTP/1.1 200 " + b"x" * 2000 + b"\r\n", "the answer is not HTTP"),
         (b"x" * 100_000, "the answer is not HTTP"),
     ],
 )
 async def test_http_probe_checks_the_status_line(answer, problem):
     async with server(answer) as port:
         assert await probe_once(Health(http=f"http://:{port}/healthz")) == problem
+
+
+async def test_http_probe_reads_a_status_line_that_arrives_in_parts():
+    async def serve(reader, writer) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        for byte in b"HTTP/1.1 503 Busy\r\n":
+            writer.write(bytes([byte]))
+            await asyncio.sleep(0)
+        writer.close()
+
+    async with await asyncio.start_server(serve, "127.0.0.1", 0) as listening:
+        port = listening.sockets[0].getsockname()[1]
+        assert await probe_once(Health(http=f"http://:{port}/")) == "answered 503"
+
+
+async def test_http_probe_closes_the_connection_without_a_reset():
+    """Many servers log an error for each connection that is reset."""
+    with socket.create_server(("127.0.0.1", 0)) as listening:
+
+        def serve() -> bytes:
+            with listening.accept()[0] as connection:
+                connection.recv(4096)
+                connection.sendall(b"HTTP/1.1 200 OK\r\n\r\n" + b"x" * 10_000)
+                return connection.recv(1)
+
+        health = Health(http=f"http://:{listening.getsockname()[1]}/")
+        assert await asyncio.gather(probe_once(health), asyncio.to_thread(serve)) == ["", b""]
 
 
 async def test_http_probe_sends_path_query_and_host():
