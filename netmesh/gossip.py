@@ -152,7 +152,9 @@ class GossipStore(Struct, kw_only=True):
 
     def device_entries(self, device: str) -> DeviceGossipEntries:
         """Return a device's collection of gossip entries, creating it if necessary."""
-        return self.feeds.setdefault(device, DeviceGossipEntries())
+        if device not in self.feeds:
+            self.feeds[device] = DeviceGossipEntries()
+        return self.feeds[device]
 
     def queue_for_piggybacking(self, gossip: Gossip) -> None:
         """Queue gossip for piggybacking; heartbeats are sent directly instead."""

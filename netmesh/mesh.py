@@ -20,7 +20,7 @@ from msgspec import Struct, field
 
 from netmesh import wire
 from netmesh.cipher import Cipher
-from netmesh.membership import DeliverMessage, LocalMember, Membership, MeshIoAction, ViewChanged
+from netmesh.membership import VIEW_CHANGED, DeliverMessage, LocalMember, Membership, MeshIoAction
 from netmesh.transport import SendDatagram, SendViaMqttBroker
 from netmesh.udp import open_udp_socket
 from netmesh.view import Address, MeshView, SiteMemberList
@@ -191,25 +191,32 @@ class Mesh(Struct, kw_only=True):
         waiting = select.poll()
         incoming = select.poll()
         viewed_at = float("-inf")
-        waiting.register(self._wakeup_pipe[0], select.POLLIN)
+        pipe = self._wakeup_pipe[0]
+        udp = self._open_socket.fileno()
+        waiting.register(pipe, select.POLLIN)
         for item in (waiting, incoming):
-            item.register(self._open_socket, select.POLLIN)
-        while not self._is_stopping:
+            item.register(udp, select.POLLIN)
+        deadline = machine.deadline
+        while True:  # Python 3.11 does not optimise a loop that has a condition here
+            if self._is_stopping:
+                break
             # A tick usually comes in time to refresh the view, saving a wake-up.
-            wake_at = min(machine.deadline, viewed_at + 2 * VIEW_REFRESH_INTERVAL)
+            wake_at = min(deadline, viewed_at + 2 * VIEW_REFRESH_INTERVAL)
             timeout = max(0.0, wake_at - seconds_since_boot())
-            ready = {item for item, _ in waiting.poll(timeout * 1000)}
-            if self._wakeup_pipe[0] in ready:  # drain first, so no later wake-up is lost
-                os.read(self._wakeup_pipe[0], 4096)
+            ready = dict(waiting.poll(timeout * 1000))
+            if pipe in ready:  # drain first, so no later wake-up is lost
+                os.read(pipe, 4096)
             effects = self._run_requests(machine)
-            if self._open_socket.fileno() in ready:
+            if udp in ready:
                 effects += self._receive_datagrams(machine, incoming)
             else:
                 self._burst_length = 0
             now = seconds_since_boot()
-            if machine.deadline <= now and not self._burst_length:
+            deadline = machine.deadline
+            if deadline <= now and not self._burst_length:
                 effects += machine.tick(now)
-            is_changed = any(isinstance(item, ViewChanged) for item in effects)
+                deadline = machine.deadline
+            is_changed = VIEW_CHANGED in effects
             if is_changed or now - viewed_at >= VIEW_REFRESH_INTERVAL:
                 self.view = machine.view(now)
                 viewed_at = now
@@ -226,11 +233,15 @@ class Mesh(Struct, kw_only=True):
             raise OSError("the mesh is closed")
         return self._socket
 
-    def _socket_address(self, address: Address) -> Address:
-        """Return an address in the form that the socket expects."""
-        host, port = address
-        is_mapped = self._is_dual and ":" not in host
-        return (f"{IPV4_MAPPED_PREFIX}{host}", port) if is_mapped else address
+    def _send(self, effect: SendDatagram) -> None:
+        host, port = effect.address
+        if self._is_dual and ":" not in host:
+            host = f"{IPV4_MAPPED_PREFIX}{host}"
+        flags = socket.MSG_CONFIRM if effect.is_confirmed else 0
+        try:
+            self._open_socket.sendto(effect.datagram, flags, (host, port))
+        except (OSError, ValueError):  # no route, a full queue or a firewall: it is packet loss
+            return
 
     def _run_requests(self, machine: Membership) -> list[MeshIoAction]:
         effects: list[MeshIoAction] = []
@@ -254,19 +265,16 @@ class Mesh(Struct, kw_only=True):
                 return effects
 
     def _perform(self, effects: list[MeshIoAction]) -> None:
+        messages = []
         for effect in effects:
-            match effect:
-                case SendDatagram():
-                    # No route, a full queue or a firewall: treat it as packet loss.
-                    with suppress(OSError, ValueError):
-                        flags = socket.MSG_CONFIRM if effect.is_confirmed else 0
-                        address = self._socket_address(effect.address)
-                        self._open_socket.sendto(effect.datagram, flags, address)
-                case SendViaMqttBroker():
-                    self.callbacks.send_by_broker(effect.device, effect.datagram)
-        messages = tuple((e.device, e.body) for e in effects if isinstance(e, DeliverMessage))
+            if isinstance(effect, SendDatagram):
+                self._send(effect)
+            elif isinstance(effect, SendViaMqttBroker):
+                self.callbacks.send_by_broker(effect.device, effect.datagram)
+            elif isinstance(effect, DeliverMessage):
+                messages.append((effect.device, effect.body))
         if messages:
-            self.callbacks.on_messages(messages)
+            self.callbacks.on_messages(tuple(messages))
 
 
 def _source_address(source: tuple[str, int, *tuple[int, ...]]) -> Address:

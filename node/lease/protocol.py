@@ -169,6 +169,7 @@ class LeaseReport(msgspec.Struct, frozen=True, array_like=True, tag="l"):
 
 
 LeaseMessage = LeaseRequest | LeaseGranted | LeaseDenied | LeaseReleased | LeaseQuery | LeaseReport
+_decoder = msgspec.msgpack.Decoder(LeaseMessage)  # or msgspec analyses the union for each message
 
 
 def encode(message: LeaseMessage) -> bytes:
@@ -188,7 +189,10 @@ def decode(body: bytes) -> LeaseMessage | None:
     """Decode a peer's lease message; return None if it is not one."""
     if len(body) > MAX_MESSAGE_BYTES:
         return None
-    message: LeaseMessage | None = decoding.try_decode(body, LeaseMessage, codec=decoding.MSGPACK)
+    try:
+        message: LeaseMessage = _decoder.decode(body)
+    except decoding.DECODE_ERRORS:
+        return None
     return message
 
 

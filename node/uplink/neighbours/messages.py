@@ -61,6 +61,7 @@ class ChunkReply(msgspec.Struct, frozen=True, array_like=True, tag="piece"):
 
 
 SyncMessage = VersionsRequest | VersionsReply | ChunkRequest | ChunkReply
+_decoder = msgspec.msgpack.Decoder(SyncMessage)  # or msgspec analyses the union for each message
 
 
 def encode(message: SyncMessage) -> bytes:
@@ -71,7 +72,10 @@ def decode(body: bytes) -> SyncMessage | None:
     """Decode a neighbour's message; return None if it is not a sync message."""
     if len(body) > MAX_MESSAGE_BYTES:
         return None
-    message: SyncMessage | None = decoding.try_decode(body, SyncMessage, codec=decoding.MSGPACK)
+    try:
+        message: SyncMessage = _decoder.decode(body)
+    except decoding.DECODE_ERRORS:
+        return None
     return message
 
 
