@@ -6,7 +6,7 @@ bounds the log of a crash-looping container.
 """
 
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
@@ -48,14 +48,18 @@ class LogRotator:
         """Rotate every container's log, keeping the previous file before conmon discards it."""
         for log in self._logs():
             with suppress(OSError):  # a full disk, or a log that is being recreated
-                _rotate(log)
+                if not _is_rotated(log):
+                    _rotate(Path(log))
 
     def has_collector_folders(self) -> bool:
         return any(any(e.glob(f"{log_config.COLLECTORS_FOLDER}/*")) for e in self._folders)
 
-    def _logs(self) -> Iterator[Path]:
+    def _logs(self) -> list[os.DirEntry[str]]:
+        logs: list[os.DirEntry[str]] = []
         for folder in self._folders:
-            yield from folder.glob(f"*{SUFFIX}")
+            with suppress(OSError), os.scandir(folder) as entries:
+                logs += (each for each in entries if each.name.endswith(SUFFIX))
+        return logs
 
 
 def create_collector_folders(folders: LogLocations, collector: str) -> None:
@@ -66,6 +70,16 @@ def create_collector_folders(folders: LogLocations, collector: str) -> None:
             for each in (Path(folder), path.parent, path):
                 each.mkdir(FOLDER_MODE, parents=True, exist_ok=True)
             path.chmod(COLLECTOR_FOLDER_MODE)
+
+
+def _is_rotated(log: os.DirEntry[str]) -> bool:
+    """Return whether a log is within its size limit, and has its second hard link."""
+    try:
+        link = os.stat(f"{log.path}{CURRENT_SUFFIX}")  # noqa: PTH116 - cheaper, and called often
+    except FileNotFoundError:
+        return False
+    is_small = link.st_size <= log_config.parse_file_name(log.name)[1]
+    return is_small and os.path.samestat(link, log.stat())
 
 
 def _rotate(log: Path) -> None:

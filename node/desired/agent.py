@@ -360,7 +360,7 @@ class Agent:
     def replica(self, slot: str) -> Replica | None:
         """Return the assigned replica with this ID, even if it may not start yet."""
         place = self.assigned.get(slot)
-        return next(iter(self._replicas((place,) if place else ())), None)
+        return next(iter(self._replicas((place,))), None) if place else None
 
     def stopping_replica_ids(self) -> frozenset[str]:
         """Return the replicas that were stopped or removed, but may still have a container."""

@@ -172,7 +172,7 @@ def _entries(path: str) -> tuple[os.DirEntry[str], ...]:
 def _mtime(path: str) -> int:
     """Return a folder's modification time in nanoseconds, or 0 if it is gone."""
     try:
-        return Path(path).stat().st_mtime_ns
+        return os.stat(path).st_mtime_ns  # noqa: PTH116 - cheaper, and called often
     except OSError:
         return 0
 

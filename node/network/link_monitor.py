@@ -1,14 +1,14 @@
 """Watch netlink for changes of the network, such as the deletion of a container's veth pair."""
 
 import asyncio
+import os
 import socket
 from collections.abc import Callable
 from contextlib import suppress
-from pathlib import Path
 
 from node.network.firewall import NETLINK_HEADER, NETLINK_RECEIVE_BYTES, open_netlink
 
-SYS_NET = Path("/sys/class/net")
+SYS_NET = "/sys/class/net"
 RTMGRP_LINK = 1
 IPV4_CONFIGURATION = 0x51  # RTMGRP_LINK | RTMGRP_IPV4_IFADDR | RTMGRP_IPV4_ROUTE
 RTM_DELLINK = 17
@@ -20,7 +20,7 @@ EventFilter = Callable[[int, bytes], bool]
 def wireless_interfaces() -> set[int]:
     """Return the indices of the Wi-Fi interfaces; may raise `OSError`."""
     names = dict(socket.if_nameindex())
-    return {index for index, name in names.items() if (SYS_NET / name / "phy80211").exists()}
+    return {i for i, name in names.items() if os.access(f"{SYS_NET}/{name}/phy80211", os.F_OK)}
 
 
 def watch_interface_deletions(on_delete: Callable[[], None]) -> None:

@@ -145,21 +145,26 @@ def _throttle_flags(root: Path) -> Iterator[bool]:
                 yield int((device / "cur_state").read_text()) > 0
 
 
+def _has_device(folder: str) -> bool:
+    """Return whether the interface or disk with this sysfs folder is hardware."""
+    return os.access(f"{folder}/device", os.F_OK)
+
+
 def _network(root: Path) -> dict[str, float]:
     try:
         counts = parse_network((root / "proc/net/dev").read_text())
     except OSError:
         return {}
     modems = [name for name in counts if name.startswith(MODEM_INTERFACE_PREFIX)]
-    cards = [name for name in counts if (root / "sys/class/net" / name / "device").exists()]
+    cards = [name for name in counts if _has_device(f"{root}/sys/class/net/{name}")]
     return {**sum_traffic(counts, modems + cards)}
 
 
 def _disk_writes(root: Path) -> dict[str, float]:
     """Return the bytes written to all physical disks; empty if there is none."""
     try:
-        disks = [each.name for each in (root / "sys/block").iterdir()]
-        physical = [name for name in disks if (root / "sys/block" / name / "device").exists()]
+        disks = os.listdir(f"{root}/sys/block")  # noqa: PTH208 - cheaper, and called often
+        physical = [name for name in disks if _has_device(f"{root}/sys/block/{name}")]
         stats = (root / "proc/diskstats").read_text()
     except OSError:
         return {}

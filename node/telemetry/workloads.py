@@ -5,6 +5,7 @@ Metrics are per workload: if a device runs two of its replicas, their usage is s
 health check duration is reported.
 """
 
+import os
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
@@ -104,8 +105,8 @@ class WorkloadSampler(Struct, kw_only=True):
     def _network(self, process: str) -> dict[str, float]:
         """Return a container's network byte counters; none if it uses host networking."""
         try:
-            ours = Path(f"{self.root}/proc/self/ns/net").readlink()
-            is_own = Path(f"{process}/ns/net").readlink() != ours
+            ours = os.readlink(f"{self.root}/proc/self/ns/net")  # noqa: PTH115 - cheaper
+            is_own = os.readlink(f"{process}/ns/net") != ours  # noqa: PTH115
         except OSError:
             return {}
         text = files.read_small_file_or_empty(f"{process}/net/dev") if is_own else ""
