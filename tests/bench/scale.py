@@ -46,7 +46,7 @@ LIMIT = {
     "get nodes, elapsed": 2.0,
     "fleet page, elapsed": 2.0,
     "ps, elapsed": 1.0,
-    "enrolled and changed, memory of both": 1000.0,
+    "enrolled and changed, memory of both": 900.0,
     "broker killed, memory of both": 1000.0,
     "hub restarted, memory of both": 1000.0,
     "change to all, elapsed": 30.0,
