@@ -179,18 +179,27 @@ class Updater(Struct, kw_only=True):
             self._run_control()
 
     def _run_trial(self) -> None:
-        if regression := self._await_health():
+        ends_at = self.record.deadline + (0.0 if self.installer.reboots else self.clock())
+        if regression := self._await_health(ends_at) or self._run_self_test(ends_at):
             self._fail(regression)
-            return
-        try:
-            self.installer.self_test()
-        except (EdgeError, OSError) as error:
-            self._fail(Regression(str(error)))
-            return
-        if reason := self._cancellation_reason():
+        elif reason := self._cancellation_reason():
             self._fail(Regression(reason))
         else:
             self._commit()
+
+    def _run_self_test(self, ends_at: float) -> Regression | None:
+        """Run the release's self-test, and return why the trial has failed, or None.
+
+        The test can take minutes. If the daemon is then unhealthy, the health gate starts again.
+        """
+        try:
+            self.installer.self_test()
+        except (EdgeError, OSError) as error:
+            return Regression(str(error))
+        health = self._read_trial_health()
+        if health_gate.find_regression(self.record.baseline, health, self.clock()):
+            return self._await_health(ends_at)
+        return None
 
     def _cancellation_reason(self) -> str:
         """Return how an operator has taken back a new Debian release during its trial, or "".
@@ -214,11 +223,10 @@ class Updater(Struct, kw_only=True):
             return f"upgrade {upgrade.target}, which has Debian {wanted}, arrived during the trial"
         return ""
 
-    def _await_health(self) -> Regression | None:
+    def _await_health(self, ends_at: float) -> Regression | None:
         """Return None once the daemon has been healthy for long enough, else the last problem."""
         record = self.record
         timer = HealthTimer()
-        ends_at = record.deadline + (0.0 if self.installer.reboots else self.clock())
         problem = Regression(f"edge-node did not stay up for {record.healthy_for:g} s")
         can_be_cancelled = self.installer.reboots and self.installer.inspect().is_commit_final
         while True:

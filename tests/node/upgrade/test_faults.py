@@ -174,6 +174,28 @@ def test_an_abort_ends_the_long_trial_of_a_new_debian_release_at_once(device):
     assert device.boot() == "old"
 
 
+@pytest.mark.parametrize(("recovers", "system"), [(True, "new"), (False, "old")])
+def test_a_fault_that_begins_during_the_self_test_prevents_the_commit(
+    device, monkeypatch, recovers, system
+):
+    def break_podman(*_):
+        health = replace(HEALTHY, pid=1, written_at=device.now, problem="Podman does not answer")
+        device.exchange.write_health(health)
+
+    def sleep(seconds):
+        was_broken = device.exchange.read_health().problem
+        ImageDevice.sleep(device, seconds)
+        if was_broken and not recovers:
+            break_podman()
+
+    device.sign("new")
+    device.upgrade = replace(device.upgrade, rollout=replace(ROLLOUT, progress_deadline=900))
+    device.switch()
+    device.sleep = sleep
+    monkeypatch.setattr(self_test, "run_check", break_podman)
+    assert [device.boot() for _ in range(2)] == ["new", system]
+
+
 def fill_state_partition(patch, exchange):
     write = files.write
 
