@@ -25,8 +25,13 @@ def number_of_release(release: Release) -> int:
 
 def number_of_device(features: Iterable[str], offered: Release) -> int:
     """Return the Debian release that a device runs, given a release of its system."""
-    reported = (e.removeprefix(FEATURE_PREFIX) for e in features if e.startswith(FEATURE_PREFIX))
-    return _parse(next(reported, None), offered)
+    return reported_number(features) or _parse(None, offered)
+
+
+def reported_number(features: Iterable[str]) -> int:
+    """Return the Debian release that a device reports, or 0. Tutti 0.5.0 reports none."""
+    texts = (e.removeprefix(FEATURE_PREFIX) for e in features if e.startswith(FEATURE_PREFIX))
+    return next((int(text) for text in texts if text.isdecimal()), 0)
 
 
 def downgrade_reason(committed: int, wanted: int) -> str:

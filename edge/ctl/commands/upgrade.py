@@ -108,7 +108,9 @@ def start(  # noqa: PLR0913 - one parameter for each option
         session = UpgradeSession(fleet)
         kinds = set(filter(None, map(plan.device_kind, session.nodes)))
         local = sources.read_packages(fleet, root, packages, kinds, Path(work))
-        local += sources.build_systems(root, recipes.resolve(), kinds, terminal.print_message)
+        local += sources.build_systems(
+            root, recipes.resolve(), session.nodes, terminal.print_message
+        )
         resolve = partial(upgrade_file.resolve_waves, rollout, nodes=session.nodes, file=str(file))
         offered = [each.release for each in local]
         draft = session.draft(offered, resolve)

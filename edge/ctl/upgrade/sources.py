@@ -5,20 +5,23 @@ import sys
 from collections.abc import Collection, Sequence
 from pathlib import Path
 
+from edge.api.nodes import NodeRow
 from edge.ctl.fleet import join_command
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import progress_bar
 from edge.ctl.output.interface import Notify
 from edge.ctl.upgrade import debs
-from edge.ctl.upgrade.plan import Kind, kind_of
+from edge.ctl.upgrade.plan import Kind, device_kind, kind_of
 from edge.ctl.upgrade.release_store import LocalRelease
 from edge.errors import ConfigError, TrustError
 from edge.image import releases
 from edge.image.content import recipe, systems
 from edge.manifest import scalars
 from edge.manifest.fields import TomlTable
+from edge.upgrades import debian_releases
 from edge.upgrades.releases import PACKAGE_SYSTEM
 from edge.util import files
+from edge.util.text_utils import join_truncated
 from edge.util.units import KIB
 
 CHECKSUMS_PATH = Path(sys.prefix) / "share" / "packages" / "SHA256SUMS"
@@ -26,12 +29,14 @@ PACKAGE_ADVICE = "pass --package tutti-node_VERSION_ARCH.deb, or an upgrade.toml
 
 
 def build_systems(
-    root: TomlTable, recipes: Path, kinds: Collection[Kind], notify: Notify
+    root: TomlTable, recipes: Path, nodes: Sequence[NodeRow], notify: Notify
 ) -> list[LocalRelease]:
     """Build the releases of the ``[system.NAME]`` tables for which the fleet has devices."""
     found = []
     for system in systems.read_systems(root, Path(root.place.source.file).parent, recipes):
-        if (system.name, system.recipe.architecture) not in kinds:
+        kind = (system.name, system.recipe.architecture)
+        devices = [each for each in nodes if device_kind(each) == kind]
+        if not devices:
             advice = "`edgectl describe node NAME` shows the name of a device's system"
             notify(f"note: no device runs {system.name}, so it is not built; {advice}")
             continue
@@ -39,6 +44,8 @@ def build_systems(
             raise ConfigError(f"cannot build {system.name}: that needs a Linux machine")
         for warning in recipe.find_warnings(system.recipe, system.options):
             notify(f"warning: {warning}")
+        if reason := _later_debian_reason(system.recipe.debian, devices):
+            notify(f"warning: {reason}")
         with progress_bar.show_progress(system.name) as report:
             built = releases.build_release(system, report)
         found.append(LocalRelease(built.release, built.files))
@@ -81,3 +88,13 @@ def _download_own_packages(fleet: Fleet, kinds: Collection[Kind], work: Path) ->
         paths.append(work / name)
         paths[-1].write_bytes(content)
     return paths
+
+
+def _later_debian_reason(debian: int, devices: Sequence[NodeRow]) -> str:
+    """Return a warning, to print before the long build, if devices run a later Debian release."""
+    running = {each.name: debian_releases.reported_number(each.features) for each in devices}
+    later = {name: number for name, number in running.items() if 0 < debian < number}
+    if not later:
+        return ""
+    problem = f"Debian {debian} cannot be installed on {join_truncated(later)}"
+    return f"{problem} once Debian {max(later.values())} is committed; set `debian` in the system"

@@ -372,6 +372,7 @@ def test_a_command_fails_if_a_device_has_committed_a_later_debian_release(
     else:
         build_debian(operator, monkeypatch, "12")
         assert operator.start(b"same", file) == 6
+        assert any("n1" in line and "`debian`" in line for line in operator.err.splitlines())
     assert "n1" in operator.err.splitlines()[-1]
 
 
