@@ -135,7 +135,8 @@ def _classify(progress: UpgradeProgress, target: int, *, is_abort: bool) -> Prog
             problem = f"{subject} is paused; continue with `edgectl upgrade resume`"
         case "halted":
             advice = "`edgectl upgrade resume` skips these devices"
-            advice += "" if is_abort else ", and `edgectl upgrade abort` undoes the upgrade"
+            if not (is_abort or progress.phase == "reverting"):
+                advice += ", and `edgectl upgrade abort` undoes the upgrade"
             problem = f"{subject} has halted: {causes or progress.reason}; {advice}"
         case "reverted" if not is_abort:
             problem = f"{subject} was rolled back: {causes or progress.reason}"
