@@ -96,5 +96,6 @@ def _later_debian_reason(debian: int, devices: Sequence[NodeRow]) -> str:
     later = {name: number for name, number in running.items() if 0 < debian < number}
     if not later:
         return ""
-    problem = f"Debian {debian} cannot be installed on {join_truncated(later)}"
-    return f"{problem} once Debian {max(later.values())} is committed; set `debian` in the system"
+    problem = f"this system has Debian {debian}, but Debian {max(later.values())} runs on"
+    advice = "a device that has committed it cannot go back, so set `debian` in the system"
+    return f"{problem} {join_truncated(later)}; {advice}"
