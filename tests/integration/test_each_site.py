@@ -134,10 +134,12 @@ def test_on_option_pins_a_deployment_to_a_device(lab: Lab) -> None:
     solo = SHOP.replace("shop", "solo").replace("808", "809").replace('"a"', '"b"')
     (free,) = set(B) - {sole_responder(lab, B, BROKER_PORT)}
     file = lab.manifest("solo", solo)
-    wait(
-        lambda: set(B) <= {e["name"] for e in lab.rows("get", "nodes") if e["state"] == "ready"},
-        "site b is back at the broker",
-    )
+    # A device still counts as ready while its connection from before the cut is timing out.
+    for node in B:
+        wait(
+            lambda n=node: lab.edgectl("logs", f"iot/reader@{n}", code=None).returncode == 0,
+            f"{node} to answer through the broker",
+        )
     lab.edgectl("deploy", file, "--on", free, "--yes")
     placements = {r["replica"]: r["node"] for r in lab.rows("ps", "solo")}
     assert placements == {"db.1": free, "web.1": free}

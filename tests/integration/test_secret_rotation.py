@@ -172,8 +172,9 @@ def test_corrected_value_gets_through(fleet):
 def test_offline_device_rotates_when_it_is_back(fleet):
     fleet.lab("kill", "n2")
     wait(lambda: "unknown" in {e["state"] for e in fleet.rows("ps")}, "n2 to be missed")
-    assert "n2" in set_secret(fleet, "four", "--timeout", "2m").splitlines()[-2]
+    lines = set_secret(fleet, "four", "--timeout", "2m").splitlines()
     fleet.lab("boot", "n2")
+    assert any(line.startswith("warning:") and "n2" in line for line in lines), lines
     wait_until_served(fleet, {"four": 4})
 
 
