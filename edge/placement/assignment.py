@@ -519,7 +519,7 @@ def _place_at_data(
             waiting = Unplaced(slot=slot, reasons={name: why}, waits_for=name)
             fleet.blocked[slot] = _with_replicated_remedy(fleet, ask, waiting, node)
         else:
-            why = f"the replica's data is on this device, but {why}"
+            why = f"holds the replica's data, but {why}"
             fleet.blocked[slot] = Unplaced(slot=slot, reasons={name: why})
 
 
