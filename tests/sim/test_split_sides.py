@@ -117,9 +117,13 @@ def test_unplugged_original_yields_to_the_copy_of_a_successor_that_has_died():
     assert sold <= rows_on(simulation, writer(simulation))
 
 
-@pytest.mark.parametrize("seed", range(4))
-@pytest.mark.long
-def test_former_primary_that_boots_first_does_not_roll_the_data_back(seed):
+@pytest.mark.parametrize("stop_seconds", [0.3, 8.0])
+@pytest.mark.parametrize("seed", [2, *(pytest.param(e, marks=pytest.mark.long) for e in (0, 1, 3))])
+def test_former_primary_that_boots_first_does_not_roll_the_data_back(
+    seed, stop_seconds, monkeypatch
+):
+    for name in ("CONTAINER_STOP_SECONDS", "SLOW_STOP_SECONDS"):
+        monkeypatch.setattr(runtime, name, (stop_seconds, stop_seconds))
     cuts = (fault("kill", "n1@40s-100s"), fault("kill", "n2@90s-130s"))
     simulation = site(*cuts, parse_link_cut("hub@30s", NODES), seed=seed).run(125.0)
     assert writer(simulation) == "n1"

@@ -298,6 +298,8 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         device = sides.superseding_device(
             inputs, self.side(inputs), record.lineage.generation, is_boot=is_boot
         )
+        if device and inputs.local.is_running:
+            self._sides.concede()
         device = device or _successor_after_sickness(inputs, record)
         if device and inputs.local.is_running:
             self.outcome.forget()

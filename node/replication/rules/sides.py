@@ -73,6 +73,15 @@ class SideTracker(Struct):
         has_running_rival = inputs.primary is not None and inputs.primary.notice.is_running
         self.is_confirmed |= synced_at > 0 or (has_running_rival and self.side >= Side.GATEWAY)
 
+    def concede(self) -> None:
+        """Count as unplugged, because the replicas are being stopped for a neighbour's newer data.
+
+        A stop takes time. If the neighbour starts its replicas meanwhile, the failover rules must
+        not choose this device after all.
+        """
+        self._seconds = {Side.UNPLUGGED: SETTLED_WEIGHT}
+        self._current = None
+
     def _is_counting(self, inputs: UnitInput) -> bool:
         """Return whether the present time counts towards this primary's connectivity in a split.
 
