@@ -36,6 +36,7 @@ class LeaderMonitor:
     )
     """Each row that a leader has acknowledged, with the time."""
     _programs: dict[Election, dict[str, LeaderProgram]] = field(default_factory=dict)
+    _last_promoted: dict[Election, LeaderProgram] = field(default_factory=dict)
     _promoted: set[str] = field(default_factory=set)
     _restored: set[str] = field(default_factory=set)
     _disagreeing: dict[tuple[Election, str, str], float] = field(default_factory=dict)
@@ -56,10 +57,11 @@ class LeaderMonitor:
     def leader(self, site: str, workload: str) -> LeaderProgram | None:
         """Return the simulated application that is the leader at a site, or None.
 
-        ``workload`` has the form ``DEPLOYMENT/WORKLOAD``.
+        ``workload`` has the form ``DEPLOYMENT/WORKLOAD``. A former leader does not count while it
+        has yet to notice that it was replaced during a suspend.
         """
-        programs = self._programs.get((site, workload), {}).values()
-        return next((each for each in programs if each.is_leading), None)
+        program = self._last_promoted.get((site, workload))
+        return program if program and program.is_leading else None
 
     def allow_loss(self, node: str) -> None:
         """Report no ``lost-write`` violation the next time that the device ``node`` becomes leader.
@@ -82,6 +84,7 @@ class LeaderMonitor:
         node = program.run.node
         slot = program.run.slot
         program.device.log("leads", "is promoted", slot)
+        self._last_promoted[program.key] = program
         for other in self._programs[program.key].values():
             if other is not program and other.is_leading:
                 self.oracle.report(node, "two-leaders", f"{slot} and {other.run.slot} both lead")

@@ -135,4 +135,4 @@ def open_site(
         site.deploy()
         site.wait_until_whole()
         yield site
-    assert not site.world.oracle.violations
+    assert not site.world.oracle.violations, site.world.oracle.violations
