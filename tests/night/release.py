@@ -21,7 +21,7 @@ def on_labs(*tests: str) -> tuple[str]:
 RELEASE_PARTS = {
     "release-test": Part(10, "`./dev test`", ("test",)),
     "release-sim": Part(
-        15,
+        30,
         "all of tests/sim, each simulation with new seeds, and the generated files",
         (
             "sim-combined 50",

@@ -83,7 +83,7 @@ def test_timeout_gives_its_reason_and_its_remedy_once(world) -> None:
 def test_result_warns_of_the_device_that_lacks_the_change(world) -> None:
     assert deploy_modes(world) == ExitCode.OK
     switch_off(world, "n2")
-    assert deploy_modes(world, hotel="new") == ExitCode.OK
+    assert deploy_modes(world, hotel="new", school="new") == ExitCode.OK
     result = last_output(world).splitlines()[-1]
     assert result.startswith("warning:")
     assert "n2" in result

@@ -138,7 +138,9 @@ def test_replication_follows_the_settings_of_the_running_revision(world, rollout
     owner = fail_update(world, REPLICATED, slow, rollout=rollout)
     rows = set(world.nodes[owner].storage.volumes["shop", "data"].files.rows)
     world.run_for(15).nodes[owner].cut_power()
-    assert sum(len(each.storage.copies) for each in world.nodes.values()) == 1
+    # The failed revision's second standby keeps its copy as a restore point, but gets no syncs.
+    copies = [each for node in world.nodes.values() for each in node.storage.copies.values()]
+    assert sum(rows <= set(each.files["data"].rows) for each in copies) == 1
     standby = world.nodes[db_device(world.run_for(30))]
     assert rows <= set(standby.storage.volumes["shop", "data"].files.rows)
 
@@ -184,7 +186,8 @@ def test_restore_point_has_no_writes_of_the_failed_revision(
 ) -> None:
     monkeypatch.setattr(runtime, "CONTAINER_READY_SECONDS", (3.0, 3.0))  # slower than a sync
     assert deploy(world, {"api": SERVICE, "db": REPLICATED}) == ExitCode.OK
-    update = {"api": SERVICE, "db": new | {"env": {"SIM_FAULT": "unhealthy"}}}
+    # The point is taken while `api` updates, and `db` still runs the revision with `replicate`.
+    update = {"api": SERVICE | {"env": {"A": "1"}}, "db": new | {"env": {"SIM_FAULT": "unhealthy"}}}
     assert deploy(world.run_for(120), update, rollout=rollout) == ExitCode.ROLLOUT_FAILED
     runs = world.run_for(30).container_runs
     updated_at = min(e.began_at for e in runs if (e.slot, e.version) == ("shop/db.1", 2))

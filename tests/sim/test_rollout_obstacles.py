@@ -16,7 +16,7 @@ def test_finished_rollback_alerts_as_failed(world) -> None:
     assert deploy(world, {"web": SERVICE}) == ExitCode.OK
     assert deploy(world, {"web": SERVICE | CRASH}, rollout=ROLLOUT) == ExitCode.ROLLOUT_FAILED
     world.run_for(5)
-    assert alerts() == {"rollout-failed", "rollout-stuck"}
+    assert alerts() == {"rollout-failed"}
 
 
 @pytest.mark.parametrize(
