@@ -42,7 +42,10 @@ def run_operator_tasks(command: Command, hub: MaliciousHub) -> None:
     """Fetch documents, distribute secrets, approve devices and revoke one."""
     with suppress(TrustError):  # a forgery aborts the command with an error
         command.snapshot.trusted_keys()
-    command.snapshot.fetch(*DEVICE_DOCUMENT_PREFIXES, "secret/", "deployment/")
+    try:
+        command.snapshot.fetch(*DEVICE_DOCUMENT_PREFIXES, "secret/", "deployment/")
+    except TrustError:  # a hidden join token makes it ask for the trusted keys again
+        return
     names = sorted({*command.ledger.names, *ROGUES, "n1", "n2"})
     rows = FleetStatus(nodes=hub.rows(names), replicas=())
     distributor = SecretDistributor(
