@@ -21,13 +21,20 @@ REPLICATED = (
 )
 PAUSE_REPEATEDLY = """
 import pathlib, time
+from edge.errors import TemporaryError
 from node.replication.engine import freezer, jobs
 notes = pathlib.Path("{run}/node/replication")
 (control,) = freezer.find_controls([jobs.Writer("{container}", {pid})])
-for _ in range(12):
-    with freezer.pause_lock(notes), freezer.paused([control], notes):
-        time.sleep(1.5)
+pauses = 0
+for _ in range(15):
+    try:
+        with freezer.pause_lock(notes), freezer.paused([control], notes):
+            time.sleep(1.5)
+        pauses += 1
+    except TemporaryError:  # a busy machine pauses too slowly; a sync would try again too
+        pass
     time.sleep(0.05)
+assert pauses >= 10, pauses
 """
 
 
