@@ -27,6 +27,7 @@ from typing import NamedTuple
 import msgspec
 
 from edge.errors import ConfigError, TrustError, Unreachable, WireError
+from edge.util import syscalls
 
 ALPN_HTTP = "http/1.1"
 ALPN_MQTT = "mqtt"
@@ -262,7 +263,7 @@ def _validity_error(side: str, verb: str, boundary: float, moment: float) -> Tru
 
 @contextmanager
 def in_memory_file(content: bytes) -> Iterator[str]:
-    descriptor = os.memfd_create("tutti-tls", os.MFD_CLOEXEC)
+    descriptor = syscalls.memfd_create("tutti-tls")
     try:
         os.write(descriptor, content)
         yield f"/proc/self/fd/{descriptor}"

@@ -19,7 +19,7 @@ import msgspec
 
 from edge.errors import LabError, StoreError
 from edge.lab import programs
-from edge.util import decoding, files
+from edge.util import decoding, files, syscalls
 
 MAX_PROCESS_RECORD_BYTES = 4096
 PROC_DIR = Path("/proc")
@@ -287,14 +287,14 @@ def _containers_of(pid: int) -> set[str]:
 
 def _open(pid: int) -> int | None:
     try:
-        return os.pidfd_open(pid)
+        return syscalls.pidfd_open(pid)
     except ProcessLookupError:
         return None
 
 
 def _send(descriptor: int, number: signal.Signals) -> None:
     with suppress(ProcessLookupError):
-        signal.pidfd_send_signal(descriptor, number)
+        syscalls.pidfd_send_signal(descriptor, number)
 
 
 def _stop_with(descriptor: int, number: signal.Signals, within: float) -> bool:

@@ -218,9 +218,10 @@ def _launch(lab: LabLayout, listener: PodmanListener) -> int:
     service = (*podman.podman_global_args(machine), "system", "service", idle)
     log = str(lab.logs / f"{machine.name}.podman.log")
     append = os.O_WRONLY | os.O_CREAT | os.O_APPEND
-    return os.posix_spawn(
-        "/bin/sh",
-        ("sh", "-c", PODMAN_LAUNCH_SCRIPT, "sh", *enter, *service),
+    # Some builds of Python cannot start a session themselves. The program keeps its PID.
+    return os.posix_spawnp(
+        "setsid",
+        ("setsid", "sh", "-c", PODMAN_LAUNCH_SCRIPT, "sh", *enter, *service),
         {**podman.podman_environment(machine), **_daemon_variables(machine), "LISTEN_FDS": "1"},
         file_actions=[
             (os.POSIX_SPAWN_DUP2, listener.socket.fileno(), LISTEN_FD),
@@ -228,7 +229,6 @@ def _launch(lab: LabLayout, listener: PodmanListener) -> int:
             (os.POSIX_SPAWN_OPEN, 1, log, append, 0o600),
             (os.POSIX_SPAWN_DUP2, 1, 2),
         ],
-        setsid=True,
         setsigdef=(signal.SIGPIPE,),  # Python ignores it, and children would inherit
     )
 

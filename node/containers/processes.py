@@ -21,7 +21,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from edge.util import files
+from edge.util import files, syscalls
 
 
 def is_alive(pid: int, container_id: str) -> bool:
@@ -172,7 +172,7 @@ def _open_pidfd(pid: int) -> int | None:
     if pid <= 0:
         return None
     with suppress(ProcessLookupError, OverflowError):
-        return os.pidfd_open(pid)
+        return syscalls.pidfd_open(pid)
     return None
 
 

@@ -19,6 +19,8 @@ from types import CodeType
 
 from msgspec import Struct
 
+from edge.util import syscalls
+
 PACKAGES = (
     "edge.remote",
     "node.logs",
@@ -53,7 +55,7 @@ class ModuleCopies:
 
     def __init__(self) -> None:
         self._copies: dict[str, ModuleCopy] = {}
-        self._descriptor = os.memfd_create("module-copies")
+        self._descriptor = syscalls.memfd_create("module-copies")
 
     async def install(self) -> None:
         """Copy the modules that are not loaded yet into memory, and register this finder."""

@@ -18,7 +18,7 @@ from msgspec import Struct
 
 from edge.errors import StoreError
 from edge.names import Slot
-from edge.util import files
+from edge.util import files, syscalls
 from node.containers import processes
 
 WATCHDOG_SCRIPT = Path(__file__).with_name("guard.sh")
@@ -168,13 +168,13 @@ class LeaseGuard:
         if heartbeat is None:
             return
         try:
-            descriptor = os.pidfd_open(heartbeat[1])
+            descriptor = syscalls.pidfd_open(heartbeat[1])
         except (OSError, OverflowError, ValueError):
             return
         try:
             arguments = Path(f"/proc/{heartbeat[1]}/cmdline").read_bytes().split(b"\0")
             if os.fsencode(self.folder) in arguments and os.fsencode(WATCHDOG_SCRIPT) in arguments:
-                signal.pidfd_send_signal(descriptor, signal.SIGKILL)
+                syscalls.pidfd_send_signal(descriptor, signal.SIGKILL)
         except OSError:
             return
         finally:

@@ -14,6 +14,7 @@ from functools import lru_cache
 
 from edge.errors import RuntimeFailure
 from edge.remote.bodies import JournalRequest
+from edge.util import syscalls
 from edge.util.units import MIB
 
 SIGNATURE = b"LPKSHHRH"
@@ -51,7 +52,7 @@ class JournalFile:
 
     def read_new_lines(self) -> bytes:
         """Return the lines since the last call, or raise `RuntimeFailure`. This may block."""
-        self._buffer = os.memfd_create("journal")
+        self._buffer = syscalls.memfd_create("journal")
         try:
             return self._format_new_entries()
         except (OSError, struct.error) as error:

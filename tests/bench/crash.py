@@ -18,6 +18,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
+from edge.util import syscalls
 from tests.bench import fleet as fleets
 from tests.bench import http_probe, measure, swarm
 from tests.bench.fleet import Fleet
@@ -64,10 +65,10 @@ def run_benchmark(args: argparse.Namespace) -> Report:
 
 def kill(pid: int) -> float:
     """Kill a container's PID 1, wait for it to exit, and return the time of the kill."""
-    descriptor = os.pidfd_open(pid)
+    descriptor = syscalls.pidfd_open(pid)
     try:
         began = time.time()
-        signal.pidfd_send_signal(descriptor, signal.SIGKILL)
+        syscalls.pidfd_send_signal(descriptor, signal.SIGKILL)
         poll = select.poll()
         poll.register(descriptor, select.POLLIN)
         if not poll.poll(DIES_WITHIN):

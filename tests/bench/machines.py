@@ -11,6 +11,7 @@ import signal
 import time
 from pathlib import Path
 
+from edge.util import syscalls
 from tests.bench import fleet as fleets
 from tests.bench import measure, usage
 from tests.bench.fleet import Fleet
@@ -61,7 +62,7 @@ def _round(fleet: Fleet, turn: int) -> tuple[float, float, float]:
     (container,) = fleet.containers("till")
     pid = container["State"]["Pid"]
     overhead = usage.memory(_container_pids(pid)).alone - GUEST
-    with os.fdopen(os.pidfd_open(pid)) as process:
+    with os.fdopen(syscalls.pidfd_open(pid)) as process:
         pressed = time.monotonic()
         os.kill(pid, signal.SIGTERM)  # as Podman stops it
         if not select.select([process], [], [], TIMEOUT)[0]:

@@ -16,6 +16,7 @@ from hypothesis import strategies as st
 from edge import tls
 from edge.errors import ConfigError, TrustError, Unreachable, WireError
 from edge.tls import Validity
+from edge.util import syscalls
 from hub.keys import authority
 
 NOW = 1_790_000_000.0
@@ -43,7 +44,7 @@ def serving(certificate: bytes, key: bytes) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.verify_mode = ssl.CERT_REQUIRED
     context.load_verify_locations(cadata=CA_PEM.decode())
-    descriptor = os.memfd_create("server")
+    descriptor = syscalls.memfd_create("server")
     os.write(descriptor, certificate + key)
     context.load_cert_chain(f"/proc/self/fd/{descriptor}")
     os.close(descriptor)

@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from edge.util import syscalls
 from tests.support import manual_node
 from tests.support.host_programs import fill
 from tests.support.lab_sensors import publish, wait_for_broker
@@ -231,7 +232,7 @@ def test_failovers_lose_only_what_the_dead_device_had(lab: Lab, sensors: Numbere
 
 def cut_power(lab: Lab, node: str) -> float:
     """Return when the device's daemon died."""
-    daemon = os.pidfd_open(manual_node.daemon(lab, node))
+    daemon = syscalls.pidfd_open(manual_node.daemon(lab, node))
     with os.fdopen(daemon), ThreadPoolExecutor() as pool:
         killing = pool.submit(lab.lab, "kill", node)
         select.select([daemon], [], [], 60)

@@ -15,16 +15,16 @@ from node.device import journal
 
 DAEMON = """
 import json, pathlib, signal, sys
-def hand_over(*_):
+def hand_over():
     view = json.loads(sys.argv[2])
     path = pathlib.Path(sys.argv[1])
     saved = json.loads(path.read_text()) | {"site_view": view}
     path.with_suffix(".new").write_text(json.dumps(saved))
     path.with_suffix(".new").replace(path)
-signal.signal(signal.SIGUSR1, hand_over)
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])  # an early signal stays pending
 print("ready", flush=True)
-while True:
-    signal.pause()
+while signal.sigwait([signal.SIGUSR1]):
+    hand_over()
 """
 
 

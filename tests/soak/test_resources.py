@@ -4,6 +4,7 @@ import os
 import subprocess
 from contextlib import ExitStack, contextmanager
 
+from edge.util import syscalls
 from tests.soak import resources
 
 
@@ -26,7 +27,7 @@ def test_only_a_leaked_pidfd_counts_as_an_open_file(tmp_path):
     baseline = open_files(tmp_path)
     with ExitStack() as stack:
         with process() as container:
-            first, second = os.pidfd_open(container), os.pidfd_open(container)
+            first, second = syscalls.pidfd_open(container), syscalls.pidfd_open(container)
             stack.callback(os.close, first)
             stack.callback(os.close, second)
             assert open_files(tmp_path, first) == baseline

@@ -20,10 +20,10 @@ def contains_secret(needle: bytes, content: bytes, depth: int = 4) -> bool:
 
 
 def _decoded(content: bytes) -> Iterator[bytes]:
-    for alphabet in (rb"[A-Za-z0-9_-]{40,}", rb"[A-Za-z0-9+/]{40,}"):
+    for alphabet, extra in ((rb"[A-Za-z0-9_-]{40,}", b"-_"), (rb"[A-Za-z0-9+/]{40,}", b"+/")):
         for word in re.findall(alphabet, content):
             whole = word[: len(word) - (len(word) % 4 == 1)]
-            yield base64.urlsafe_b64decode(whole + b"=" * (-len(whole) % 4))
+            yield base64.b64decode(whole + b"=" * (-len(whole) % 4), altchars=extra)
 
 
 def _unpacked(content: bytes) -> Iterator[bytes]:

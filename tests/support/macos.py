@@ -69,7 +69,7 @@ def imitate_macos():
             if name.startswith(tuple(prefixes.split())):
                 delattr(module, name)
     selectors.DefaultSelector = selectors.PollSelector
-    ctypes.CDLL.prctl = None
+    ctypes.CDLL.prctl = ctypes.CDLL.memfd_create = ctypes.CDLL.syscall = None
     ctypes.CDLL.ptrace = lambda *_: 0
     socket.socket.getsockopt, socket.TCP_KEEPALIVE = _getsockopt, KEEPIDLE
     os.stat, os.readlink = _hide_kernel_folders(os.stat), _hide_kernel_folders(os.readlink)

@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from edge.util import syscalls
 from node.device.device import CERTIFICATE_FILE
 from tests.support.labs import ROOT, Lab
 
@@ -211,9 +212,9 @@ def daemon(lab: Lab, machine: str, program: str = "edge-node") -> int:
 def end_daemon(lab: Lab, machine: str, program: str = "edge-node", within: float = 10.0) -> None:
     """End a machine's own program, by its pid, and wait until it is gone."""
     pid = daemon(lab, machine, program)
-    descriptor = os.pidfd_open(pid)
+    descriptor = syscalls.pidfd_open(pid)
     try:
-        signal.pidfd_send_signal(descriptor, signal.SIGTERM)
+        syscalls.pidfd_send_signal(descriptor, signal.SIGTERM)
         end = time.monotonic() + within
         while Path(f"/proc/{pid}").exists():
             assert time.monotonic() < end, f"{program} on {machine} does not end"

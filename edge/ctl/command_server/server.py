@@ -27,6 +27,7 @@ from edge.ctl.home import agent, system
 from edge.ctl.output.exits import ExitCode
 from edge.documents import codec
 from edge.errors import ConfigError
+from edge.util import syscalls
 from edge.util.units import MIB
 
 PRELOADED_COMMANDS = ("deploy", "describe", "plan", "show", "why")
@@ -192,7 +193,7 @@ def _receive(peer: socket.socket) -> tuple[CommandRequest, list[int]] | None:
 
 def wait_for_child(peer: socket.socket, child: int) -> int:
     """Return the command's exit code, forwarding the client's signals to it."""
-    pidfd = os.pidfd_open(child)
+    pidfd = syscalls.pidfd_open(child)
     watched = select.poll()
     watched.register(pidfd, select.POLLIN)
     watched.register(peer, select.POLLIN)

@@ -42,7 +42,14 @@ class _TunnelReport(Struct, frozen=True, kw_only=True):
 def tunnel_rows(responses: Mapping[str, object]) -> tuple[TunnelRow, ...]:
     """Return the tunnel ends of the devices that responded, sorted by name."""
     return tuple(
-        TunnelRow(**msgspec.structs.asdict(tunnel) | {"node": node, "peer": tunnel.node})
+        TunnelRow(
+            node=node,
+            peer=tunnel.node,
+            endpoint=tunnel.endpoint,
+            heard_ago=tunnel.heard_ago,
+            received=tunnel.received,
+            sent=tunnel.sent,
+        )
         for node, response in sorted(responses.items())
         for tunnel in _read(response).tunnels
     )

@@ -104,8 +104,8 @@ def read_image_recipe(folder: Path, name: str, debian: int = 0) -> ImageRecipe:
         offered = " and ".join(f"Debian {each}" for each in choices) or table["suite"]
         raise ImageError(f"the recipe {name} cannot build Debian {debian}, only {offered}")
     table |= overrides.get(str(debian or default), {})
-    lists = {key: tuple(value) for key, value in table.items() if isinstance(value, list)}
-    return ImageRecipe(name=name, common=folder / "common", debian_choices=choices, **table | lists)
+    table |= {key: tuple(value) for key, value in table.items() if isinstance(value, list)}
+    return ImageRecipe(name=name, common=folder / "common", debian_choices=choices, **table)
 
 
 def _validate_overrides(table: dict[str, Any], overrides: object) -> str:

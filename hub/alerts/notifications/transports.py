@@ -6,6 +6,7 @@ An HTTP proxy resolves the name again, so its own rules decide what it may reach
 """
 
 import base64
+import copy
 import http.client
 import os
 import smtplib
@@ -229,6 +230,9 @@ def _submit(
         for each in receiver.to
         if each not in usable
     }
+    if refused and usable:  # an ASCII header cannot name the other recipients
+        message = copy.deepcopy(message)
+        message.replace_header("To", ", ".join(usable))
     try:
         refused.update(server.send_message(message, receiver.sender, usable) if usable else {})
     except smtplib.SMTPRecipientsRefused as error:

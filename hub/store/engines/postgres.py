@@ -90,7 +90,8 @@ class PostgresEngine:
             except psycopg.OperationalError as error:
                 if writes or "read-only" not in str(error):
                     raise
-                self._raw = psycopg.connect(**options | {"target_session_attrs": "any"})
+                options["target_session_attrs"] = "any"
+                self._raw = psycopg.connect(**options)
         self._socket = socket.socket(fileno=os.dup(self._raw.fileno()))
         self._engine = sa.create_engine(
             "postgresql+psycopg://", creator=lambda: self._raw, poolclass=sa.StaticPool

@@ -27,7 +27,11 @@ def split_entries(content: bytes) -> tuple[bytes, list[Entry]]:
     for name, items in fields.items():
         if isinstance(items, dict | list):
             pairs = items.items() if isinstance(items, dict) else enumerate(items)
-            entries += [(name, *e) for e in pairs if _NUMBERED_ID.search(msgspec.json.encode(e))]
+            entries += [
+                (name, key, value)
+                for key, value in pairs
+                if _NUMBERED_ID.search(msgspec.json.encode((key, value)))
+            ]
     for name, key, _ in reversed(entries):
         del fields[name][key]
     return msgspec.json.encode(root), entries

@@ -6,7 +6,7 @@ complete. Here the download resumes at the same byte, and Podman does not notice
 
 import hashlib
 import os
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Generator, Iterator, Mapping
 from pathlib import Path
 
 from msgspec import Struct
@@ -177,12 +177,13 @@ class ImageSource:
             whole.update(part)
             at += len(part)
             if at >= blob.size and f"sha256:{whole.hexdigest()}" != digest:
+                parts.close()  # the traceback would keep its connection open
                 self._partial.delete_chunks(digest)
                 problem = f"cannot use layer {digest}: digest mismatch"
                 raise TemporaryError(f"{problem}; downloading it again")
             yield part
 
-    def _parts(self, blob: ImageLayer, at: int) -> Iterator[bytes]:
+    def _parts(self, blob: ImageLayer, at: int) -> Generator[bytes, None, None]:
         """Yield a blob from the saved chunks where possible, else from a registry."""
         origin = self._first
         backoff = self._backoff(self._first)

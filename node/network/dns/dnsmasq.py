@@ -26,6 +26,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from edge.services import site_dns
+from edge.util import syscalls
 from node.containers import processes
 from node.network import conntrack
 from node.network.commands import SEARCH_PATH
@@ -173,7 +174,7 @@ def _adopt_servers() -> dict[DnsmasqArgs, _Server]:
             if is_upgraded or words != [*DNSMASQ_COMMON_ARGS, *args] or args in servers:
                 args += (f"outdated-{pid}",)
             servers[args] = _Server(
-                port=int(port.removeprefix("--port=")), pidfd=os.pidfd_open(pid)
+                port=int(port.removeprefix("--port=")), pidfd=syscalls.pidfd_open(pid)
             )
     return servers
 
@@ -206,7 +207,7 @@ async def _start(program: str, args: DnsmasqArgs, port: int) -> _Server:
     while child.poll() is None and clock() < deadline:
         with suppress(OSError):
             if _is_listening(child.pid, port):
-                return _Server(os.pidfd_open(child.pid), port, child)
+                return _Server(syscalls.pidfd_open(child.pid), port, child)
         await asyncio.sleep(START_POLL_INTERVAL)
     child.kill()
     raise OSError(f"exit code {child.wait()}")
@@ -230,7 +231,7 @@ def _move_clients_and_stop(server: _Server) -> None:
 def _stop(server: _Server) -> None:
     for number in (signal.SIGTERM, signal.SIGKILL):
         with suppress(ProcessLookupError):
-            signal.pidfd_send_signal(server.pidfd, number)
+            syscalls.pidfd_send_signal(server.pidfd, number)
         if processes.has_ended(server.pidfd, STOP_TIMEOUT):
             break
     if server.child:

@@ -10,7 +10,7 @@ Usage: ``python -m node.replication.engine.main RUN_FOLDER [--resume]``
 from edge.install import extras
 
 if __name__ == "__main__":  # these optional modules would take over 1 MiB
-    extras.import_without("shutil", "bz2", "lzma")
+    extras.import_without("shutil", "bz2", "lzma", "compression.zstd")
     extras.import_with_stubs("pathlib", extras.lazy_stubs("ipaddress"))
     extras.import_with_stubs(
         "msgspec", {"typing_extensions": None, **extras.lazy_stubs("msgspec.inspect", "textwrap")}

@@ -29,8 +29,6 @@ def test_an_invalid_encoding_is_reported_with_its_line(content):
         ("a = 1\nname\xa0= 'web'", r"'\xa0' (U+00A0) only looks right"),
         ("a = 1\nname = 'web'\u200b", r"'\u200b' (U+200B) only looks right"),
         ("```toml\nname = 'web'\n```", "remove the backticks of the code block"),
-        ("a = {\n  b = 1,\n}", "write an inline table on one line"),
-        ("a = { b = 1, }", "without a trailing comma"),
         ("a = 1\nname = web", "(at line 2, column 8)"),
         ("a = [", "Invalid value (at end of document)"),
     ],
@@ -39,6 +37,18 @@ def test_toml_errors_have_hints_for_pasted_characters(text, expected):
     with pytest.raises(ValueError, match="at ") as caught:
         tomllib.loads(text)
     assert expected in text_utils.explain_toml_error(text, caught.value)
+
+
+@pytest.mark.parametrize(
+    ("text", "place", "expected"),
+    [
+        ("a = {\n  b = 1,\n}", "line 1, column 6", "write an inline table on one line"),
+        ("a = { b = 1, }", "line 1, column 14", "without a trailing comma"),
+    ],
+)
+def test_toml_errors_have_hints_for_what_only_python_3_15_accepts(text, place, expected):
+    error = ValueError(f"Invalid initial character for a key part (at {place})")
+    assert expected in text_utils.explain_toml_error(text, error)
 
 
 @pytest.mark.parametrize(

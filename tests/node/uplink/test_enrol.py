@@ -15,6 +15,7 @@ import pytest
 from edge import documents, joinfile, names
 from edge.errors import ConfigError, StoreError, TrustError, Unreachable
 from edge.tls import Validity
+from edge.util import syscalls
 from hub.keys import authority
 from node.device import device as devices
 from node.settings import Settings
@@ -53,7 +54,7 @@ def other_server(request):
     key = authority.generate_key()
     ca = authority.load_ca(authority.create_ca_certificate(key, "other", a.NOW), key)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    descriptor = os.memfd_create("server")
+    descriptor = syscalls.memfd_create("server")
     os.write(descriptor, authority.issue_server_certificate(ca, ["127.0.0.1"], key, VALIDITY) + key)
     context.load_cert_chain(f"/proc/self/fd/{descriptor}")
     os.close(descriptor)

@@ -83,7 +83,7 @@ def find_difference(old: Path, new: Path) -> str:
     traces = (gzip.decompress(each.read_bytes()).decode().split("\n") for each in (old, new))
     for number, (before, after) in enumerate(zip_longest(*traces, fillvalue="(end)"), 1):
         if before != after:
-            column = len(os.path.commonprefix([before, after]))  # noqa: RUF071 - not paths
+            column = next(at for at, (a, b) in enumerate(zip_longest(before, after)) if a != b)
             return f"line {number}\n  - {_excerpt(before, column)}\n  + {_excerpt(after, column)}"
     return ""
 
