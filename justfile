@@ -222,7 +222,7 @@ soak *ARGS:
 
 # Run the example shop through faults without repairs, as root: `./dev soak-unattended 25 --devices 2`
 soak-unattended *ARGS:
-    {{ root }} env EDGE_LAB_PODMAN="$(readlink -f .venv/bin/podman-5)" \
+    {{ root }} env EDGE_LAB_PODMAN="$(readlink -f "$(command -v podman-5)")" \
         python -m tests.soak.unattended {{ ARGS }}
 
 # Run the shop's `leader` database through failures, as root: `./dev soak-leader 25 --copies 2`
