@@ -15,7 +15,7 @@ from tests.support.podman_box import podman_box, run
 
 POSTGRES_IMAGE = "postgres:17"
 NGINX_IMAGE = "nginx:1.28"
-PYTHON_IMAGE = "python:3.13-slim"
+PYTHON_IMAGE = "python:3.15-slim"
 MOSQUITTO_IMAGE = "mosquitto:1"
 SHOP_IMAGES = (POSTGRES_IMAGE, NGINX_IMAGE, PYTHON_IMAGE)
 """Their tags are those of the example, whichever versions Debian has."""

@@ -54,7 +54,7 @@ def push_base_images(lab: Lab) -> None:
     restic.push_image(lab)
     writers = {
         "library/eclipse-mosquitto:2": _write_mosquitto,
-        "library/python:3.13-slim": _write_python,
+        "library/python:3.15-slim": _write_python,
         "nodered/node-red:4.1": _write_node_red,
     }
     for name, write in writers.items():

@@ -38,7 +38,7 @@ def push_base_image(lab: Lab) -> None:
     copy_with_libraries(root, [Path(PYTHON)])
     run("chmod", "-R", "a+rX", str(root))
     config = images.LabImageConfig(environment={"PATH": "/usr/bin:/bin"})
-    images.build_and_push(lab.layout, root, "docker.io/library/python:3.13-slim", config)
+    images.build_and_push(lab.layout, root, "docker.io/library/python:3.15-slim", config)
     shutil.rmtree(root)
 
 

@@ -1,4 +1,4 @@
-FROM docker.io/library/python:3.13-slim
+FROM docker.io/library/python:3.15-slim
 WORKDIR /app
 COPY --chown=1000 requirements.txt .
 RUN pip install --no-cache-dir -r requirements.txt

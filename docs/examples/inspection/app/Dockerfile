@@ -1,4 +1,4 @@
-FROM docker.io/library/python:3.13-slim
+FROM docker.io/library/python:3.15-slim
 RUN mkdir /line && chown 1000 /line
 ENV PYTHONUNBUFFERED=1
 WORKDIR /app
