@@ -13,6 +13,8 @@ from tests.support import labs
 
 STEP = re.compile(r"^(\d+) (.) (.+)", re.MULTILINE)
 RANDOM = re.compile(r"[0-9a-f]{12,}|^[\w-]{43}$")
+METRICS_TIMEOUT = 180.0
+"""Seconds; a device sends metrics once a minute, and a rate needs two samples."""
 Result = tuple[int, str, str]
 
 
@@ -59,7 +61,7 @@ def run_script(script: Script, programs: Path, folder: Path, octet: int) -> list
 
     def run_step(code: str, mode: str, command: str) -> Result:
         if mode == "w":
-            labs.wait(lambda: run(command)[0] == int(code), command)
+            labs.wait(lambda: run(command)[0] == int(code), command, within=METRICS_TIMEOUT)
         return run(command)
 
     try:
