@@ -22,6 +22,7 @@ def test_readme_lab_commands_work_verbatim(tmp_path: Path) -> None:
     dev = shlex.quote(str(ROOT / "dev"))
     (tmp_path / "dev").write_text(f'#!/bin/sh\nexec {dev} "$@"\n')
     (tmp_path / "dev").chmod(0o755)
+    subprocess.run([ROOT / "dev", "python", "-V"], check=True)  # the set-up needs a network
     homes = ("EDGE_HOME", "XDG_STATE_HOME")
     done = subprocess.run(
         [*UNSHARE, "sh", "-ec", ALONE, "sh", commands],
