@@ -55,7 +55,7 @@ spec:
     spec:
       containers:
         - name: web
-          image: python:3.13-slim
+          image: python:3.15-slim
           command: [python3, /app/web.py]
           envFrom:
             - configMapRef:
