@@ -78,7 +78,8 @@ def set_up_with_release(mixed: Mixed) -> None:
     token = mixed.before("token", "create", "--replaces", "n2", "--yes")
     (lab.state / "join-lab.toml").write_text(token)
     enable_dashboard(mixed)
-    mixed.before("deploy", write_manifest(lab, "till", SENSOR), "--yes")
+    deploy = ("deploy", write_manifest(lab, "till", SENSOR), "--yes")
+    wait(lambda: not mixed.run_before(*deploy).returncode, "n1 to report to the restarted hub")
     mixed.before("integrations", "enable", "prometheus", "--folder", str(lab.folder / "scrape"))
     # This hub would ignore a filter, so the command must fail and leave no link of this name.
     lab.edgectl("dashboard", "--wall", "--name", "lobby", "--series", "none", code=1)

@@ -27,8 +27,14 @@ class Mixed:
     """The checkout of the release."""
 
     def before(self, *words: str, given: str = "") -> str:
-        """Run the release's edgectl."""
-        done = subprocess.run(
+        """Run the release's edgectl, which must succeed, and return its output."""
+        done = self.run_before(*words, given=given)
+        assert done.returncode == 0, f"{words}: {done.stdout}{done.stderr}"
+        return done.stdout
+
+    def run_before(self, *words: str, given: str = "") -> subprocess.CompletedProcess[str]:
+        """Run the release's edgectl, whatever its exit code."""
+        return subprocess.run(
             [str(self.old / "dev"), "edgectl", *words],
             cwd=self.lab.folder,
             env=self.lab.environment | {"PYTHONPATH": ""},
@@ -37,8 +43,6 @@ class Mixed:
             text=True,
             check=False,
         )
-        assert done.returncode == 0, f"{words}: {done.stdout}{done.stderr}"
-        return done.stdout
 
     @property
     def fleet(self) -> LabFleet:
