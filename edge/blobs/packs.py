@@ -154,7 +154,8 @@ def compress(part: bytes, level: int, prefix: bytes = b"") -> bytes:
         option.enable_long_distance_matching: int(dictionary is not None),
     }
     compressor = zstd.ZstdCompressor(options=options, zstd_dict=dictionary)
-    return compressor.compress(part, compressor.FLUSH_FRAME)
+    frame: bytes = compressor.compress(part, compressor.FLUSH_FRAME)
+    return frame
 
 
 def decompress(frame: bytes, size_max: int, prefix: bytes = b"") -> bytes:
@@ -162,7 +163,7 @@ def decompress(frame: bytes, size_max: int, prefix: bytes = b"") -> bytes:
     limits: dict[int, int] = {zstd.DecompressionParameter.window_log_max: WINDOW_LOG}
     try:
         decompressor = zstd.ZstdDecompressor(_dictionary(prefix), limits)
-        part = decompressor.decompress(frame, size_max + 1)
+        part: bytes = decompressor.decompress(frame, size_max + 1)
     except zstd.ZstdError as error:
         raise InvalidPackError(f"a compressed frame is damaged: {error}") from error
     if len(part) > size_max or not decompressor.eof or decompressor.unused_data:
@@ -234,4 +235,5 @@ def _read_exactly(pack: Stream, size: int) -> bytes:
 def _dictionary(prefix: bytes) -> "tuple[zstd.ZstdDict, int] | None":
     if len(prefix) < PREFIX_MIN_BYTES:
         return None
-    return zstd.ZstdDict(prefix, is_raw=True).as_prefix
+    dictionary: tuple[zstd.ZstdDict, int] = zstd.ZstdDict(prefix, is_raw=True).as_prefix
+    return dictionary

@@ -53,6 +53,7 @@ async def test_serves_a_series_until_it_is_stale(writer: StateWriter) -> None:
     answer = await asgi.send_request(app, "GET", "/metrics", Authorization="Bearer prometheus")
     assert answer.status == 200
     assert b"tutti_app_" not in answer.body
+    writer.series.close()
 
 
 @pytest.mark.parametrize("authorization", ["", "Bearer", "Bearer other", "Basic prometheus"])

@@ -230,13 +230,14 @@ def test_reads_events_from_an_older_schema(path: Path) -> None:
     path.unlink()
     config = Config()
     config.set_main_option("script_location", str(database.MIGRATIONS_FOLDER))
-    with sa.create_engine(f"sqlite:///{path}").connect() as connection:
+    with sa.create_engine(f"sqlite:///{path}", poolclass=sa.NullPool).connect() as connection:
         config.attributes["connection"] = connection
         command.upgrade(config, "0002")
         row = "INSERT INTO events (at, kind, subject, text) VALUES (1.5, 'k', 's', 't')"
         connection.execute(sa.text(row))
         connection.commit()
-    (result,) = Database(path).events(0, 10)
+    with closing(Database(path)) as opened:
+        (result,) = opened.events(0, 10)
     assert result == Event(id=1, at=1.5, kind="k", subject="s", text="t")
 
 
@@ -252,8 +253,7 @@ def test_deletes_expired_certificates(store: OpenDatabase) -> None:
 
 
 def test_sqlite_uses_wal_with_full_sync(path: Path) -> None:
-    opened = Database(path)
-    with opened.engine.transaction("read") as connection:
+    with closing(Database(path)) as opened, opened.engine.transaction("read") as connection:
         pragmas = [
             connection.exec_driver_sql(f"PRAGMA {name}").scalar()
             for name in ("journal_mode", "synchronous")

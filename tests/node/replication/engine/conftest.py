@@ -1,10 +1,11 @@
 import tempfile
 from collections.abc import Iterator
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
 
-from node.replication.engine import applier, scanner
+from node.replication.engine import applier, index, scanner
 from tests.support.replication import Pair, pair_in
 from tests.support.restore_points import History, new_history
 
@@ -13,6 +14,19 @@ from tests.support.restore_points import History, new_history
 def without_syncfs(monkeypatch: pytest.MonkeyPatch) -> None:
     """It would wait for the writes of all other tests. The power-cut tests cover durability."""
     monkeypatch.setattr(applier, "_syncfs", lambda _: None)
+
+
+@pytest.fixture(autouse=True)
+def closed_scratch_databases(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """Close the databases that the engine caches until its process ends."""
+    open_database = index.open_scratch_database
+    with ExitStack() as stack:
+        monkeypatch.setattr(
+            index,
+            "open_scratch_database",
+            lambda *arguments: stack.enter_context(closing(open_database(*arguments))),
+        )
+        yield
 
 
 @pytest.fixture
