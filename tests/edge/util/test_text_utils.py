@@ -1,5 +1,6 @@
 """Decoding of text files, sanitising of untrusted text, and message formatting."""
 
+import sys
 import tomllib
 
 import pytest
@@ -48,6 +49,10 @@ def test_toml_errors_have_hints_for_pasted_characters(text, expected):
 )
 def test_toml_errors_have_hints_for_what_only_python_3_15_accepts(text, place, expected):
     error = ValueError(f"Invalid initial character for a key part (at {place})")
+    if sys.version_info < (3, 15):
+        with pytest.raises(ValueError, match=place) as caught:
+            tomllib.loads(text)
+        error = caught.value
     assert expected in text_utils.explain_toml_error(text, error)
 
 
