@@ -218,7 +218,8 @@ def _launch(lab: LabLayout, listener: PodmanListener) -> int:
     service = (*podman.podman_global_args(machine), "system", "service", idle)
     log = str(lab.logs / f"{machine.name}.podman.log")
     append = os.O_WRONLY | os.O_CREAT | os.O_APPEND
-    # Some builds of Python cannot start a session themselves. The program keeps its PID.
+    # Some builds of Python reject `setsid=True`. The `setsid` program does not fork here, so the
+    # returned PID is that of the service.
     return os.posix_spawnp(
         "setsid",
         ("setsid", "sh", "-c", PODMAN_LAUNCH_SCRIPT, "sh", *enter, *service),

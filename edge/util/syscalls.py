@@ -14,7 +14,10 @@ MAX_PID = 2**31 - 1
 
 
 def pidfd_open(pid: int) -> int:
-    """Return a descriptor that refers to a process, even after its PID is reused."""
+    """Return a file descriptor for a process (a pidfd).
+
+    Unlike a PID, it never comes to refer to another process.
+    """
     if hasattr(os, "pidfd_open"):
         return os.pidfd_open(pid)
     if abs(pid) > MAX_PID:  # truncating it would name another process
@@ -23,7 +26,7 @@ def pidfd_open(pid: int) -> int:
 
 
 def pidfd_send_signal(descriptor: int, number: int) -> None:
-    """Send a signal to the process that a descriptor of `pidfd_open` refers to."""
+    """Send a signal to a process, given its file descriptor from `pidfd_open`."""
     if hasattr(signal, "pidfd_send_signal"):
         signal.pidfd_send_signal(descriptor, number)
     else:
@@ -31,7 +34,10 @@ def pidfd_send_signal(descriptor: int, number: int) -> None:
 
 
 def memfd_create(name: str) -> int:
-    """Return the descriptor of a new file in memory, which child programs do not inherit."""
+    """Create a file in memory, and return its file descriptor.
+
+    Child processes do not inherit the descriptor.
+    """
     if hasattr(os, "memfd_create"):
         return os.memfd_create(name)
     return _call_libc("memfd_create", name.encode(), MFD_CLOEXEC)

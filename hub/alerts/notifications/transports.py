@@ -230,7 +230,7 @@ def _submit(
         for each in receiver.to
         if each not in usable
     }
-    if refused and usable:  # an ASCII header cannot name the other recipients
+    if refused and usable:  # without SMTPUTF8, the header cannot contain a non-ASCII address
         message = copy.deepcopy(message)
         message.replace_header("To", ", ".join(usable))
     try:
