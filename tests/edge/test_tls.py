@@ -229,8 +229,8 @@ def test_fetches_a_server_certificate_unverified():
 
     def answer(listening: socket.socket) -> None:
         with (
+            suppress(ConnectionError),  # the client leaves as soon as it has the certificate
             context.wrap_socket(listening.accept()[0], server_side=True) as peer,
-            suppress(ConnectionResetError),
         ):
             peer.recv(1)
 

@@ -17,10 +17,10 @@ def without_syncfs(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture(autouse=True)
-def closed_scratch_databases(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+def closed_scratch_databases() -> Iterator[None]:
     """Close the databases that the engine caches until its process ends."""
     open_database = index.open_scratch_database
-    with ExitStack() as stack:
+    with ExitStack() as stack, pytest.MonkeyPatch.context() as monkeypatch:
         monkeypatch.setattr(
             index,
             "open_scratch_database",
