@@ -15,4 +15,4 @@ The shared rules that need no package of their own include:
 * `sealing`: signing and encryption.
 """
 
-__version__ = "0.6.0"
+__version__ = "0.7.0.dev0"
