@@ -4,7 +4,7 @@ They are device labels and `Workload.prefer` labels instead of new fields, becau
 reject signed documents with unknown fields.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 import msgspec
 from msgspec.structs import replace
@@ -21,6 +21,8 @@ REPLICA_MOVE_LABEL_PREFIX = "tutti.move."
 """The prefix of the `Workload.prefer` labels that request a one-time move of a replica."""
 MOVE_LABEL_PREFIX = "tutti.move-data."
 """The prefix of the `Workload.prefer` labels with which `edgectl move` names a target."""
+CACHE_LABEL_PREFIX = "tutti.cache."
+"""The prefix of the `Workload.prefer` labels that mark a volume as a cache; its source follows."""
 DRAIN_LEAVE_DATA_LABEL = "tutti.leave-data"
 """The device label that `edgectl node drain --leave-data` sets."""
 DRAIN_MOVE_DATA_LABEL = "tutti.move-data"
@@ -57,6 +59,17 @@ def write_settings(workload: Workload, label: str, saved: ReplicaSettings) -> Wo
 def without_labels(workload: Workload, *labels: str) -> Workload:
     """Return a workload without these `Workload.prefer` labels."""
     return replace(workload, prefer={k: v for k, v in workload.prefer.items() if k not in labels})
+
+
+def with_cache_marks(workload: Workload, sources: Iterable[str]) -> Workload:
+    """Return a workload in which the volumes with these sources are marked as caches."""
+    marks = {f"{CACHE_LABEL_PREFIX}{source}": "true" for source in sorted(sources)}
+    return replace(workload, prefer=workload.prefer | marks) if marks else workload
+
+
+def is_cache(workload: Workload, source: str) -> bool:
+    """Return whether a volume is marked ``:cache``, so that the workload may start without it."""
+    return f"{CACHE_LABEL_PREFIX}{source}" in workload.prefer
 
 
 def with_replica_move_request(workload: Workload, slot: str, node: str, revision: int) -> Workload:

@@ -16,6 +16,11 @@ def named_volumes(workload: Workload) -> frozenset[str]:
     return frozenset(source for source in sources if not source.startswith("/"))
 
 
+def data_volumes(workload: Workload) -> frozenset[str]:
+    """Return the named volumes that a workload must not start without: all except its caches."""
+    return frozenset(e for e in named_volumes(workload) if not control_labels.is_cache(workload, e))
+
+
 def all_named_volumes(workloads: Iterable[Workload]) -> frozenset[str]:
     """Return the named volumes that any of the workloads mounts."""
     return frozenset(name for each in workloads for name in named_volumes(each))
