@@ -10,10 +10,11 @@ from msgspec.structs import replace
 
 from edge.ctl.compose import privileges
 from edge.ctl.compose.selection import NODE_LABEL, ComposeOptions
-from edge.ctl.deploy.fitting import host_labels, steps
+from edge.ctl.deploy.fitting import changed_defaults, host_labels, steps
 from edge.ctl.deploy.loading.images import ManifestImages
 from edge.ctl.deploy.loading.request import DeployNotice, DeployRequest, resolve_request
 from edge.ctl.deploy.planning import planner, secret_changes, site_exceptions
+from edge.ctl.deploy.planning.planner import PlannedRevision
 from edge.ctl.deploy.previews import builder, manifest_warnings, seed_plan
 from edge.ctl.deploy.previews.layout_edits import remounts
 from edge.ctl.deploy.previews.plan import without_compose_defaults
@@ -25,7 +26,7 @@ from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.fleet.snapshot import FleetStatus
 from edge.ctl.rollout import old_revisions
 from edge.ctl.secrets import approval_prompt
-from edge.documents import Node
+from edge.documents import Deployment, Node
 from edge.errors import ConfigError
 from edge.manifest import Manifest
 from edge.placement import volumes
@@ -81,7 +82,7 @@ def fit_and_prepare(fleet: Fleet, request: DeployRequest) -> PreparedDeploy:
         for notice in new_notices:
             if notice.kind == "message":  # now, because it may explain a question or an error
                 fleet.ui.print_message(notice.text)
-    draft = prepare_deploy(fleet, request, is_manifest=True)
+    request, draft = _prepare_manifest(fleet, request)
     if not request.is_dry:  # a plan has the same text as a warning
         seed_plan.check_outgrown_mounts(draft.plan, draft.impact_input, request.local_folders)
     changed = secret_changes.changed_secrets(fleet, request)
@@ -93,13 +94,26 @@ def fit_and_prepare(fleet: Fleet, request: DeployRequest) -> PreparedDeploy:
     return replace(draft, plan=plan)
 
 
+def _prepare_manifest(fleet: Fleet, request: DeployRequest) -> tuple[DeployRequest, PreparedDeploy]:
+    """Prepare a fitted request, which keeps its deployed defaults if they are its only change."""
+    deployed = fleet.snapshot.deployment(request.name)
+    kept = changed_defaults.with_deployed_defaults(request, deployed) if deployed else request
+    if deployed and kept != request and _has_workloads_of(fleet, kept, deployed):
+        _, draft = _draft_revision(fleet, kept)
+        if not draft.plan.is_new_version:
+            return kept, draft
+    return request, prepare_deploy(fleet, request, is_manifest=True)
+
+
+def _has_workloads_of(fleet: Fleet, request: DeployRequest, deployed: Deployment) -> bool:
+    return site_exceptions.with_holds(fleet, request).workloads == deployed.workloads
+
+
 def prepare_deploy(
     fleet: Fleet, request: DeployRequest, *, is_manifest: bool = False
 ) -> PreparedDeploy:
     """Return the next revision, unsigned, with a preview of its effects."""
-    request = site_exceptions.with_holds(fleet, request)
-    planned = planner.plan_revision(fleet, request)
-    draft = builder.build_preview(fleet, request, planned)
+    planned, draft = _draft_revision(fleet, request)
     if not is_manifest:  # `manifest_warnings` knows the format of the file
         after = draft.deployment
         is_compose = all(map(privileges.is_from_compose, after.workloads))
@@ -128,6 +142,12 @@ def prepare_deploy(
     if not request.is_dry or (leader_problem and is_manifest):
         raise ConfigError(problem)
     return replace(draft, plan=replace(draft.plan, warnings=(problem, *draft.plan.warnings)))
+
+
+def _draft_revision(fleet: Fleet, request: DeployRequest) -> tuple[PlannedRevision, PreparedDeploy]:
+    request = site_exceptions.with_holds(fleet, request)
+    planned = planner.plan_revision(fleet, request)
+    return planned, builder.build_preview(fleet, request, planned)
 
 
 def _mounts_other_volumes(draft: PreparedDeploy) -> bool:

@@ -1,0 +1,37 @@
+"""The defaults that changed after release 0.6.0; they take effect with a file's next real change.
+
+A revision does not record which of its settings were defaults. A file is therefore unchanged if it
+equals the deployed revision once each new default is replaced by the one that was deployed.
+"""
+
+from collections.abc import Callable, Iterable, Iterator
+
+from msgspec import Struct
+
+from edge.ctl.deploy.loading.request import DeployRequest
+from edge.documents import Deployment
+
+
+class ChangedDefault(Struct, frozen=True, kw_only=True):
+    """One default whose value differs from that of release 0.6.0."""
+
+    restore: Callable[[DeployRequest, Deployment], DeployRequest]
+    """Puts the old default into a request, where the deployed revision has it."""
+    describe: Callable[[Deployment], Iterable[str]]
+    """Lists what the new default will change in a deployed revision, for `edgectl doctor`."""
+
+
+CHANGED_DEFAULTS: tuple[ChangedDefault, ...] = ()
+
+
+def with_deployed_defaults(request: DeployRequest, deployed: Deployment) -> DeployRequest:
+    """Return a fitted request with the defaults that the deployed revision was signed with."""
+    for default in CHANGED_DEFAULTS:
+        request = default.restore(request, deployed)
+    return request
+
+
+def describe_pending_defaults(deployed: Deployment) -> Iterator[str]:
+    """Yield what the new defaults will change when the deployment is next changed."""
+    for default in CHANGED_DEFAULTS:
+        yield from default.describe(deployed)
