@@ -44,6 +44,11 @@ CONTAINER_FILES = ("Containerfile", "compose.yaml")
 WHEEL_PATTERN = "tutti_edge-*.whl"
 PACKAGE_PATTERNS = ("tutti-*.deb", WHEEL_PATTERN, "tutti_edge-*.tar.gz", CHECKSUMS_FILE)
 RELEASE_FILES = (SIGNATURE_FILE, dependency_list.FILE, *CONTAINER_FILES, *repository.FILES)
+BACKPORTS = frozenset({"backports-zstd"})
+"""Libraries that only older Pythons can install, so the build cannot read their metadata.
+
+They have no requirements.
+"""
 
 AddFilesCallback = Callable[[Path], None]
 """A function that adds extra files to a Debian package, given the path of its venv."""
@@ -184,6 +189,8 @@ def python_dependencies(package: DebianPackage, wheel: Path) -> frozenset[str]:
     (tutti,) = metadata.distributions(path=[str(wheel)])
 
     def requirements(name: str) -> list[str]:
+        if name in BACKPORTS:
+            return []
         return (tutti.requires if name == tutti.name else metadata.requires(name)) or []
 
     return locks.transitive_dependencies(tutti.name, package.extra, requirements)

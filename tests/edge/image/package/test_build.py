@@ -210,3 +210,12 @@ def test_a_package_has_no_timestamp_of_its_build(tmp_path):
         debs.append(root.with_suffix(".deb").read_bytes())
     assert debs[0] == debs[1]
     assert int(debs[0][24:36]) == epoch  # the time in the first ar header
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "package", [NODE_PACKAGE, HUB_PACKAGE, EDGECTL_PACKAGE], ids=lambda each: each.name
+)
+def test_a_package_gets_the_libraries_that_only_older_pythons_need(package, wheel):
+    """The Python that builds the package may be too new to have them installed."""
+    assert "backports-zstd==" in build.lock_entries(package, wheel)
