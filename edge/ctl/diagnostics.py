@@ -35,6 +35,8 @@ class LocalState(Struct, frozen=True, kw_only=True):
     """Maps each registry that rejects the fleet's login to its error message."""
     would_be_refused: Mapping[str, str] = {}
     """Maps each deployment that could not be deployed again as it is to the reason."""
+    pending_defaults: Mapping[str, Sequence[str]] = {}
+    """Maps each deployment to what this release's defaults will do at its next change."""
     placement: Sequence[Finding] = ()
     """Advice from trial runs of the scheduler: missing labels, and replicas that have piled up."""
 
@@ -54,6 +56,7 @@ def run_checks(
         *_documents(local),
         *_list_problems(each for each in listed if each.subject != own_key),
         *_next_deploys(local),
+        *_pending_defaults(local, is_brief=is_brief),
         *local.placement,
         *_alerts(health.other_alerts(alerts, problems)),
         *_maintenance(rows),
@@ -159,6 +162,17 @@ def _next_deploys(local: LocalState) -> Iterator[Finding]:
         names = join_truncated(name for name, _ in refused[MAX_LISTED:])
         text = f"the next revision of {names} would also be refused"
         yield warning_finding("deployments", text, "edgectl plan FILE shows the reason")
+
+
+def _pending_defaults(local: LocalState, *, is_brief: bool) -> Iterator[Finding]:
+    names = sorted(name for name, changes in local.pending_defaults.items() if changes)
+    listed = names[:MAX_LISTED] if is_brief else names
+    for name in listed:
+        for change in local.pending_defaults[name]:
+            yield warning_finding("defaults", f"{name}, at its next change: {change}", "")
+    if others := names[len(listed) :]:
+        text = f"new defaults also await the next change of {join_truncated(others)}"
+        yield warning_finding("defaults", text, "edgectl doctor -o wide")
 
 
 def _alerts(alerts: Iterable[AlertRow]) -> Iterator[Finding]:

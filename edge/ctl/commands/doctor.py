@@ -9,6 +9,7 @@ import click
 from msgspec.structs import replace
 
 from edge.ctl import diagnostics, health_rows
+from edge.ctl.deploy.fitting import changed_defaults
 from edge.ctl.diagnostics import LocalState
 from edge.ctl.fleet import leftovers
 from edge.ctl.fleet.fleet import OPERATOR_KEY_FILE, Fleet, open_fleet
@@ -89,6 +90,10 @@ def _collect_local_state(fleet: Fleet, rows: FleetRows) -> LocalState:
         would_be_refused=leftovers.deployments_lacking_host_access(
             fleet.hub.list_signed_documents("deployment/"), fleet.ledger
         ),
+        pending_defaults={
+            name: tuple(changed_defaults.describe_pending_defaults(deployment))
+            for name, deployment in fleet.snapshot.deployments().items()
+        },
         placement=tuple(_diagnose_placement(fleet, rows)),
     )
 

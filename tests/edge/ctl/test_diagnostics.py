@@ -390,3 +390,9 @@ def test_names_the_old_device_that_limits_the_failover_of_a_second_replica(is_ol
     )
     warnings = [each.text for each in results if "edgectl upgrade" in each.advice]
     assert any("web~home.2" in each and "n2" in each for each in warnings) == is_old
+
+
+def test_lists_each_default_that_awaits_a_deployments_next_change():
+    items = issues(pending_defaults={"shop": ("first", "second"), "web": ()})
+    assert [(each.level, each.subject) for each in items] == [("warning", "defaults")] * 2
+    assert all("shop" in each.text for each in items)
