@@ -72,6 +72,11 @@ def is_cache(workload: Workload, source: str) -> bool:
     return f"{CACHE_LABEL_PREFIX}{source}" in workload.prefer
 
 
+def without_cache_marks(workload: Workload) -> Workload:
+    """Return a workload without the labels that mark its volumes as caches."""
+    return without_labels(workload, *(f"{CACHE_LABEL_PREFIX}{e.source}" for e in workload.volumes))
+
+
 def with_replica_move_request(workload: Workload, slot: str, node: str, revision: int) -> Workload:
     """Return a copy of the workload, marked to move one of its replicas to ``node``."""
     move = {f"{REPLICA_MOVE_LABEL_PREFIX}{revision}.{parts_of(slot)[2]}": node}

@@ -7,7 +7,7 @@ folders, so system folders and nested folders or disks are rejected there.
 
 from collections.abc import Mapping
 
-from edge.manifest import converters
+from edge.manifest import caches, converters
 from edge.manifest.fields import Place, TomlTable, convert_or_raise_at
 from edge.model import Tmpfs, Volume
 from edge.secrets.secret_files import CONTAINER_SYSTEM_FOLDERS, is_seed_target
@@ -26,7 +26,7 @@ def read_volumes(table: TomlTable) -> tuple[Volume, ...]:
         from edge.manifest import virtual_machines  # noqa: PLC0415 - rarely needed
 
         return virtual_machines.read_disks(table)
-    mounts = table.read_list("volumes", converters.parse_volume)
+    mounts = table.read_list("volumes", _parse_volume)
     targets = [volume.target for volume in mounts]
     for index, target in enumerate(targets):
         place = table.place.at("volumes", index)
@@ -37,6 +37,10 @@ def read_volumes(table: TomlTable) -> tuple[Volume, ...]:
             problem = f"cannot mount over {target}: it holds the kernel's own files"
             raise place.error(f"{problem}; use another path")
     return mounts
+
+
+def _parse_volume(value: object) -> Volume:
+    return converters.parse_volume(caches.without_cache_option(value))
 
 
 def read_tmpfs(table: TomlTable) -> tuple[Tmpfs, ...]:

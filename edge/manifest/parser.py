@@ -13,6 +13,7 @@ import tomli
 from edge.errors import ManifestError
 from edge.manifest import (
     backups,
+    caches,
     converters,
     fields,
     leaders,
@@ -113,6 +114,7 @@ def _read_manifest(root: TomlTable) -> Manifest:
     leaders.check_leaders([each.template for each in drafts], root, is_together=is_together)
     if any(draft.template.needs for draft in drafts):
         drafts = _resolve_needs(drafts, root, is_together=is_together)
+    drafts = caches.mark_caches(drafts, root)  # after `needs`, by which a job inherits `prefer`
     drafts = secret_table.apply_secret_table(drafts, root)
     for draft in (each for each in drafts if each.template.network_from):
         if problem := _shared_network_problem(draft.template, drafts, is_together=is_together):

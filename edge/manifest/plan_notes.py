@@ -8,7 +8,7 @@ capability NET_ADMIN".
 from collections.abc import Iterator
 from urllib.parse import urlsplit
 
-from edge import folders
+from edge import control_labels, folders
 from edge.model import Resources, Workload
 from edge.util.units import format_exact_duration
 
@@ -94,7 +94,8 @@ def notes(workload: Workload, *, is_replicated: bool = False) -> tuple[str, ...]
     ``is_replicated`` says that another workload's `replicate` key covers this one's volumes.
     """
     texts = []
-    volumes = sorted({volume.source for volume in workload.volumes})
+    sources = {volume.source for volume in workload.volumes}
+    volumes = sorted(each for each in sources if not control_labels.is_cache(workload, each))
     if workload.failover != "none" and volumes and not (is_replicated or workload.replication):
         texts.append(f"on failover, what is in {', '.join(volumes)} stays on the old device")
     if not workload.every and not workload.replicas:

@@ -154,9 +154,11 @@ def _volume_errors(
     key, verb = _key_and_verb(owner)
     at = top.at("workload", owner.name, key)
     mounted = volumes.all_named_volumes(unit)
-    if not any(mounted.intersection(volumes.writable_mount_sources(each)) for each in unit):
-        advice = f'write volumes = ["data:/path/in/container"], or remove `{key}`'
-        yield at.error(f"cannot {verb} without a writable named volume: {advice}")
+    if not any(
+        volumes.data_volumes(e).intersection(volumes.writable_mount_sources(e)) for e in unit
+    ):
+        problem = f"cannot {verb} without a writable named volume that is not a cache"
+        yield at.error(f'{problem}: write volumes = ["data:/path/in/container"], or remove `{key}`')
     for other in (each for each in workloads if each.run is None and each not in unit):
         if shared := mounted & volumes.named_volumes(other):
             problem = f"cannot {verb} volume {min(shared)}, which {other.name} also mounts"

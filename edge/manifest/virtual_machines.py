@@ -6,7 +6,7 @@ Keys that would affect the QEMU container instead of the guest are rejected.
 from collections.abc import Sequence
 
 from edge import names
-from edge.manifest import references, scalars, sections
+from edge.manifest import caches, references, scalars, sections
 from edge.manifest.fields import Place, TomlTable
 from edge.model import Volume, Workload
 from edge.placement import slot_kinds
@@ -65,7 +65,7 @@ def read_disks(table: TomlTable) -> tuple[Volume, ...]:
 
 
 def _parse_disk(value: object) -> Volume:
-    name, _, size = scalars.parse_text(value).partition(":")
+    name, _, size = caches.without_cache_option(value).partition(":")
     if "/" in name or not size[:1].isdecimal():
         raise scalars.invalid_value_error(value, 'a VM needs a disk size: write "data:20GiB"')
     if not names.is_name(name):

@@ -150,7 +150,7 @@ WORKLOAD_FIELDS = {
     ),
     "volumes": Field(
         list_of(VOLUME),
-        'Volumes and host folders: "data:/data", "/srv/x:/x:ro".',
+        'Volumes and host folders: "data:/data", "tiles:/tiles:cache", "/srv/x:/x:ro".',
         read=mounts.read_volumes,
         bundle=shown("source target read_only size create"),
     ),

@@ -12,7 +12,7 @@ from typing import Any, Literal
 
 import msgspec
 
-from edge import folders
+from edge import control_labels, folders
 from edge.documents import Deployment
 from edge.model import NO_TIMEOUT, Image, Port, Serve, Tmpfs, Ulimit, ValueTable, Volume, Workload
 from edge.model.folders import Folder, FolderEntry, Mount, Permissions
@@ -44,6 +44,12 @@ class SectionDiff(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     kind: DiffKind
     fields: tuple[FieldDiff, ...] = ()
+
+
+class _Cache(msgspec.Struct, frozen=True):
+    """A volume mount with the option ``cache``, which a revision has as a label."""
+
+    mount: Volume
 
 
 def diff_revisions(before: Deployment | None, after: Deployment) -> tuple[SectionDiff, ...]:
@@ -127,12 +133,11 @@ def format_served_port(served: Serve) -> str:
     return f"{served.port}{target}{'' if served.protocol == 'tcp' else '/udp'}"
 
 
-def format_volume(mount: Volume) -> str:
+def format_volume(mount: Volume, *, is_cache: bool = False) -> str:
     """Format a volume mount in manifest syntax."""
-    if mount.size:
-        return f"{mount.source}:{units.format_exact_size(mount.size)}"
-    options = ",".join(["ro"] * mount.read_only + ["create"] * mount.create)
-    return f"{mount.source}:{mount.target}{options and ':'}{options}"
+    target = units.format_exact_size(mount.size) if mount.size else mount.target
+    options = ",".join(["ro"] * mount.read_only + ["create"] * mount.create + ["cache"] * is_cache)
+    return f"{mount.source}:{target}{options and ':'}{options}"
 
 
 def format_permissions(value: Permissions) -> str:
@@ -250,6 +255,9 @@ def _flatten(value: object, prefix: str = "") -> dict[str, object]:
         del leaves["collect"], leaves["held"]
         leaves = {re.sub(r"^image_mounts\.", "mounts.", key): e for key, e in leaves.items()}
         leaves |= _flatten_holds(value)
+        leaves["volumes"] = tuple(
+            _Cache(e) if control_labels.is_cache(value, e.source) else e for e in value.volumes
+        )
         leaves.pop("backup.fleet_id", None)  # no manifest has it
         leaves |= _flatten({f"collect[{at}]": each for at, each in enumerate(value.collect)})
         if value.leader and not value.leader.min_copies:  # the default depends on the site
@@ -281,6 +289,8 @@ def _entries(value: object) -> Iterator[tuple[str, object]]:
         yield from alert_rule_table(value).items()
     elif isinstance(value, Collect):
         yield from ((key, each) for key, each in msgspec.structs.asdict(value).items() if each)
+    elif isinstance(value, Workload):
+        yield from msgspec.structs.asdict(control_labels.without_cache_marks(value)).items()
     elif isinstance(value, msgspec.Struct):
         yield from msgspec.structs.asdict(value).items()
     elif isinstance(value, Mapping):
@@ -322,6 +332,7 @@ FORMATTERS_BY_TYPE: Mapping[type, Callable[[Any], str]] = {
     Port: format_port,
     Serve: format_served_port,
     Volume: format_volume,
+    _Cache: lambda cache: format_volume(cache.mount, is_cache=True),
     Tmpfs: format_tmpfs,
     Ulimit: format_ulimit,
     Wave: format_wave,

@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
-from edge import backups
+from edge import backups, control_labels
 from edge.ctl.apply import mounted_files
 from edge.ctl.build import hub_images
 from edge.ctl.output import toml
@@ -103,7 +103,8 @@ def _file_names(prefix: str, targets: Iterable[str]) -> dict[str, str]:
 
 
 def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
-    table: dict[str, Any] = {"failover": workload.failover} | msgspec.to_builtins(workload)
+    unmarked = control_labels.without_cache_marks(workload)
+    table: dict[str, Any] = {"failover": workload.failover} | msgspec.to_builtins(unmarked)
     table = {key: value for key, value in table.items() if key not in KEYS_NOT_WRITTEN}
     table.pop("backup", None)
     table["image"] = _image(workload.image)
@@ -135,7 +136,10 @@ def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
         table["replicas"] = workload.replicas
     formatted: dict[str, Any] = {
         "ports": [_port(each) for each in published],
-        "volumes": [revision_diff.format_volume(each) for each in workload.volumes],
+        "volumes": [
+            revision_diff.format_volume(e, is_cache=control_labels.is_cache(workload, e.source))
+            for e in workload.volumes
+        ],
         "tmpfs": [_tmpfs(each) for each in workload.tmpfs],
         "serves": [revision_diff.format_served_port(each) for each in workload.serves],
         "files": dict(names),

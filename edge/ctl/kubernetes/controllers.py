@@ -149,7 +149,7 @@ def choose_update_order(deployment: DeploymentDraft, pod: PodDraft) -> None:
     has_no_surge = strategy["rollingUpdate"]["maxSurge"].peek() in {"0", "0%"}
     if has_no_surge or any(port["hostPort"].integer() for port in pod.declared_ports):
         return  # the cluster stopped the old pod first too
-    has_data = any(not each.endswith(":ro") for each in table.get("volumes", ()))
+    has_data = any(not each.endswith((":ro", ":ro,cache")) for each in table.get("volumes", ()))
     if has_data or pod.sidecars or "devices" in table:
         deployment.report.note_about(pod.name, "an update stops the old container first")
     elif "health" in table:

@@ -270,7 +270,12 @@ def _writes_to_host(pod: PodDraft) -> bool:
 
 
 def _add_volumes(
-    deployment: DeploymentDraft, stem: str, mounts: list[VolumeMount], names: set[str]
+    deployment: DeploymentDraft,
+    stem: str,
+    mounts: list[VolumeMount],
+    names: set[str],
+    *,
+    is_cache: bool = False,
 ) -> None:
     """Translate the mounts of one Kubernetes volume into a named volume for each ``subPath``.
 
@@ -284,7 +289,8 @@ def _add_volumes(
         name = unique_name(f"{stem}-{sub_path}", names)
         names.add(name)
         for mount in users:
-            suffix = ":ro" if mount.is_read_only else ""
+            options = ",".join(["ro"] * mount.is_read_only + ["cache"] * is_cache)
+            suffix = f":{options}" if options else ""
             mount.workload.append("volumes", f"{name}:{mount.target}{suffix}", mount.at)
             mount.workload.set_entry("seeds", name, "", mount.at)
             mount.workload.comment("seeds", "An empty seed makes a new volume writable.")
@@ -346,16 +352,13 @@ def _translate_empty_dir(
         advice = "keep one replica while it is a volume" if shared else "move it to `tmpfs`"
         deployment.report.unresolved(volume, f"{problem}: {advice}")
     if on_disk and is_memory:
-        problem = (
-            f"the Memory emptyDir {name} of {pod.name} is shared, so its content would be on disk,"
-            " and with `replicate` also on standbys and in restore points"
-        )
+        problem = f"the Memory emptyDir {name} of {pod.name} is shared, so it would be on disk"
         advice = "accept that, or write and read it in one container, with the folder in `tmpfs`"
         deployment.report.unresolved(volume, f"{problem}: {advice}")
         for mount in on_disk:
             mount.workload.comment("volumes", f"{name} was in memory, and is now on disk.")
     stem = name if name.startswith(pod.name) else f"{pod.name}-{name}"
-    _add_volumes(deployment, stem, on_disk, names)
+    _add_volumes(deployment, stem, on_disk, names, is_cache=True)
 
 
 def _report_init_output(

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator
 
 from msgspec.structs import replace
 
+from edge import control_labels
 from edge.api.nodes import ReplicaRow
 from edge.ctl.output.findings import Finding, warning_finding
 from edge.ctl.rollout import move_checks
@@ -79,7 +80,8 @@ def _choose_target(site: PlacementSnapshot, unit: tuple[Slot, ...]) -> NodeName 
         extra_siblings = siblings[held.node] - siblings[node.name]
         surplus = services[held.node] - services[node.name]
         # `prefer` also records an operator's own `edgectl move`.
-        is_crowded = surplus >= max(SURPLUS_MIN, len(unit) + 1) and not held.workload.prefer
+        prefer = control_labels.without_cache_marks(held.workload).prefer
+        is_crowded = surplus >= max(SURPLUS_MIN, len(unit) + 1) and not prefer
         is_better = extra_siblings > 1 or (extra_siblings == 1 and is_crowded)
         if is_better and move_checks.target_problem(site, unit, node) is None:
             return node.name

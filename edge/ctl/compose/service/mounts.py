@@ -110,7 +110,8 @@ def _parse_long_mount(service: str, at: YamlCursor) -> ComposeMount:
     )
 
 
-def volume_field(mount: ComposeMount, source: str) -> ManifestField:
+def volume_field(mount: ComposeMount, source: str, *, is_cache: bool = False) -> ManifestField:
     """Return the manifest entry that mounts a volume or host path in place of ``mount``."""
-    suffix = ":ro" if mount.is_read_only else ""
+    options = ",".join(["ro"] * mount.is_read_only + ["cache"] * is_cache)
+    suffix = f":{options}" if options else ""
     return ManifestField.list_item("volumes", f"{source}:{mount.target}{suffix}", mount.at)

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 
 from msgspec.structs import replace
 
+from edge.ctl.compose import extension, stack_files
 from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import (
     ComposeService,
@@ -25,6 +26,7 @@ from edge.ctl.compose.service import (
     volume_drivers,
 )
 from edge.ctl.compose.service.mounts import ComposeMount
+from edge.manifest.caches import CACHE_OPTION
 from edge.manifest.image_mounts import SUBPATH_ADVICE
 from edge.manifest.mounts import KERNEL_FOLDERS
 
@@ -137,8 +139,12 @@ def _mount(service: ComposeService, mount: ComposeMount) -> Iterator[Translation
 def _volume(service: ComposeService, mount: ComposeMount) -> Iterator[Translation]:
     """Translate a named volume."""
     declared = service.project.volumes.get(mount.source)
+    is_cache = False
     if declared is not None and declared.is_map:
+        is_cache = _is_cache(declared)
         if volume_drivers.has_driver(declared):
+            if is_cache:
+                raise declared.error("cannot mark a volume with a driver as a cache: remove one")
             yield from volume_drivers.translate_driver_volume(mount, declared)
             return
         yield from _external_volume_notice(service, mount, declared)
@@ -148,8 +154,14 @@ def _volume(service: ComposeService, mount: ComposeMount) -> Iterator[Translatio
         notice = f"`nocopy` is ignored: a new volume gets the image's files at {mount.target}"
         yield Notice(f"{notice}; for an empty folder, mount a path of the device", mount.at)
     name = syntax.to_manifest_name(mount.source)
-    yield mounts.volume_field(mount, name)
+    yield mounts.volume_field(mount, name, is_cache=is_cache)
     yield VolumeMapping(name, mount.source, mount.at)
+
+
+def _is_cache(declared: YamlCursor) -> bool:
+    """Return whether a top-level volume has ``x-edge: { cache: true }``."""
+    at = stack_files.find(declared, extension.KEY, CACHE_OPTION)
+    return at is not None and at.as_bool()
 
 
 def _external_volume_notice(

@@ -232,7 +232,7 @@ def test_workloads_that_share_a_claim_share_a_device_and_a_failover_mode():
     [
         (EMPTY_DIR, "/tmp/", "tmpfs", ["/tmp:exec"]),
         (EMPTY_DIR, "/var/run", "tmpfs", ["/run:exec"]),
-        (EMPTY_DIR, "/cache", "volumes", ["web-v:/cache"]),
+        (EMPTY_DIR, "/cache", "volumes", ["web-v:/cache:cache"]),
         ({}, "/cache", "seeds", {"web-v": ""}),
         (
             {"emptyDir": {"medium": "Memory", "sizeLimit": "1Gi"}},
