@@ -4,15 +4,17 @@ They are device labels and `Workload.prefer` labels instead of new fields, becau
 reject signed documents with unknown fields.
 """
 
+from binascii import crc32
 from collections.abc import Iterable, Mapping
 
 import msgspec
 from msgspec.structs import replace
 
 from edge.model import Scale, Workload
-from edge.names import NodeName, Slot, parts_of
+from edge.names import FACT_PREFIX, NodeName, Slot, parts_of
 from edge.util import decoding
 
+RESERVED_PREFIX = "tutti."
 STOPPED_LABEL = "tutti.stopped"
 """Holds the `ReplicaSettings` that a workload had when it was stopped, as JSON."""
 SCALED_LABEL = "tutti.scaled-from"
@@ -23,6 +25,8 @@ MOVE_LABEL_PREFIX = "tutti.move-data."
 """The prefix of the `Workload.prefer` labels with which `edgectl move` names a target."""
 CACHE_LABEL_PREFIX = "tutti.cache."
 """The prefix of the `Workload.prefer` labels that mark a volume as a cache; its source follows."""
+LEAVE_DATA_LABEL_PREFIX = "tutti.leave-data."
+"""The prefix of the workload and device labels that record ``--leave-data`` outside a drain."""
 DRAIN_LEAVE_DATA_LABEL = "tutti.leave-data"
 """The device label that `edgectl node drain --leave-data` sets."""
 DRAIN_MOVE_DATA_LABEL = "tutti.move-data"
@@ -77,6 +81,52 @@ def without_cache_marks(workload: Workload) -> Workload:
     return without_labels(workload, *(f"{CACHE_LABEL_PREFIX}{e.source}" for e in workload.volumes))
 
 
+def with_leave_data(workload: Workload, nodes: Iterable[str]) -> Workload:
+    """Return a workload whose replicas may start without the data that they have on ``nodes``.
+
+    Only the scheduler reads this, when such a device cannot run the revision. It allows no
+    failover, and `without_move_requests` keeps it out of the next revision.
+    """
+    labels = {f"{LEAVE_DATA_LABEL_PREFIX}{node}": "true" for node in sorted(nodes)}
+    return replace(workload, prefer=workload.prefer | labels)
+
+
+def leaves_data_on(workload: Workload, node: str) -> bool:
+    """Return whether `with_leave_data` has named a device."""
+    return f"{LEAVE_DATA_LABEL_PREFIX}{node}" in workload.prefer
+
+
+def with_released_workloads(labels: Mapping[str, str], workloads: Iterable[str]) -> dict[str, str]:
+    """Return a device's new labels, with consent for the workloads that they exclude to leave data.
+
+    ``workloads`` are written ``deployment/workload``, and replace those of an earlier call. The
+    consent ends with the next change of the device's labels.
+    """
+    kept = {k: v for k, v in labels.items() if not k.startswith(LEAVE_DATA_LABEL_PREFIX)}
+    return kept | {_release_key(each): _labels_checksum(labels) for each in sorted(workloads)}
+
+
+def releases_workload(labels: Mapping[str, str], workload: str) -> bool:
+    """Return whether `with_released_workloads` has named a workload for exactly these labels."""
+    return labels.get(_release_key(workload)) == _labels_checksum(labels)
+
+
+def _release_key(workload: str) -> str:
+    """Return a label's key; the workload's name could exceed the 63 characters of a key."""
+    return f"{LEAVE_DATA_LABEL_PREFIX}{crc32(workload.encode()):08x}"
+
+
+def _labels_checksum(labels: Mapping[str, str]) -> str:
+    own = (e for e in labels.items() if not e[0].startswith((RESERVED_PREFIX, FACT_PREFIX)))
+    return f"{crc32(msgspec.json.encode(sorted(own))):08x}"
+
+
+def has_placement_preference(workload: Workload) -> bool:
+    """Return whether a manifest's ``prefer`` or an operator's move has chosen some device."""
+    is_written = any(not key.startswith(RESERVED_PREFIX) for key in workload.prefer)
+    return is_written or bool(move_requests(workload))
+
+
 def with_replica_move_request(workload: Workload, slot: str, node: str, revision: int) -> Workload:
     """Return a copy of the workload, marked to move one of its replicas to ``node``."""
     move = {f"{REPLICA_MOVE_LABEL_PREFIX}{revision}.{parts_of(slot)[2]}": node}
@@ -123,8 +173,9 @@ def move_requests(workload: Workload) -> dict[str, str]:
 
 
 def without_move_requests(workload: Workload) -> Workload:
-    """Return a workload without its replica move markers, so that no move is repeated."""
-    return without_labels(workload, *move_requests(workload))
+    """Return a workload without its move markers and ``--leave-data``, so that none is repeated."""
+    consents = (key for key in workload.prefer if key.startswith(LEAVE_DATA_LABEL_PREFIX))
+    return without_labels(workload, *move_requests(workload), *consents)
 
 
 def with_drain_labels(

@@ -4,9 +4,9 @@
 2. Placed replicas stay while the filters allow it. Unchanged ones go first, so a new
    revision never evicts another workload.
 3. Per-device (`every`) workloads are placed, then per-site ones, then numbered replicas
-   are spread out. A replica goes where its data is (`edge.placement.locality`). With
-   ``failover = "none"`` or ``replicate`` it goes nowhere else. On a drained device it stays until
-   the device has moved its data (`edge.placement.data_moves`).
+   are spread out. A replica goes where its data is (`edge.placement.locality`), and nowhere else.
+   A host folder binds it only with ``failover = "none"``. On a drained device it stays until the
+   device has moved its data (`edge.placement.data_moves`).
 4. Jobs that share a volume with a service are placed last, next to that service.
 5. Unschedulable replicas are explained against the resulting state of the fleet.
 
@@ -53,6 +53,8 @@ class Unplaced(msgspec.Struct, frozen=True, kw_only=True):
     """For replicated data on that device: how to start the replica."""
     conditions: tuple[Condition, ...] = ()
     """The remedy, for programs."""
+    data_node: NodeName | None = None
+    """The device that has the replica's data and cannot run it, temporarily or not."""
 
 
 class Unmatched(msgspec.Struct, frozen=True, kw_only=True):
@@ -168,7 +170,7 @@ class _Fleet(msgspec.Struct, frozen=True, kw_only=True):
         name = self.data.remounted_data_location(ask, slot)
         if name is None or name not in group.slots[slot] or name == previous:
             return False
-        return _needs_its_data(ask, self.nodes[name]) or not self.reason(ask, name)
+        return _needs_its_data(ask, slot, self.nodes[name]) or not self.reason(ask, name)
 
     def _is_regrouped(self, slot: Slot, ask: Ask) -> bool:
         """Return whether co-located replicas are on several devices, or gain a named volume."""
@@ -404,17 +406,21 @@ def _holds_data(ask: Ask, slot: Slot, node: NodeView) -> bool:
     is_kept = data_moves.is_moved_by_device(node, group) or any(e.replication for e in group)
     if node.has_resigned:  # the replica may still write, and the device may recover
         is_kept |= data_moves.drain_moves_data(node.scheduling, node.labels, group)
-    if not is_kept and (volumes.may_leave_data_behind(node) or not _needs_its_data(ask, node)):
+    may_leave = volumes.may_leave_data_behind(node) or not _needs_its_data(ask, slot, node)
+    if may_leave and not is_kept:
         return False
     members = colocation.colocated_replicas(ask, slot)
     return any(volumes.data_on_node(node, s, e.workload) for s, e in members)
 
 
-def _needs_its_data(ask: Ask, node: NodeView) -> bool:
+def _needs_its_data(ask: Ask, slot: Slot, node: NodeView) -> bool:
     """Return whether a replica with data on a device must not start elsewhere without it."""
     is_replicated = any(each.replication for each in _colocated_workloads(ask))
     is_moved = data_moves.is_moved_by_device(node, _colocated_workloads(ask))
-    return ask.workload.failover == "none" or is_replicated or is_moved
+    if ask.workload.failover == "none" or is_replicated or is_moved:
+        return True
+    members = colocation.colocated_replicas(ask, slot)
+    return any(volumes.is_pinned_to(node, name, each.workload) for name, each in members)
 
 
 def _colocated_workloads(ask: Ask) -> tuple[Workload, ...]:
@@ -497,13 +503,17 @@ def _place_at_data(
 ) -> None:
     name = location.node
     node = fleet.nodes[name]
+    if location.is_excluded:
+        why = fleet.reason(ask, name) or f"is at site {node.site}"
+        fleet.blocked[slot] = _unfit_for_data(slot, name, why)
+        return
     if not node.is_serving([slot]) and ask.workload.failover != "none":
         # The standby still applies `failover_after` and `max_lag` before it starts.
         for standby in location.standbys:
             if not fleet.reason(ask, standby):
                 fleet.place(slot, ask, standby)
                 return
-    is_fixed = location.is_handed_over or _needs_its_data(ask, node)
+    is_fixed = location.is_handed_over or _needs_its_data(ask, slot, node)
     is_moved = data_moves.is_moved_by_device(node, _colocated_workloads(ask))
     is_moving = location.is_handed_over or is_moved
     if is_moving or (location.is_renamed and is_fixed):
@@ -516,11 +526,15 @@ def _place_at_data(
         why = fleet.reason(_tied(ask) if ask.stays else ask, name) or why
         is_away = not ask.stays and filters.node_unavailable_reason(ask, node)
         if is_away:
-            waiting = Unplaced(slot=slot, reasons={name: why}, waits_for=name)
+            waiting = Unplaced(slot=slot, reasons={name: why}, waits_for=name, data_node=name)
             fleet.blocked[slot] = _with_replicated_remedy(fleet, ask, waiting, node)
         else:
-            why = f"holds the replica's data, but {why}"
-            fleet.blocked[slot] = Unplaced(slot=slot, reasons={name: why})
+            fleet.blocked[slot] = _unfit_for_data(slot, name, why)
+
+
+def _unfit_for_data(slot: Slot, name: NodeName, why: str) -> Unplaced:
+    reasons = {name: f"holds the replica's data, but {why}"}
+    return Unplaced(slot=slot, reasons=reasons, data_node=name)
 
 
 def _with_replicated_remedy(fleet: _Fleet, ask: Ask, waiting: Unplaced, node: NodeView) -> Unplaced:

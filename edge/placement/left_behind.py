@@ -114,7 +114,7 @@ def find_left_behind_volumes(
     for node, volume in stored:
         deployment = deployments.get(volume.deployment)
         slot = Slot(volume.slot)
-        if deployment is None:
+        if deployment is None or volume.volume in volumes.cache_volumes(deployment.workloads):
             continue
         if not volume.from_image:
             name = deployment.name

@@ -11,6 +11,9 @@ A volume can exist on several devices, for example after a failover. The first m
 5. A device with a volume that this replica used earlier.
 6. A device with an unclaimed volume of the same name. Either no replica of this workload has used
    it, or only a replica whose ID an edit of ``every`` has since removed.
+
+A cache is not data. A replica waits for a device that has its data and cannot run it, unless an
+operator has passed ``--leave-data``.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -36,7 +39,9 @@ class ReplicaDataLocation(Struct, frozen=True, kw_only=True):
 
     node: NodeName
     is_required: bool = True
-    """Whether the replica must run there; False if the data is stale or another replica's."""
+    """Whether the replica must run there; False if the data is stale, given up or another's."""
+    is_excluded: bool = False
+    """Whether the device's labels, site or approval forbid the replica, so that it must wait."""
     is_renamed: bool = False
     """Whether the replica already runs there, perhaps under its workload's previous name."""
     is_handed_over: bool = False
@@ -134,6 +139,9 @@ class VolumeIndex:
                 if location.node in nodes and _is_allowed(ask, nodes[location.node]):
                     located[slot] = location
                     break
+                if slot not in displaced and self._awaits_excluded(ask, slot, location.node):
+                    located[slot] = replace(location, is_excluded=True)
+                    break
                 # The operator's constraints exclude the device with its newest data.
                 displaced.add(slot)
         taken = {*occupied, *(location.node for location in located.values())}
@@ -141,9 +149,33 @@ class VolumeIndex:
         free = self._free(ask, nodes, taken, shared) if remaining else ()
         for slot, name in zip(remaining, free, strict=False):
             located[slot] = ReplicaDataLocation(node=name, is_required=name not in shared)
-        for slot in displaced & located.keys():
-            located[slot] = replace(located[slot], is_required=False)
+        for slot, location in located.items():
+            if slot in displaced or _has_leave_data(ask, location.node):
+                located[slot] = replace(location, is_required=False)
         return located
+
+    def _awaits_excluded(self, ask: Ask, slot: Slot, name: NodeName) -> bool:
+        """Return whether a replica waits for a device that has its data, but may not run it.
+
+        It does not wait for data that it has left before. Replicated data is never opened empty, so
+        its replica may wait on another device.
+        """
+        node = self._nodes.get(name)
+        members = _members(ask, slot)
+        if node is None or _replicated_volumes(members) or volumes.may_leave_data_behind(node):
+            return False
+        names = (f"{ask.deployment}/{workload.name}" for _, workload in members)
+        is_released = any(control_labels.releases_workload(node.labels, each) for each in names)
+        if is_released or _has_leave_data(ask, name):
+            return False
+        return any(
+            self._last_node(member) in {None, name} and volumes.is_pinned_to(node, member, workload)
+            for member, workload in members
+        )
+
+    def _last_node(self, slot: Slot) -> NodeName | None:
+        held = self._current.get(slot)
+        return held.node if held else self._last.get(slot)
 
     def _own_data(self, ask: Ask, slot: Slot) -> Iterator[ReplicaDataLocation]:
         """Yield the devices on which this replica has data, the newest first."""
@@ -176,7 +208,7 @@ class VolumeIndex:
         names = {
             name
             for name, volume in self._by_user.get((deployment_of(slot), workload.name, site), ())
-            if volume.volume in volumes.named_volumes(workload)
+            if volume.volume in volumes.data_volumes(workload)
             if not slot_kinds.is_id_of(volume.slot, workload)
         }
         return names.pop() if len(names) == 1 else None
@@ -236,7 +268,7 @@ class VolumeIndex:
                 stored = volumes.data_on_node(self._nodes[last.node], slot, workload)
                 if any(each.source in stored for each in workload.volumes):
                     return None
-        mounts = sorted((slot, name) for slot, e in members for name in volumes.named_volumes(e))
+        mounts = sorted((slot, name) for slot, e in members for name in volumes.data_volumes(e))
         return next(filter(None, (self.volume_location(*each) for each in mounts)), None)
 
     def find_recovery(self, ask: Ask, slot: Slot) -> replicated.Recovery | None:
@@ -263,7 +295,7 @@ class VolumeIndex:
         return [replace(best, standbys=tuple(standbys)), *others]
 
     def _volume_locations(self, members: Members, volume: str) -> list[ReplicaDataLocation]:
-        slot, workload = next(each for each in members if volume in volumes.named_volumes(each[1]))
+        slot, workload = next(each for each in members if volume in volumes.data_volumes(each[1]))
         reports = self._reports.for_replica(slot)
         holders = replicated.find_holders(reports, slot, [volume])
         if not holders:
@@ -314,8 +346,7 @@ class VolumeIndex:
                     yield ReplicaDataLocation(node=name)
 
     def _last_device(self, slot: Slot, workload: Workload) -> Iterator[ReplicaDataLocation]:
-        held = self._current.get(slot)
-        name = held.node if held else self._last.get(slot)
+        name = self._last_node(slot)
         if (node := self._nodes.get(name) if name else None) is None:
             return
         if target := data_moves.handover_target(node.data, slot):
@@ -352,7 +383,7 @@ class VolumeIndex:
 
     def _has_free(self, name: NodeName, deployment: str, workloads: Iterable[Workload]) -> bool:
         return any(
-            volume.volume in volumes.named_volumes(workload)
+            volume.volume in volumes.data_volumes(workload)
             and not slot_kinds.is_id_of(volume.slot, workload)
             for workload in workloads
             for volume in self._named.get((name, deployment), ())
@@ -376,7 +407,14 @@ def _members(ask: Ask, slot: Slot) -> Members:
 def _replicated_volumes(members: Members) -> set[str]:
     if not any(workload.replication for _, workload in members):
         return set()
-    return {name for _, workload in members for name in volumes.named_volumes(workload)}
+    return {name for _, workload in members for name in volumes.data_volumes(workload)}
+
+
+def _has_leave_data(ask: Ask, name: NodeName) -> bool:
+    """Return whether a revision was signed with ``--leave-data`` for unreplicated data there."""
+    workloads = [each.workload for each in (ask, *ask.beside)]
+    is_named = any(control_labels.leaves_data_on(each, name) for each in workloads)
+    return is_named and not any(each.replication for each in workloads)
 
 
 def _is_allowed(ask: Ask, node: NodeView) -> bool:

@@ -1,6 +1,6 @@
 """Which data a workload keeps on its device, and which workloads share it."""
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from edge import control_labels
 from edge.model import VolumeStatus, Workload
@@ -19,6 +19,35 @@ def named_volumes(workload: Workload) -> frozenset[str]:
 def data_volumes(workload: Workload) -> frozenset[str]:
     """Return the named volumes that a workload must not start without: all except its caches."""
     return frozenset(e for e in named_volumes(workload) if not control_labels.is_cache(workload, e))
+
+
+def all_data_volumes(workloads: Iterable[Workload]) -> frozenset[str]:
+    """Return the named volumes that any of the workloads mounts, except caches."""
+    return frozenset(name for each in workloads for name in data_volumes(each))
+
+
+def cache_volumes(workloads: Collection[Workload]) -> frozenset[str]:
+    """Return the named volumes that are a cache for every workload that mounts them."""
+    return all_named_volumes(workloads) - all_data_volumes(workloads)
+
+
+def pinning_volumes(workload: Workload) -> frozenset[str]:
+    """Return the named volumes for which a replica waits, whatever its ``failover``.
+
+    A seeded volume that is mounted read-only does not count, because any device can fill it again.
+    """
+    reproducible = workload.seeds.keys() - writable_mount_sources(workload)
+    return data_volumes(workload) - reproducible
+
+
+def waits_for_data(group: Collection[Workload], *, has_image_volumes: bool = False) -> bool:
+    """Return whether co-located workloads wait for a failed device, because it has their only data.
+
+    ``has_image_volumes`` says whether one of them keeps data at its image's ``VOLUME`` paths.
+    """
+    if any(each.replication for each in group):
+        return False
+    return has_image_volumes or any(map(pinning_volumes, group))
 
 
 def all_named_volumes(workloads: Iterable[Workload]) -> frozenset[str]:
@@ -67,22 +96,29 @@ def volume_init_jobs(workloads: Iterable[Workload], volume: str = "") -> frozens
 
 
 def replica_mounts_volume(volume: VolumeStatus, slot: str, workload: Workload) -> bool:
-    """Return whether a replica would mount this volume if it ran on the volume's device."""
+    """Return whether a replica would have data in this volume if it ran on the volume's device."""
     if volume.from_image and volume.slot == slot:
         return True
-    return volume.deployment == deployment_of(slot) and volume.volume in named_volumes(workload)
+    return volume.deployment == deployment_of(slot) and volume.volume in data_volumes(workload)
 
 
 def data_on_node(node: NodeView, slot: str, workload: Workload) -> tuple[str, ...]:
-    """Return the volumes and host paths that a replica has on the device it ran on.
+    """Return the volumes and host paths that a replica has on the device it ran on, except caches.
 
     A device that reports no volumes is assumed to have all that the workload names.
     """
     paths = {source for source in writable_mount_sources(workload) if source.startswith("/")}
     if node.volumes is None:
-        return tuple(sorted(paths | named_volumes(workload)))
+        return tuple(sorted(paths | data_volumes(workload)))
     stored = {v.volume for v in node.volumes if replica_mounts_volume(v, slot, workload)}
     return tuple(sorted(paths | stored))
+
+
+def is_pinned_to(node: NodeView, slot: str, workload: Workload) -> bool:
+    """Return whether a device has a volume that a replica waits for, whatever its ``failover``."""
+    reproducible = data_volumes(workload) - pinning_volumes(workload)
+    stored = data_on_node(node, slot, workload)
+    return any(not each.startswith("/") and each not in reproducible for each in stored)
 
 
 def may_leave_data_behind(node: NodeView) -> bool:

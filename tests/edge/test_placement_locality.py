@@ -117,13 +117,31 @@ def test_leave_data_releases_a_replica_that_waits():
     assert fleet.left_behind() == ["notes/data@n1"]
 
 
-def test_a_replica_that_may_fail_over_does_not_wait():
+@pytest.mark.parametrize(
+    ("kind", "expected"), [("named volume", []), ("image volume", []), ("host path", ["n2"])]
+)
+def test_a_cordon_makes_a_replica_that_may_fail_over_wait_for_its_volume(kind, expected):
+    options, mounts = KINDS[kind]
+    fleet = started(database(failover="available", **mounts), **options)
+    fleet.node("n1", scheduling="cordoned")
+    fleet.deploy(database(failover="available", replicas=0, **mounts))
+    fleet.deploy(database(failover="available", **mounts))
+    assert fleet.where(DB) == expected
+
+
+@pytest.mark.parametrize("failover", ["none", "available"])
+def test_a_cache_pins_nothing_and_is_not_left_behind(failover):
+    cached = control_labels.with_cache_marks(database(failover=failover), ["data"])
+    fleet = started(cached)
+    fleet.node("n1", scheduling="drained")
+    assert fleet.where(DB)[-1] == "n2"
+    assert fleet.left_behind() == []
+
+
+def test_a_revocation_releases_a_replica_without_leave_data():
     fleet = started(database(failover="available"))
-    fleet.deploy(database(failover="available", replicas=0))
-    fleet.set_online("n1", is_online=False)
-    fleet.deploy(database(failover="available"))
-    assert fleet.where(DB) == ["n2"]
-    assert fleet.left_behind() == ["notes/data@n1"]
+    fleet.revoke("n1")
+    assert "n2" in fleet.where(DB)
 
 
 def test_a_revision_that_does_not_fit_its_device_is_not_started_empty():
@@ -138,12 +156,46 @@ def test_a_revision_that_does_not_fit_its_device_is_not_started_empty():
     assert blocked.waits_for is None
 
 
-def test_the_manifest_may_move_a_replica_away_from_its_data():
-    fleet = started()
+@pytest.mark.parametrize("failover", ["none", "available"])
+def test_a_new_requirement_moves_a_replica_away_from_its_data_only_with_leave_data(failover):
+    fleet = started(database(failover=failover))
     fleet.node("n3", labels={"at": "three"})
-    fleet.deploy(database(require={"at": "three"}))
+    moved = database(failover=failover, require={"at": "three"})
+    fleet.deploy(moved)
+    assert fleet.where(DB) == []
+    assert [each.data_node for each in fleet.state.placement.unplaced] == ["n1"]
+    fleet.deploy(control_labels.with_leave_data(moved, ["n1"]))
     assert fleet.where(DB) == ["n3"]
     assert fleet.left_behind() == ["notes/data@n1"]
+
+
+def test_leave_data_gives_up_only_the_data_on_the_device_that_it_names():
+    fleet = started()
+    fleet.node("n1", scheduling="cordoned")
+    fleet.deploy(database(replicas=0))
+    fleet.deploy(control_labels.with_leave_data(database(), ["n1"]))
+    assert fleet.where(DB) == ["n2"]
+    fleet.node("n2", scheduling="drained")
+    assert fleet.where(DB) == ["n2"]
+
+
+def test_leave_data_is_not_copied_into_the_next_revision():
+    leaving = control_labels.with_leave_data(database(), ["n1"])
+    assert control_labels.without_move_requests(leaving) == database()
+
+
+def test_a_label_change_moves_a_replica_away_from_its_data_only_with_leave_data():
+    fleet = Fleet()
+    for name in ("n1", "n3"):
+        fleet.node(name, labels={"disk": "ssd"})
+    fleet.deploy(database(require={"disk": "ssd"}))
+    fleet.node("n1", labels={"disk": "card"})
+    assert fleet.where(DB) == []
+    released = control_labels.with_released_workloads({"disk": "card"}, ["notes/db"])
+    fleet.node("n1", labels=released | {"disk": "usb"})
+    assert fleet.where(DB) == []
+    fleet.node("n1", labels=released)
+    assert fleet.where(DB) == ["n3"]
 
 
 @pytest.mark.parametrize("name", ["db", "pg"])

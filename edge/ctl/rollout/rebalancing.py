@@ -79,9 +79,8 @@ def _choose_target(site: PlacementSnapshot, unit: tuple[Slot, ...]) -> NodeName 
     for node in sorted(site.nodes.values(), key=lambda e: (siblings[e.name], services[e.name])):
         extra_siblings = siblings[held.node] - siblings[node.name]
         surplus = services[held.node] - services[node.name]
-        # `prefer` also records an operator's own `edgectl move`.
-        prefer = control_labels.without_cache_marks(held.workload).prefer
-        is_crowded = surplus >= max(SURPLUS_MIN, len(unit) + 1) and not prefer
+        is_chosen = control_labels.has_placement_preference(held.workload)
+        is_crowded = surplus >= max(SURPLUS_MIN, len(unit) + 1) and not is_chosen
         is_better = extra_siblings > 1 or (extra_siblings == 1 and is_crowded)
         if is_better and move_checks.target_problem(site, unit, node) is None:
             return node.name
