@@ -270,7 +270,7 @@ def _test_alert(options: argparse.Namespace, config: Settings) -> int:
 
 @_needs_hub
 def _backup(options: argparse.Namespace, config: Settings) -> int:
-    """Back up the database, keys and settings; works while the hub is running."""
+    """Back up the database, keys, settings, images and metrics; works while the hub runs."""
     from hub.blobs import backup as blob_backup
     from hub.blobs.store import FOLDER
     from hub.keys import identity
@@ -282,20 +282,14 @@ def _backup(options: argparse.Namespace, config: Settings) -> int:
     identity.check_rekey_finished(config.state)
     backup.write_backup(config.state / SQLITE_FILE, options.file, config.database)
     print(f"wrote {options.file}; keep it secret: it has the hub's private keys", file=sys.stderr)
-    if options.blobs:
-        target = blob_backup.blobs_folder(options.file)
-        blob_backup.copy_store(config.state / FOLDER, target, is_mirror=True)
-        print(f"copied the images to {target}; keep it beside the backup", file=sys.stderr)
-    elif any((config.state / FOLDER).glob("images/*")):
-        print("the hub's images are not included; add --blobs to copy them", file=sys.stderr)
-    if options.metrics and (config.state / METRICS_FILE).exists():
-        target = series_backup.history_file(options.file)
-        series_backup.back_up_history(config.state, target)
-        print(f"copied the metrics to {target}; keep it beside the backup", file=sys.stderr)
-    elif options.metrics:
-        print("this hub has stored no application metrics", file=sys.stderr)
-    elif series_backup.count_series(config.state / METRICS_FILE):
-        print("application metrics are not included; add --metrics to copy them", file=sys.stderr)
+    images = blob_backup.blobs_folder(options.file)
+    if any((config.state / FOLDER).glob("images/*")) or images.exists():
+        blob_backup.copy_store(config.state / FOLDER, images, is_mirror=True)
+        print(f"copied the images to {images}; keep it beside the backup", file=sys.stderr)
+    if (config.state / METRICS_FILE).exists():
+        history = series_backup.history_file(options.file)
+        series_backup.back_up_history(config.state, history)
+        print(f"copied the metrics to {history}; keep it beside the backup", file=sys.stderr)
     if warning := container_commands.backup_warning(options.file):
         print(warning, file=sys.stderr)
     return 0

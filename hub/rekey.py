@@ -13,6 +13,7 @@ from dataclasses import replace
 from edge.errors import ConfigError
 from edge.trust.authority import TIMESTAMP_MAX
 from edge.util import files
+from hub import undo_backup
 from hub.broker import mosquitto_config
 from hub.broker.hub_client import BROKER_FOLDER
 from hub.container import commands as container_commands
@@ -41,7 +42,7 @@ def replace_keys(config: Settings, hosts: Sequence[str], code: str, now: float) 
         is_repeated = snapshot.meta.get(adoption.META_ADOPTION_CODE)
         if not (is_repeated and (folder / UNDO_FILE).exists()):
             files.remove(folder / UNDO_FILE)
-            backup.write_backup(folder / connect.SQLITE_FILE, folder / UNDO_FILE, config.database)
+            undo_backup.write_undo_backup(config, UNDO_FILE)
         old_files = backup.read_files_from_backup(folder / UNDO_FILE)
         key = identity.begin_rekey(folder)
         hub_state = state.load_state(key.public, snapshot)

@@ -41,13 +41,10 @@ def parser() -> argparse.ArgumentParser:
     broker = _add_broker(commands)
     router = add("router", help="print the HAProxy configuration for the shared port")
     test_alert = add("test-alert", help="send a test alert to every receiver in alerts.toml")
-    backup = add("backup", help="back up the whole hub to one file")
+    backup = add("backup", help="back up the whole hub to FILE, FILE.blobs and FILE.metrics")
     backup.add_argument("file", type=Path, help="backup file to write; it contains private keys")
-    backup.add_argument(
-        "--blobs", action="store_true", help="also copy the stored images, to the folder FILE.blobs"
-    )
-    help_text = "also copy the history of application metrics, to FILE.metrics"
-    backup.add_argument("--metrics", action="store_true", help=help_text)
+    backup.add_argument("--blobs", action="store_true", help="ignored; images are always copied")
+    backup.add_argument("--metrics", action="store_true", help="ignored; metrics are always copied")
     restore = add("restore", help="restore a hub from a backup")
     restore.add_argument("file", type=Path, help="file from `edge-hub backup`")
     restore.add_argument(

@@ -17,7 +17,7 @@ from edge.errors import EdgeError, StoreError
 from edge.install import system
 from edge.install.release_store import HUB_STORE, read_link
 from edge.util import files
-from hub import settings
+from hub import settings, undo_backup
 from hub.self_upgrade import health
 from hub.settings import Settings
 from hub.store import backup, connect, database, database_thread
@@ -62,7 +62,7 @@ def _run_trial(config: Settings) -> str:
     """Return why the staged release has failed, or ""."""
     before = health.read_health(config) or health.HubHealth(has_broker=True)
     systemctl("stop", HUB_UNIT)  # so that the backup has everything that the hub accepted
-    backup.write_backup(config.state / SQLITE_FILE, config.state / BACKUP_FILE, config.database)
+    undo_backup.write_undo_backup(config, BACKUP_FILE)
     HUB_STORE.start_trial(STAGED, exclude="edge-hub-upgrade.")
     _start_hub(config)
     started_at = unwell_at = time.monotonic()

@@ -65,10 +65,10 @@ async def test_acknowledged_points_survive_a_kill_and_a_restore(tmp_path):
         hub.site.start()
         assert count_points(hub) == 1
         history.write_text("another file")
-        assert real_hub.run(hub, "backup", backup, "--metrics")[0] == 1
+        assert real_hub.run(hub, "backup", backup)[0] == 1
         history.unlink()
         for _ in range(2):
-            assert real_hub.run(hub, "backup", backup, "--metrics")[0] == 0
+            assert real_hub.run(hub, "backup", backup)[0] == 0
         hub.site.stop()
         shutil.rmtree(hub.state)
         content = history.read_bytes()
