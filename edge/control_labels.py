@@ -27,6 +27,14 @@ CACHE_LABEL_PREFIX = "tutti.cache."
 """The prefix of the `Workload.prefer` labels that mark a volume as a cache; its source follows."""
 LEAVE_DATA_LABEL_PREFIX = "tutti.leave-data."
 """The prefix of the workload and device labels that record ``--leave-data`` outside a drain."""
+COUNTED_RUNS_LABEL = "tutti.counted-runs"
+"""Holds the revisions whose run counts for a run-once job, such as ``3-5``; ``.SITE`` may follow.
+
+The range ends with the revision that has the label. A copy in another revision has no effect, so a
+deploy key's release, which cannot change labels, runs the job.
+"""
+COUNTED_RUNS_FEATURE = "counted-runs"
+"""The feature flag of devices that read that label."""
 DRAIN_LEAVE_DATA_LABEL = "tutti.leave-data"
 """The device label that `edgectl node drain --leave-data` sets."""
 DRAIN_MOVE_DATA_LABEL = "tutti.move-data"
@@ -125,6 +133,37 @@ def has_placement_preference(workload: Workload) -> bool:
     """Return whether a manifest's ``prefer`` or an operator's move has chosen some device."""
     is_written = any(not key.startswith(RESERVED_PREFIX) for key in workload.prefer)
     return is_written or bool(move_requests(workload))
+
+
+def with_counted_runs(job: Workload, firsts: Mapping[str, int], revision: int) -> Workload:
+    """Return a job of ``revision`` for which a run of an earlier revision counts.
+
+    ``firsts`` maps a site, or "" for all others, to the first such revision.
+    """
+    labels = {
+        f"{COUNTED_RUNS_LABEL}.{site}".removesuffix("."): f"{first}-{revision}"
+        for site, first in firsts.items()
+    }
+    return replace(job, prefer=job.prefer | labels)
+
+
+def first_counted_run(job: Workload, revision: int, site: str = "") -> int:
+    """Return the first revision whose run counts for a run-once job of ``revision``."""
+    common = job.prefer.get(COUNTED_RUNS_LABEL, "")
+    first, _, last = job.prefer.get(f"{COUNTED_RUNS_LABEL}.{site}", common).partition("-")
+    is_valid = last == str(revision) and first.isdecimal() and 0 < int(first) <= revision
+    return int(first) if is_valid else revision
+
+
+def counted_run_sites(job: Workload) -> list[str]:
+    """Return the sites for which a job has its own `COUNTED_RUNS_LABEL`."""
+    prefix = f"{COUNTED_RUNS_LABEL}."
+    return [key.removeprefix(prefix) for key in job.prefer if key.startswith(prefix)]
+
+
+def without_counted_runs(job: Workload) -> Workload:
+    labels = [key for key in job.prefer if key.startswith(COUNTED_RUNS_LABEL)]
+    return without_labels(job, *labels) if labels else job
 
 
 def with_replica_move_request(workload: Workload, slot: str, node: str, revision: int) -> Workload:

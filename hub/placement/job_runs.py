@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from edge.model import ReplicaPlace
-from edge.names import NodeName, Slot
+from edge.names import NodeName, Slot, deployment_of, workload_of
 from hub.placement.inputs import CurrentPlacement, DesiredPlacement, PreviousPlacements, target_spec
 
 
@@ -18,13 +18,22 @@ def finished_runs(
     """Return the ID of the last finished run of each job in ``unassigned`` that has one.
 
     No device reports a job while it is between two devices. The hub therefore stores the result,
-    and passes it to the job's next device, which must not repeat that run.
+    and passes it to the job's next device, which must not repeat that run. The same applies while
+    a run-once job is stopped.
     """
     return {
         slot: ended
         for slot in unassigned
-        if target_spec(desired, slot) and (ended := _last_finished_run(current, previous, slot))
+        if target_spec(desired, slot) or _may_start_elsewhere(desired, slot)
+        if (ended := _last_finished_run(current, previous, slot))
     }
+
+
+def _may_start_elsewhere(desired: DesiredPlacement, slot: Slot) -> bool:
+    """Return whether a removed replica is a run-once job that may return on another device."""
+    deployment = desired.deployments.get(deployment_of(slot))
+    job = deployment.workloads_by_name.get(workload_of(slot)) if deployment else None
+    return bool(job and job.run and job.run.is_once) and "@" not in slot
 
 
 def with_finished_run(

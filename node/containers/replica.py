@@ -110,6 +110,8 @@ class Replica(Struct, frozen=True, kw_only=True):
     """For a function: the message that triggered this run."""
     ended: int = 0
     """For a job: identifies the run that has already finished (see `ReplicaStatus.ended`)."""
+    counts_from: int = 0
+    """For a run-once job: the first earlier revision whose run counts for this one; 0 if none."""
     other_runs: OtherRuns = OtherRuns()
     fills_volume: bool = False
     """Whether this run-once job initialises a volume, and so must run on each new device."""

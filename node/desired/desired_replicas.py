@@ -11,7 +11,7 @@ from types import MappingProxyType
 
 from msgspec.structs import replace
 
-from edge import conditions, substitution
+from edge import conditions, control_labels, substitution
 from edge.documents import Deployment, SiteStop
 from edge.model import ReplicaPlace, Workload
 from edge.names import DeploymentName, Slot, deployment_of, workload_of
@@ -54,6 +54,8 @@ def build_replicas(
         workload = secret_files.without_seeds(workload)
         names = secret_names(place.deployment, workload)
         seeding = volumes.volume_init_jobs(deployment.workloads) if workload.run else ()
+        site = device.site if device else ""
+        first = control_labels.first_counted_run(workload, place.version, site)
         replica = Replica(
             slot=Slot(place.slot),
             deployment=DeploymentName(place.deployment),
@@ -65,6 +67,7 @@ def build_replicas(
             held_at=held_at,
             fills_volume=workload.name in seeding,
             ended=0 if workload.name in seeding else place.ended,
+            counts_from=first if first < place.version else 0,
             starts_first=starts_new_before_stopping_old(revision, revisions),
             stops_for_image_volumes=stops_for_image_volumes(revision),
             has_baked=baked.get(place.slot) == place.version,

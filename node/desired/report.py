@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from edge import __version__, conditions, secret_rotation
+from edge import __version__, conditions, control_labels, secret_rotation
 from edge.documents import Report, schemas
 from edge.documents.upgrades import UpgradeStatus
 from edge.model import NO_TIMEOUT_FEATURE, Neighbour, ReplicaStatus
@@ -41,6 +41,7 @@ def build_report(  # noqa: PLR0913 - each is a field of the report
         VERSIONS_FEATURE,
         TAILS_FEATURE,
         NO_TIMEOUT_FEATURE,
+        control_labels.COUNTED_RUNS_FEATURE,
     )
     packs = (zstd_support.PACKS_FEATURE,) if zstd_support.can_read_packs() else ()
     upgrades = (releases.FEATURE,) if upgrade else ()

@@ -229,7 +229,10 @@ class ReadinessExchange:
         if running is None or self._agent.sickness.verdict.cause != Cause.PODMAN:
             return False
         before, after = (
-            [control_labels.without_move_requests(each) for each in revision.workloads]
+            [
+                control_labels.without_counted_runs(control_labels.without_move_requests(each))
+                for each in revision.workloads
+            ]
             for revision in (running, newest)
         )
         return before == after

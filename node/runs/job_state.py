@@ -237,6 +237,8 @@ def _waiting_for_run_status(record: JobRecord, job: JobConfig) -> IdleJobStatus 
         began_in = job.workflow_version or job.version
         if began_in != job.version:
             step = "waiting" if began_in < job.version else "passed over"
+        if job.is_skipped:
+            step = "passed over"
     if step in {"waiting", "due"}:
         # A deploy waits for all steps of a run-once workflow, but not a scheduled one.
         state: ReplicaState = "waiting" if job.runs_once_per_revision else "ready"

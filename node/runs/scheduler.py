@@ -23,7 +23,8 @@ from edge.util import files
 from node.containers.config import run_files, run_mounts
 from node.containers.replica import Container, Replica, TriggerMessage
 from node.device.state_files import StateFile, StateFolder
-from node.runs import clock, state_machine, voter_notes
+from node.runs import clock, earlier_revisions, state_machine, voter_notes
+from node.runs.earlier_revisions import EarlierResult
 from node.runs.inbox import FunctionInbox
 from node.runs.job_state import JobState, derive_job_state
 from node.runs.outputs import JobOutputs
@@ -405,6 +406,7 @@ class JobScheduler(Struct, kw_only=True):
                 },
                 records={name: self.history(e.slot) for name, e in first.items()},
                 version=replicas[0].version,
+                counts_from={name: e.counts_from for name, e in first.items() if e.counts_from},
                 finished_elsewhere=frozenset(
                     name for name, e in first.items() if self._is_finished_elsewhere(e)
                 ),
@@ -416,13 +418,16 @@ class JobScheduler(Struct, kw_only=True):
                 is_large = bool(number) and self.inbox(each.slot).is_message_too_large(number)
                 assert each.workload.run is not None  # noqa: S101 - checked by the caller
                 initial_trouble = NOT_SUBSCRIBED_YET if each.workload.run.topic else ""
+                earlier = self._earlier_result(each, first, workflow)
                 job = JobConfig(
                     name=f"{each.deployment}/{name}",
                     node=self.node,
                     version=each.version,
                     run=each.workload.run,
                     issued_at=each.issued_at,
-                    ended=each.ended,
+                    ended=each.version if earlier == "done" else each.ended,
+                    counts_from=each.counts_from,
+                    is_skipped=earlier == "skipped",
                     must_repeat=each.must_repeat,
                     is_stopped=each.is_stopped,
                     other_runs=each.other_runs,
@@ -440,6 +445,20 @@ class JobScheduler(Struct, kw_only=True):
                     has_pending_steps=workflow.has_pending_steps(name),
                 )
                 yield each.slot, job
+
+    def _earlier_result(
+        self, job: Replica, jobs: Mapping[str, Replica], workflow: Workflow
+    ) -> EarlierResult:
+        """Return a job's result in an earlier revision, unless this revision's run has begun."""
+        if not job.counts_from or workflow.current_run_id(job.workload.name) == f"r{job.version}":
+            return ""
+        successes: dict[str, set[int]] = {
+            e.slot: earlier_revisions.successful_revisions(
+                e, self.history(e.slot), self._inherit_attempts(e)
+            )
+            for e in (job, *jobs.values())
+        }
+        return earlier_revisions.earlier_result(job, jobs, successes)
 
     def _is_finished_elsewhere(self, job: Replica) -> bool:
         runs = self.history(job.slot).runs

@@ -11,7 +11,8 @@ Rules:
   is retried after 10 s, 20 s, 40 s … 10 min while retries are left.
 - An attempt finishes in the revision that it started in, and the next uses the new one.
   A run-once job's pending run of an older revision is abandoned. A rollback resumes it.
-- A successful manual run of a run-once job counts as the run of its revision.
+- A successful manual run of a run-once job counts as the run of its revision. So does the success
+  of an earlier revision with the same programs (`node.runs.earlier_revisions`).
 - A scheduled run is skipped while another runs. Missed ones are reported, not made up.
 - Times before a schedule was signed do not count, whether the job is new or its schedule changed.
 - Schedules do not run until the clock is set.
@@ -80,6 +81,10 @@ class JobConfig(Struct, frozen=True, kw_only=True):
     """When the job's current schedule replaced another one on this device; 0 if not known."""
     ended: int = 0
     """The job's last run that finished on another device (see `ReplicaStatus.ended`)."""
+    counts_from: int = 0
+    """For a run-once job: the first earlier revision whose run counts for this one; 0 if none."""
+    is_skipped: bool = False
+    """Whether this workflow step was skipped in such a run."""
     must_repeat: bool = False
     """Whether a run of this revision counts only if it was on this device."""
     other_runs: OtherRuns = OtherRuns()
@@ -110,6 +115,11 @@ class JobConfig(Struct, frozen=True, kw_only=True):
     def runs_once_per_revision(self) -> bool:
         """Return whether the job runs once per deployed revision."""
         return (self.first or self.run).is_once
+
+    @property
+    def counted_revisions(self) -> range:
+        """Return the revisions whose run counts for a run-once job."""
+        return range(self.counts_from or self.version, self.version + 1)
 
     @property
     def awaits_voters(self) -> bool:
@@ -187,13 +197,15 @@ def advance_job(record: JobRecord, job: JobConfig, now: JobObservation) -> JobTr
     if (run := machine.record.unfinished_run) is not None:
         machine.check_open_run(run)
     machine.restore_finished_revision()  # the newer revision's run may have ended just now
+    # The caller must first see how that run has ended, because its success counts.
+    has_earlier_run = run is not None and bool(job.counts_from) and machine.record != record
     if job.step is not None:
         machine.open_step()
     elif job.run.at:
         machine.schedule()
     elif job.run.is_function:
         machine.open_message()
-    elif job.runs_once_per_revision and not job.has_pending_steps:
+    elif job.runs_once_per_revision and not (job.has_pending_steps or has_earlier_run):
         machine.run_once()
     machine.count_inherited_attempts()
     return JobTransition(record=machine.record, events=tuple(machine.events))
@@ -409,7 +421,8 @@ class _StateMachine(Struct, kw_only=True):
     def _is_replaced(self, run: JobRun) -> bool:
         """Return whether a run that may never end would keep a newer revision from running."""
         job = self.job
-        return job.runs_once_per_revision and not job.run.has_timeout and run.version < job.version
+        is_outdated = run.version < job.counted_revisions.start
+        return job.runs_once_per_revision and not job.run.has_timeout and is_outdated
 
     def unassign(self, run: JobRun) -> None:
         """End a manual run that no other device knows of. Any other run stays open for a retry."""
@@ -618,6 +631,8 @@ def counts_for_revision(run: JobRun, job: JobConfig) -> bool:
     """Return whether a run is its revision's single run, or a manual repeat of that run."""
     if run.name == revision_run_name(job.name, run.version):
         return True
+    if job.counts_from and run_attempts.run_id(run.name) in job.counted_revisions:
+        return True  # a step of a workflow that began in an earlier revision
     # A run that is only known from the voters has no start time, and its revision is a guess.
     return job.runs_once_per_revision and _is_manual(run, job) and run.began_at > 0
 

@@ -25,6 +25,8 @@ class Workflow(Struct, frozen=True, kw_only=True):
     records: Mapping[str, JobRecord]
     version: int = 0
     """The deployment's current revision."""
+    counts_from: Mapping[str, int] = {}
+    """The steps for which a run that began in an earlier revision counts, with the first one."""
     finished_elsewhere: frozenset[str] = frozenset()
     """The first jobs whose last run another device has finished, with all later steps."""
     _states: dict[str, StepState] = field(default_factory=dict)
@@ -84,7 +86,7 @@ class Workflow(Struct, frozen=True, kw_only=True):
         if not (run and before) or any(state in PENDING_STEP_STATES for state, _ in before):
             return "waiting"
         is_wanted = all(state == outcome for state, outcome in before)
-        is_late = not runs and self.began_in(name) < self.version
+        is_late = not runs and self.began_in(name) < self.counts_from.get(name, self.version)
         is_finished = self.first_job_in_chain(name) in self.finished_elsewhere
         return "due" if is_wanted and not (is_late or is_finished) else "passed over"
 

@@ -103,12 +103,15 @@ def _finished_jobs(
     Those jobs must not run again at that revision, for example after the data has moved here.
     """
     record = inputs.record
-    if record and record.history.finished:
+    if record is None:
+        return
+    is_original = record.role in {"primary", "promoting"}
+    marks = dict(record.history.marks.finished) if is_original else {}
+    # A run of an earlier revision may count too (`Replica.counts_from`). A later entry wins.
+    yield from ((s, e) for s, e in marks.items() if s in assigned and e < assigned[s].version)
+    if record.history.finished:
         yield from ((slot, record.history.finished) for slot in inputs.unit.slots)
-    if record and record.role in {"primary", "promoting"}:
-        for slot, revision in record.history.marks.finished:
-            if slot in assigned and assigned[slot].version == revision:
-                yield slot, revision
+    yield from ((s, e) for s, e in marks.items() if s in assigned and e == assigned[s].version)
 
 
 def _writers(decided: DecidedUnit) -> dict[str, int]:
