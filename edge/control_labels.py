@@ -25,6 +25,8 @@ MOVE_LABEL_PREFIX = "tutti.move-data."
 """The prefix of the `Workload.prefer` labels with which `edgectl move` names a target."""
 CACHE_LABEL_PREFIX = "tutti.cache."
 """The prefix of the `Workload.prefer` labels that mark a volume as a cache; its source follows."""
+WRITTEN_FAILOVER_LABEL = "tutti.failover-written"
+"""Marks a ``failover = "available"`` that a file has chosen against the default for its data."""
 LEAVE_DATA_LABEL_PREFIX = "tutti.leave-data."
 """The prefix of the workload and device labels that record ``--leave-data`` outside a drain."""
 COUNTED_RUNS_LABEL = "tutti.counted-runs"
@@ -84,9 +86,10 @@ def is_cache(workload: Workload, source: str) -> bool:
     return f"{CACHE_LABEL_PREFIX}{source}" in workload.prefer
 
 
-def without_cache_marks(workload: Workload) -> Workload:
-    """Return a workload without the labels that mark its volumes as caches."""
-    return without_labels(workload, *(f"{CACHE_LABEL_PREFIX}{e.source}" for e in workload.volumes))
+def without_setting_marks(workload: Workload) -> Workload:
+    """Return a workload without the labels that a manifest expresses by other keys."""
+    caches = (f"{CACHE_LABEL_PREFIX}{each.source}" for each in workload.volumes)
+    return without_labels(workload, WRITTEN_FAILOVER_LABEL, *caches)
 
 
 def with_leave_data(workload: Workload, nodes: Iterable[str]) -> Workload:

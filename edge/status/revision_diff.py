@@ -290,7 +290,7 @@ def _entries(value: object) -> Iterator[tuple[str, object]]:
     elif isinstance(value, Collect):
         yield from ((key, each) for key, each in msgspec.structs.asdict(value).items() if each)
     elif isinstance(value, Workload):
-        yield from msgspec.structs.asdict(control_labels.without_cache_marks(value)).items()
+        yield from msgspec.structs.asdict(control_labels.without_setting_marks(value)).items()
     elif isinstance(value, msgspec.Struct):
         yield from msgspec.structs.asdict(value).items()
     elif isinstance(value, Mapping):

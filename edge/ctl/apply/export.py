@@ -103,7 +103,7 @@ def _file_names(prefix: str, targets: Iterable[str]) -> dict[str, str]:
 
 
 def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
-    unmarked = control_labels.without_cache_marks(workload)
+    unmarked = control_labels.without_setting_marks(workload)
     table: dict[str, Any] = {"failover": workload.failover} | msgspec.to_builtins(unmarked)
     table = {key: value for key, value in table.items() if key not in KEYS_NOT_WRITTEN}
     table.pop("backup", None)
