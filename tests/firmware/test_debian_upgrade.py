@@ -67,6 +67,7 @@ secrets = {{{{ password = "$POSTGRES_PASSWORD" }}}}
 ports = ["{{port}}:5432"]
 volumes = ["data:{postgres_image.DATA}"]
 health = {{{{ tcp = ":5432", every = "20s", start_period = "15m" }}}}
+failover = "available"
 replicate = {{{{ every = "30s", failover_after = "30s", max_lag = "1h" }}}}
 """
 NOTE = """\

@@ -50,7 +50,7 @@ def local_files(lab: Lab, pattern: str) -> list[Path]:
 
 
 def test_vanished_files_return_from_the_local_copy(lab: Lab) -> None:
-    files = Files(lab, "notes", 'replicate = { every = "10s" }\n')
+    files = Files(lab, "notes", 'replicate = { every = "10s" }\nfailover = "none"\n')
     files.write("kept")
     wait(lambda: len(local_files(lab, "*/f")) == 2, "a sync", every=1)
     lab.edgectl("status")
@@ -102,7 +102,8 @@ def test_the_printed_command_undoes_a_bad_migration(lab: Lab, server) -> None:
             name="shop", port=5432, migration=migration, release=release
         )
         manifest = lab.manifest(
-            "shop", re.sub("replicate = .*", backup, text) + versioned_volumes.ROLLOUT
+            "shop",
+            re.sub("replicate = .*\nfailover = .*", backup, text) + versioned_volumes.ROLLOUT,
         )
         return lab.edgectl("deploy", "--yes", "--timeout", "4m", manifest, code=code).stderr
 

@@ -15,8 +15,8 @@ DRAINS_PER_CASE = int(os.environ.get("TUTTI_DRAINS", "50")) // 5
 REPLICATE = 'replicate = { every = "10s" }\n'
 CASES = {
     "anonymous": 'failover = "none"\n',
-    "available": NAMED_VOLUME + 'failover = "available"\n',
-    "strict": NAMED_VOLUME + 'failover = "strict"\n',
+    "named": NAMED_VOLUME,
+    "replicated-none": NAMED_VOLUME + REPLICATE + 'failover = "none"\n',
     "replicated": NAMED_VOLUME + REPLICATE + 'failover = "available"\n',
     "replicated-strict": NAMED_VOLUME + REPLICATE + 'failover = "strict"\n',
 }

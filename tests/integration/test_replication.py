@@ -16,9 +16,8 @@ from tests.support.loaded_database import NAMED_VOLUME, LoadedDatabase
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 NODES = ("n1", "n2", "n3")
-REPLICATED = (
-    NAMED_VOLUME + 'replicate = { every = "10s", failover_after = "5s", max_lag = "60s" }\n'
-)
+AVAILABLE = NAMED_VOLUME + 'failover = "available"\n'
+REPLICATED = AVAILABLE + 'replicate = { every = "10s", failover_after = "5s", max_lag = "60s" }\n'
 PAUSE_REPEATEDLY = """
 import pathlib, time
 from edge.errors import TemporaryError
@@ -102,7 +101,7 @@ def test_neighbour_takes_over_without_the_hub(lab: Lab, shop: LoadedDatabase) ->
 
 
 def test_short_power_cut_loses_nothing(lab: Lab, shop: LoadedDatabase) -> None:
-    shop.deploy(NAMED_VOLUME + 'replicate = { every = "10s", failover_after = "2m" }')
+    shop.deploy(AVAILABLE + 'replicate = { every = "10s", failover_after = "2m" }')
     with shop.under_load():
         node = shop.node()
         lab.lab("kill", node)

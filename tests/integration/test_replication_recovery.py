@@ -19,6 +19,7 @@ MANIFEST = """name = "{name}"
 image = "REGISTRY/web:1"
 volumes = ["left:/left", "right:/right"]
 replicate = {{ every = "10s", failover_after = "{failover_after}" }}
+failover = "available"
 """
 
 

@@ -42,6 +42,7 @@ command = ["sh", "-c", 'echo $PW >/d/index.html; exec httpd -f -p 80 -h /d']
 ports = ["8080:80"]
 volumes = ["data:/d"]
 secrets = { pw = "$PW" }
+failover = "available"
 replicate = { every = "10s", failover_after = "60s" }
 """
 SET_SECRET = ("secret", "set", "till/pw", "--from-file", "-", "--yes")

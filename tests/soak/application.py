@@ -145,11 +145,12 @@ def _adapt_database(workloads: dict, fleet: Fleet, settings: Settings) -> None:
     database["replicate"]["every"] = SYNC_INTERVAL * fleet.slowdown
     database["replicate"]["failover_after"] = settings.failover_after * fleet.slowdown
     if len(fleet.devices) == 1:
-        del database["replicate"]
+        del database["replicate"], database["failover"], database["lease"]
     # An emulated device needs most of a minute to run one container.
     schedule = "* * * * *" if fleet.slowdown <= BACKUP_SLOWDOWN_MAX else "0 2 * * *"
+    shared_keys = ("image", "every", "failover", "lease", "volumes")
     workloads["backup"] = {
-        **{key: database[key] for key in ("image", "every", "failover", "lease", "volumes")},
+        **{key: database[key] for key in shared_keys if key in database},
         "command": ["sh", "-ec", BACKUP_SCRIPT],
         "secrets": workloads.pop("report")["secrets"],
         "needs": ["db"],
@@ -161,8 +162,9 @@ def _split(shop: dict, web: str) -> dict[str, dict]:
     """Move the database into a deployment that the web service calls; return both manifests."""
     workloads = {name: shop["workload"].pop(name) for name in DATABASE_WORKLOADS}
     for workload in workloads.values():
-        del workload["every"], workload["lease"]
-        workload["failover"] = "available"
+        del workload["every"]
+        workload.pop("lease", None)
+        workload["failover"] = "available" if "replicate" in workloads["db"] else "none"
     workloads["db"]["accepts"] = [f"shop/{name}" for name in NAMES["shop"]]
     del workloads["db"]["volumes"]  # `together` alone must replicate the backups
     shop["workload"][web] |= {"needs": [], "calls": ["db/db"]}

@@ -104,4 +104,5 @@ def test_the_two_device_shop_differs_only_in_its_failover():
     for workload in expected["workload"].values():
         workload.pop("failover", None)
         workload.pop("lease", None)
+    expected["workload"]["db"]["failover"] = "available"
     assert tomli.loads((EXAMPLE / "two-devices.toml").read_text()) == expected

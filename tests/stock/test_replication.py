@@ -31,6 +31,7 @@ ports = ["5432:5432"]
 publish = "site"
 volumes = ["data:{postgres_image.DATA}"]
 health = {{ tcp = ":5432", start_period = "10m" }}
+failover = "available"
 replicate = true
 """
 BOOT_ID = "cat /proc/sys/kernel/random/boot_id"

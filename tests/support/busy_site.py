@@ -34,7 +34,11 @@ publish = "site"
 health = {{ http = "http://:80/healthz" }}
 """
 DATA = 'volumes = ["data:/data"]\nreplicate = { every = "10s", max_lag = "1h" }\n'
-SETTINGS = {"web": "", "av": DATA, "st": f'{DATA}failover = "strict"\n'}
+SETTINGS = {
+    "web": "",
+    "av": f'{DATA}failover = "available"\n',
+    "st": f'{DATA}failover = "strict"\n',
+}
 
 
 @contextmanager

@@ -54,7 +54,7 @@ DATA = 'volumes = ["data:/data"]\n'
 REPLICATE = f'replicate = {{ every = {SYNC_INTERVAL}, failover_after = "5s", max_lag = "1h" }}\n'
 SETTINGS = {
     "web": SITE_WIDE,
-    "av": f"{SITE_WIDE}{DATA}{REPLICATE}",
+    "av": f'{SITE_WIDE}{DATA}{REPLICATE}failover = "available"\n',
     "st": f"""{SITE_WIDE}{DATA}{REPLICATE}failover = "strict"
 health = {{ http = "http://:80/healthz" }}
 env = {{ WITNESS = "WITNESS_ADDRESS" }}

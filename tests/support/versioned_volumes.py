@@ -20,6 +20,7 @@ serves = [5432]
 volumes = ["data:{postgres_image.DATA}"]
 health = {{{{ tcp = ":5432", every = "1s", start_period = "2m" }}}}
 replicate = {{{{ every = "1m", failover_after = "1h" }}}}
+failover = "available"
 
 [workload.migrate]
 image = "REGISTRY/{postgres_image.NAME}"
