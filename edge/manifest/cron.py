@@ -26,7 +26,9 @@ def to_numeric(value: object) -> str:
     text = " ".join(scalars.parse_text(value, scalars.MAX_SHORT_TEXT_CHARS).split())
     if text.lower() == "@reboot":
         advice = "a schedule needs a time; workloads without `run` start at every boot"
-        raise scalars.invalid_value_error(text, f"{advice}, and run = {{}} runs once per revision")
+        raise scalars.invalid_value_error(
+            text, f"{advice}, and run = {{}} runs once after a deploy"
+        )
     if text.startswith("@"):
         if text.lower() not in MACROS:
             advice = f"write five cron fields, or one of {', '.join(MACROS)}"

@@ -103,7 +103,7 @@ def is_unaffected(
     """Return whether an update leaves a replica, its group and its local dependencies unchanged.
 
     ``local`` has the workloads that run on the device. A run-once job is always affected, because
-    it runs again in each revision.
+    it runs again unless it has succeeded with the same programs.
     """
     workloads = new.workloads_by_name
     if name not in workloads or dependencies.is_run_once_job(name, workloads):

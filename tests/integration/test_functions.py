@@ -197,7 +197,7 @@ def test_function_cannot_subscribe_to_a_broker_it_may_not_call(lab: Lab) -> None
     spy = LABELS.replace('"labels"', '"spy"').replace("//broker/", f"//{address}/")
     lab.edgectl("deploy", lab.manifest("spy", spy), "--timeout", "10s", code=None)
     wait_for("spy", "may not connect")
-    lab.edgectl("delete", "spy")
+    lab.edgectl("delete", "spy", "--yes")
     closed = SITE.replace('accepts = ["labels/print"]', "")
     lab.edgectl("deploy", lab.manifest("site", closed), "--yes")
     wait_for("labels", "may not call")
@@ -229,7 +229,7 @@ def test_function_logs_in_with_a_secret_and_runs_a_retained_message_once(lab: La
     assert len(lab.rows("runs", "door")) == 2
     shown = (lab.edgectl(*words).stdout for words in (["show", "door"], ["events"]))
     assert site_broker.PASSWORD not in "".join((*shown, lab.logs()))
-    lab.edgectl("delete", "door")
+    lab.edgectl("delete", "door", "--yes")
 
 
 def test_function_reads_the_request_of_a_chunked_webhook(lab: Lab) -> None:

@@ -194,7 +194,7 @@ def test_device_that_was_off_drops_a_deleted_deployment_and_a_removed_secret(tmp
         assert stored_values()
         lab.lab("kill", "n1")
         add_operator(lab, "anna").edgectl("delete", "promo")
-        lab.edgectl("secret", "remove", "shop/pw")
+        lab.edgectl("secret", "remove", "--yes", "shop/pw")
         lab.edgectl("operator", "remove", "anna")
         lab.lab("boot", "n1")
         wait(lambda: "refused" in lab.edgectl("events", "-o", "json").stdout, "the rejection")

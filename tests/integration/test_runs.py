@@ -46,6 +46,50 @@ def test_job_runs_once_per_revision(lab: Lab) -> None:
     lab.edgectl("delete", "migrate")
 
 
+SALES = """
+name = "sales"
+
+[workload.web]
+image = "REGISTRY/web:VERSION"
+stop_after = "1s"
+
+[workload.import]
+image = "REGISTRY/web:1"
+command = ["sh", "-c", "true"]
+run = {}
+"""
+
+
+@pytest.mark.long
+def test_only_a_changed_program_repeats_a_finished_job(lab: Lab) -> None:
+    def deploy(version: str) -> None:
+        lab.edgectl("deploy", lab.manifest("sales", SALES.replace("VERSION", version)))
+
+    def runs() -> list[str]:
+        return [each["run"] for each in lab.rows("runs", "sales")]
+
+    def device() -> str:
+        return next(e["node"] for e in lab.rows("ps", "sales") if e["workload"] == "import")
+
+    deploy("1")
+    lab.edgectl("stop", "sales/web")
+    lab.edgectl("start", "sales/web")
+    lab.edgectl("scale", "sales/web", "2")
+    assert wait(runs, "the first run") == ["sales/import@r1"]
+    lab.edgectl("move", "sales/import", "--to", next(e for e in NODES if e != device()))
+    node = device()
+    lab.edgectl("stop", "sales")
+    lab.edgectl("node", "cordon", node)
+    lab.edgectl("start", "sales")
+    lab.edgectl("node", "uncordon", node)
+    assert device() != node
+    deploy("1")
+    deploy("2")
+    wait(lambda: "sales/import@r9" in runs(), "the run for the new program")
+    assert sorted(runs()) == ["sales/import@r1", "sales/import@r9"]
+    lab.edgectl("delete", "sales")
+
+
 def test_failing_job_is_retried_up_to_its_limit(lab: Lab) -> None:
     program = 'echo "try $EDGE_ATTEMPT" | busybox tee -a /data/tries; exit 3'
     more = 'run = { retries = 1 }\nvolumes = ["data:/data"]'
@@ -139,7 +183,7 @@ def test_caller_of_a_stopped_function_gets_an_error(lab: Lab) -> None:
         wait(lambda: lab.rows("ps", "slow")[0]["state"] == "running", "the attempt to start")
         lab.edgectl("stop", "slow")
         assert status.result() == "503"
-    lab.edgectl("delete", "slow")
+    lab.edgectl("delete", "slow", "--yes")
 
 
 EVENING = """

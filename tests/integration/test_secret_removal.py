@@ -32,11 +32,11 @@ def test_value_leaves_hub_and_device_for_good_and_can_be_set_again(shop):
     device = shop.stage.puppets["n1"]
     set_secret(shop.site, "till/card")
     shop.ec("deploy", shop.manifest("till", "card"), "--yes")
-    shop.ec("secret", "remove", "till/card", code=1)
+    shop.ec("secret", "remove", "--yes", "till/card", code=1)
     old = values_on_hub("till/card")
     assert len(old) == 2
     shop.ec("deploy", shop.manifest("till"))
-    shop.ec("secret", "remove", "till/card")
+    shop.ec("secret", "remove", "--yes", "till/card")
     shop.site.until("the device drops it", lambda: not device.secrets)
     assert not values_on_hub("till/card")
     assert not shop.rows("secret", "list")
@@ -46,30 +46,30 @@ def test_value_leaves_hub_and_device_for_good_and_can_be_set_again(shop):
             fleet.hub.submit_signed_documents([data])
     entry = json.loads(shop.ec("audit", "-o", "json").stdout.splitlines()[-1])
     assert (entry["subject"], entry["detail"]) == ("secret/till/card", "deleted")
-    shop.ec("secret", "remove", "till/card", code=3)
+    shop.ec("secret", "remove", "--yes", "till/card", code=3)
     set_secret(shop.site, "till/card", b"2")
     shop.ec("deploy", shop.manifest("till", "card"))
     assert device.secrets == {"till/card": b"2"}
     shop.ec("delete", "till")
-    shop.ec("secret", "remove", "till/card")
+    shop.ec("secret", "remove", "--yes", "till/card")
     assert not values_on_hub("till/card")
 
 
 def test_scoped_operator_removes_only_the_secrets_of_the_scope(shop):
     bob = shop.operator("bob", "--site", "lab")
     set_secret(shop.site, "wide/pin")
-    bob.edgectl("secret", "remove", "wide/pin", code=4)
+    bob.edgectl("secret", "remove", "--yes", "wide/pin", code=4)
     assert values_on_hub("wide/pin")
     for remover in (shop.site, bob):
         set_secret(bob, "own/pin")
-        remover.edgectl("secret", "remove", "own/pin")
+        remover.edgectl("secret", "remove", "--yes", "own/pin")
         assert not values_on_hub("own/pin")
 
 
 def test_removes_a_secret_that_this_machine_cannot_verify(shop):
     set_secret(shop.operator("anna"), "left/pin")
     shop.ec("operator", "remove", "anna")
-    shop.ec("secret", "remove", "left/pin")
+    shop.ec("secret", "remove", "--yes", "left/pin")
     assert not values_on_hub("left/pin")
 
 
@@ -79,6 +79,6 @@ def test_refuses_while_an_offline_device_runs_a_revision_with_the_secret(shop):
     shop.ec("deploy", shop.manifest("kiosk", "pin"), "--yes")
     shop.stage.lose("n2")
     shop.ec("deploy", shop.manifest("kiosk"), "--timeout", "2s", code=None)
-    shop.ec("secret", "remove", "kiosk/pin", code=1)
+    shop.ec("secret", "remove", "--yes", "kiosk/pin", code=1)
     shop.ec("node", "revoke", "n2", "--yes")
-    assert "n2" in shop.ec("secret", "remove", "kiosk/pin").stderr
+    assert "n2" in shop.ec("secret", "remove", "--yes", "kiosk/pin").stderr

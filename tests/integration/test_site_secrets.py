@@ -59,7 +59,7 @@ def test_only_the_named_or_changed_values_are_replaced(shop):
     before = stored(shop)
     set_value(shop.site, "shop/pw", code=1)
     set_value(shop.site, "shop/pw", "--node", "a1", code=1)
-    shop.ec("secret", "remove", "shop/pw", "--site", "lab", code=1)
+    shop.ec("secret", "remove", "--yes", "shop/pw", "--site", "lab", code=1)
     (shop.site.folder / "keys/a2.txt").write_text("new")
     shop.ec("secret", "set", "shop/key", "--from-folder", str(shop.site.folder / "keys"))
     assert "shop-1" not in set_value(shop.site, "shop/pw", "--site", "lab", "--wait")
@@ -109,7 +109,7 @@ def test_per_is_added_only_once_each_site_has_a_value(shop):
     assert "kiosk/pin --site lab" in shop.ec("deploy", str(path), "--yes", code=1).stderr
     set_value(shop.site, "kiosk/pin", "--site", "lab")
     shop.ec("deploy", str(path), "--yes")
-    shop.ec("secret", "remove", "kiosk/pin")
+    shop.ec("secret", "remove", "--yes", "kiosk/pin")
     assert received(shop, "n1", "kiosk/pin~lab") == b"1"
 
 
@@ -123,7 +123,7 @@ def test_update_is_refused_if_a_running_replica_would_lack_its_value(shop):
 def test_closed_site_loses_its_value_and_none_is_generated_over_it(shop):
     before = stored(shop)
     assert "shop/pw~shop-2" in shop.ec("node", "revoke", "b1", "--yes").stderr
-    shop.ec("secret", "remove", "shop/pw", "--site", "shop-2")
+    shop.ec("secret", "remove", "--yes", "shop/pw", "--site", "shop-2")
     shop.ec("secret", "generate", "shop/pw", "--site", "shop-2", code=1)
     assert before.keys() - stored(shop).keys() == {"shop/pw~shop-2"}
 

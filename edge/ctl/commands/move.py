@@ -6,8 +6,10 @@ import click
 
 from edge.api.nodes import ReplicaRow
 from edge.ctl.actions import devices as device_actions
+from edge.ctl.commands.shared import confirmation
 from edge.ctl.deploy import reattach, submission
 from edge.ctl.deploy.planning import planner
+from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.fleet.snapshot import DEVICE_DOCUMENT_PREFIXES, FleetStatus
 from edge.ctl.options import (
@@ -16,6 +18,7 @@ from edge.ctl.options import (
     GlobalOptions,
     deployment_argument,
     global_options,
+    yes_option,
 )
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, node_not_found, not_found
@@ -45,8 +48,9 @@ from edge.util.text_utils import join_truncated
     type=DURATION_PARAM,
     help="How long to wait. By default, there is no limit while data is moving.",
 )
+@yes_option
 @global_options
-def move(opts: GlobalOptions, name: str, target: str, timeout: float | None) -> None:
+def move(opts: GlobalOptions, name: str, target: str, timeout: float | None, *, yes: bool) -> None:
     """Move a replica to another device, with its data.
 
     NAME is a deployment (shop), a workload (shop/db) or a replica (shop/db.1). Jobs that share its
@@ -82,10 +86,12 @@ def move(opts: GlobalOptions, name: str, target: str, timeout: float | None) -> 
             _check_move(snapshot, unit, target)
             if not move_checks.has_data(snapshot, unit):
                 _check_updated(snapshot, rows, unit)
-                _move_without_data(fleet, unit[0], target, timeout)
+                _move_without_data(fleet, unit[0], target, timeout, is_yes=yes)
                 terminal.print_message(f"{subject}: moved to {target}")
                 return
-            tracker = _request_data_move(fleet, rows, unit, source, target)
+            draft = reattach.prepare_data_move(fleet, unit, target)
+            _confirm_and_submit(fleet, draft, is_yes=yes)
+            tracker = _track_data_move(draft, rows, unit, source, target)
             revision = tracker.requests[source]
         tracker.jobs = jobs
         tracker.receipts = receipts.Receipts(
@@ -193,20 +199,28 @@ def _check_updated(fleet: PlacementSnapshot, rows: FleetStatus, unit: Sequence[S
             )
 
 
-def _move_without_data(fleet: Fleet, slot: Slot, target: str, timeout: float | None) -> None:
+def _confirm_and_submit(fleet: Fleet, draft: PreparedDeploy, *, is_yes: bool) -> None:
+    confirmation.check_repeated_jobs(draft, is_yes=is_yes)
+    if draft.repeated_jobs:
+        terminal.print_message(f"warning: {draft.repeated_jobs}")
+        terminal.confirm_or_abort("Move it anyway?", is_yes=is_yes)
+    submission.sign_and_submit_deploy(fleet, draft)
+
+
+def _move_without_data(
+    fleet: Fleet, slot: Slot, target: str, timeout: float | None, *, is_yes: bool
+) -> None:
     problem = f"cannot move {slot} to {target}"
     draft = reattach.prepare_reassignment(fleet, slot, target, problem)
-    submission.sign_and_submit_deploy(fleet, draft)
+    _confirm_and_submit(fleet, draft, is_yes=is_yes)
     steps = deploy_steps(draft.deployment, allow_unplaced=True, moved_slot=slot)
     steps.append(Reassignment(deployment=draft.deployment, slot=slot, target=target))
     watch.wait_for_revision(fleet, steps, timeout)
 
 
-def _request_data_move(
-    fleet: Fleet, rows: FleetStatus, unit: Sequence[Slot], source: str, target: str
+def _track_data_move(
+    draft: PreparedDeploy, rows: FleetStatus, unit: Sequence[Slot], source: str, target: str
 ) -> MoveTracker:
-    draft = reattach.prepare_data_move(fleet, unit, target)
-    submission.sign_and_submit_deploy(fleet, draft)
     return MoveTracker(
         requests={source: draft.deployment.version},
         moving={*unit},

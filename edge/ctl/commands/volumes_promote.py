@@ -120,6 +120,7 @@ def prepare_promotion(fleet: Fleet, request: PromoteVolumeRequest, node: str) ->
     draft = None
     if workload.failover == "none" and replica.node != node:
         draft = reattach.prepare_reassignment(fleet, replica.slot, node, problem)
+        notes += filter(None, [draft.repeated_jobs])
     return PreparedPromotion(
         request=request,
         node=node,

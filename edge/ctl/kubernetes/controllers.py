@@ -75,8 +75,8 @@ def _translate_job(deployment: DeploymentDraft, pod: PodDraft) -> None:
     for workload in (*later, *pod.sidecars):
         workload.set_value("run", dict(limits), spec)
     if first.table["run"].keys().isdisjoint({"at", "called"}):
-        first.comment("run", "Unlike a Kubernetes Job, this runs again at each revision.")
-        deployment.report.note(f"{pod.name} runs again at each revision")
+        first.comment("run", "Unlike a Kubernetes Job, this runs again when a program changes.")
+        deployment.report.note(f"{pod.name} runs again when a program changes")
 
 
 def _trigger(deployment: DeploymentDraft, pod: PodDraft, first: WorkloadDraft) -> dict[str, object]:
@@ -100,7 +100,7 @@ def _chain_init_jobs(deployment: DeploymentDraft, pod: PodDraft) -> None:
         for job in pod.init_jobs:
             job.set_value("run", {"retries": INIT_RETRIES}, at)
         first = pod.init_jobs[0]
-        first.comment("run", "Runs once for each revision, with its own IP address.")
+        first.comment("run", "Runs once for each update, with its own IP address.")
         first.comment("run", INIT_JOB_ADVICE)
     if (pod.is_job or len(pod.init_jobs) > 1) and not pod.is_per_device:
         deployment.together_reasons.append(f"the jobs of {pod.name} run in order")

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from msgspec import Struct
 
+from edge import control_labels
 from edge.api.deployments import RolloutRow
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.output import tables
@@ -71,11 +72,9 @@ def affected_writers(
 
 
 def _changed_workloads(failed: Deployment, earlier: Sequence[Deployment]) -> list[Workload]:
-    return [
-        workload
-        for workload in failed.workloads
-        if any(workload != each.workloads_by_name.get(workload.name) for each in earlier)
-    ]
+    plain = control_labels.without_counted_runs
+    before = [list(map(plain, each.workloads)) for each in earlier]
+    return [e for e in failed.workloads if any(plain(e) not in each for each in before)]
 
 
 def has_spared_leaders(

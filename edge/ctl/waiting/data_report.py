@@ -271,4 +271,5 @@ def _last_working_revision(fleet: Fleet, newest: Deployment, failed: int) -> Dep
 
 
 def _content(revision: Deployment) -> list[Workload]:
-    return list(map(control_labels.without_move_requests, revision.workloads))
+    workloads = map(control_labels.without_counted_runs, revision.workloads)
+    return list(map(control_labels.without_move_requests, workloads))

@@ -140,4 +140,4 @@ def _trigger(run: Run, before: Sequence[Dependency]) -> str:
         return f"for each message of {run.topic}"
     if run.http:
         return f"for each POST to port {run.http}"
-    return "when called" if run.called else "once for each revision"
+    return "when called" if run.called else "once for each update"

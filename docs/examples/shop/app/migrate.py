@@ -1,4 +1,4 @@
-"""Applies each file in migrations/ once. This job runs again for every revision."""
+"""Applies each file in migrations/ once. This job runs again when a program changes."""
 
 from pathlib import Path
 

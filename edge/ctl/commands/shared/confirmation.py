@@ -93,6 +93,17 @@ def _auto_placed_data(draft: PreparedDeploy) -> list[ReplicaChange]:
     ]
 
 
+def check_repeated_jobs(draft: PreparedDeploy, *, is_yes: bool) -> None:
+    """Raise if an older device would repeat a finished job, and nobody can confirm that.
+
+    On a terminal, the caller shows the plan's warning and asks.
+    """
+    if draft.repeated_jobs and not (is_yes or terminal.is_interactive()):
+        problem = f"cannot change {draft.plan.name}: {draft.repeated_jobs}"
+        advice = "run `edgectl upgrade` first, or confirm with --yes"
+        raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}")
+
+
 def confirm_deploy(
     draft: PreparedDeploy, *, is_yes: bool, is_shown: bool = False, is_wide: bool = False
 ) -> None:
@@ -102,6 +113,7 @@ def confirm_deploy(
     the preview's notes and warnings are printed. ``is_shown`` prints the changes in any case, for a
     command that has no manifest. ``is_wide`` prints the whole preview.
     """
+    check_repeated_jobs(draft, is_yes=is_yes)
     is_asked = draft.plan.is_new_version and not is_yes and terminal.is_interactive()
     if is_wide or (is_asked and draft.before is None):
         lines = plan_text.format_plan(draft.plan).splitlines()

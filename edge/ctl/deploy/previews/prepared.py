@@ -31,6 +31,8 @@ class PreparedDeploy(msgspec.Struct, frozen=True, kw_only=True):
     """The ``deployment/name`` of each secret whose value the Compose file changes."""
     has_failed: bool = False
     """Whether the revision is unchanged although it failed for some replicas."""
+    repeated_jobs: str = ""
+    """The plan's warning about the finished jobs that an older device would run again, or ""."""
     continues_rollout: bool = False
     """Whether the revision is only a hold or a stop, and takes over an unfinished rollout."""
     inherited_control: Control | None = None

@@ -68,7 +68,8 @@ def scale_workload(workload: Workload, count: int) -> Workload:
 
 def without_overrides(workload: Workload) -> Workload:
     """Return the workload as its manifest defined it."""
-    return _restore_settings(start_workload(workload), SCALED_LABEL)
+    original = _restore_settings(start_workload(workload), SCALED_LABEL)
+    return control_labels.without_counted_runs(original)
 
 
 def copy_overrides(current: Deployment, workloads: Sequence[Workload]) -> tuple[Workload, ...]:
@@ -102,10 +103,9 @@ def summarise_overrides(deployment: Deployment) -> str:
 
 
 def without_records(deployment: Deployment) -> Deployment:
-    """Return a revision without the labels that record its overrides, for display."""
-    workloads = (
-        control_labels.without_labels(e, STOPPED_LABEL, SCALED_LABEL) for e in deployment.workloads
-    )
+    """Return a revision without the labels that record its overrides and runs, for display."""
+    plain = map(control_labels.without_counted_runs, deployment.workloads)
+    workloads = (control_labels.without_labels(e, STOPPED_LABEL, SCALED_LABEL) for e in plain)
     return replace(deployment, workloads=tuple(workloads))
 
 

@@ -7,7 +7,10 @@ first (`hub.rollouts.workload_canaries`).
 
 from collections.abc import Iterable
 
+from msgspec.structs import replace
+
 from edge import substitution
+from edge.ctl.deploy.revisions import finished_jobs
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.placement import NodeView, filters
@@ -22,6 +25,7 @@ def count_unchanged_waves(old: Deployment, new: Deployment, hosts: Iterable[Node
     """
     if new.rollout is None or new.fallback != old.version:
         return 0
+    old, new = (replace(e, workloads=finished_jobs.without_labels(e.workloads)) for e in (old, new))
     if (old.together, old.scope) != (new.together, new.scope) or old.workloads == new.workloads:
         return 0
     wave_of = finder(new.name, new.rollout)

@@ -12,7 +12,7 @@ def keep_job_timeouts(request: DeployRequest, fleet: Fleet) -> StepResult:
     """Keep the 24-hour timeout that Tutti 0.3.0 gave Compose jobs with ``restart: on-failure``.
 
     Such jobs now have no timeout by default. The old one is kept only if nothing else changes,
-    because a new revision just to remove it would run every run-once job again.
+    because an unchanged file must not create a revision.
     """
     before = fleet.snapshot.deployment(request.name) if request.implied_timeouts else None
     if before is None:
