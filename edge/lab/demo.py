@@ -208,7 +208,7 @@ def _deploy(demo: DemoSession) -> None:
 def _secret(demo: DemoSession) -> None:
     _narrate("3. Set a secret: edgectl encrypts it for only the devices that use it.")
     demo.run_edgectl("node", "label", "n1", "role=sensor")
-    args = ("secret", "set", "sensor/token", "--from-file", "-", "--yes")
+    args = ("secret", "set", "sensor/token", "--from-file", "-")
     demo.run_edgectl(*args, stdin=DEMO_SECRET)
     demo.run_edgectl("deploy", "sensor.toml", "--yes")
     read = f"podman exec {_container('sensor')} cat /run/secrets/token"
@@ -236,7 +236,6 @@ def _deploy_shop(demo: DemoSession) -> str:
     _narrate("5. Deploy a shop app: its sales are in SQLite, and a neighbour keeps a copy.")
     _write_till_image(demo.folder / "till")
     demo.run_lab_command("image", "till", "till:1", "--command=/init")
-    demo.run_edgectl("node", "approve", *DEVICES)
     demo.run_edgectl("plan", "shop.toml")
     demo.run_edgectl("deploy", "shop.toml", "--yes")
     owner = _find_holder(demo)

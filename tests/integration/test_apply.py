@@ -57,8 +57,6 @@ def versions(lab: Lab) -> dict[str, int]:
 
 
 def test_applies_labels_and_manifests_and_is_idempotent(lab: Lab, folder: Path) -> None:
-    output = lab.edgectl("apply", str(folder), "--exit-code", code=1).stderr
-    assert "not approved yet" in output
     lab.edgectl("apply", str(folder), "--yes", "--exit-code", code=2)
     assert versions(lab) == {"clock": 1, "web": 1}
     for node, table in (("n1", "1"), ("n2", "2")):

@@ -262,11 +262,10 @@ def test_reports_a_secret_that_is_not_set(scenario):
 
 
 def test_a_secret_reaches_the_devices_that_need_it(scenario):
-    """Setting the secret approves those devices."""
     scenario.ec("node", "label", "n3", "role=spare")
-    words = ("secret", "set", "sensor/token", "--from-file", "-", "--yes")
-    done = scenario.ec(*words, given=VALUE)
-    assert "approved n1" in done.stderr
+    scenario.ec("node", "approve", "n1", "n2")
+    words = ("secret", "set", "sensor/token", "--from-file", "-")
+    scenario.ec(*words, given=VALUE)
 
     def has_it():
         held = {name: scenario.device(name).secrets for name in NODES}

@@ -37,7 +37,7 @@ DB_SLOT = "shop/db.1"
 
 @pytest.fixture(scope="module")
 def lab(tmp_path_factory):
-    shape = ("--site", "shop:2,factory:1", "--proxy", "factory")
+    shape = ("--site", "shop:2,factory:1", "--proxy", "factory", "--no-approve")
     with labs.lab(tmp_path_factory.mktemp("network"), *shape) as made:
         made.edgectl("deploy", made.manifest("shop", DB), "--yes", "--timeout", "5m")
         made.edgectl("node", "approve", "n1", "n3")

@@ -13,7 +13,7 @@ WORKLOAD = 'name = "{}"\n[workload.w]\nimage = "REGISTRY/web:1"\n{}'
 
 @pytest.fixture(scope="module")
 def lab(tmp_path_factory):
-    with labs.lab(tmp_path_factory.mktemp("advice"), "--nodes", "2") as made:
+    with labs.lab(tmp_path_factory.mktemp("advice"), "--nodes", "2", "--no-approve") as made:
         yield made
 
 

@@ -15,14 +15,15 @@ SET = ("secret", "set", "till/card", "--from-file", "-")
 
 
 def test_first_approval_needs_confirmation(shop):
-    """Without a terminal it needs --yes; the secret's value is kept meanwhile."""
+    """Without a terminal it needs `node approve`; the secret's value is kept meanwhile."""
     shop.ec("deploy", shop.manifest("till", "card"), code=6)
-    done = shop.ec(*SET, given=b"1", code=1)
+    done = shop.ec(*SET, "--yes", given=b"1", code=1)
     id_of_n1 = shop.stage.puppets["n1"].id
     assert f"n1 at lab: {id_of_n1}, joined 20" in done.stderr
     assert "n1 did not get till/card: it is not approved" in done.stderr
     assert shop.held("n1") == {"n1": {}}
-    shop.ec("secret", "sync", "--yes")
+    shop.ec("node", "approve", "n1")
+    shop.ec("secret", "sync")
     shop.site.until("n1 holds it", lambda: shop.held("n1")["n1"] == {"till/card": b"1"})
 
 

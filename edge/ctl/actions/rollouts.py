@@ -59,7 +59,7 @@ def submit_control(fleet: Fleet, prepared: PreparedControl) -> None:
 
 
 def prepare_undo(
-    fleet: Fleet, name: str, to: int | None, *, is_yes: bool, is_now: bool = False
+    fleet: Fleet, name: str, to: int | None, *, is_now: bool = False
 ) -> PreparedDeploy:
     """Prepare a new revision of a deployment that has the content of an earlier revision."""
     newest = fleet.snapshot.require_deployment(name)
@@ -83,7 +83,6 @@ def prepare_undo(
         ),
         is_forced=number == newest.version,
         is_now=is_now,
-        is_yes=is_yes,
     )
     draft = pipeline.prepare_deploy(fleet, content)
     if is_now:

@@ -90,13 +90,12 @@ def _device_secrets(documents: Sequence[Document]) -> list[Secret]:
     return [each for each in copies if not each.recipient.startswith(OPERATOR_PREFIX)]
 
 
-def compute_changes(  # noqa: PLR0913 - four are flags
+def compute_changes(
     fleet: Fleet,
     folder: ManifestFolder,
     *,
     is_pruned: bool = False,
     is_dry: bool = False,
-    is_yes: bool = False,
     is_as_written: bool = False,
 ) -> ChangeSet:
     """Return the changes that would make the fleet match a folder."""
@@ -114,7 +113,7 @@ def compute_changes(  # noqa: PLR0913 - four are flags
         resolve_request(parsed, lookup, rows)
         for parsed, lookup in zip(folder.manifests, lookups, strict=True)
     ]
-    rows, nodes = pipeline.label_devices(fleet, rows, requests, is_yes=is_yes or is_dry)
+    rows, nodes = pipeline.label_devices(fleet, rows, requests, is_dry=is_dry)
     new_voters = tuple(voter_changes.plan_voter_changes(fleet, rows.voters, rows.nodes, nodes))
     addresses = tuple(address_changes.plan_folder_changes(fleet, folder.fleet.addresses))
     drafts = []
@@ -126,7 +125,6 @@ def compute_changes(  # noqa: PLR0913 - four are flags
             set=folder.fleet.set,
             is_as_written=is_as_written,
             is_dry=is_dry,
-            is_yes=is_yes,
         )
         drafts.append(pipeline.fit_and_prepare(fleet, request))
     pruned = _pruned(fleet, folder) if is_pruned else ()

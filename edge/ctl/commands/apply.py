@@ -100,7 +100,7 @@ def apply(  # noqa: PLR0913 - one parameter for each option
         if not has_queried:  # a prefetch opens a new connection
             fleet.prefetch_hub_responses(*paths.deploy_prefetch_paths(fleet.trusted_keys.version))
         change = changeset.compute_changes(
-            fleet, manifest_folder, is_pruned=prune, is_yes=yes, is_as_written=as_written
+            fleet, manifest_folder, is_pruned=prune, is_as_written=as_written
         )
         terminal.print_lines(changeset.format_changes(change))
         fleet_name = fleet.context.fleet

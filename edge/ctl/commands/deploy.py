@@ -136,7 +136,7 @@ def _deploy_once(  # noqa: PLR0913 - the options of `deploy`
         from edge.ctl.deploy import submission
 
         _check_deployable_alone(file, fleet.context.fleet)
-        draft = _prepare(fleet, file, compose, note, is_yes=is_yes)
+        draft = _prepare(fleet, file, compose, note)
         if draft.uploader and file.is_file() and file.with_name("images.lock").is_file():
             from edge.ctl.apply import folder
 
@@ -170,14 +170,12 @@ def _deploy_once(  # noqa: PLR0913 - the options of `deploy`
         opts.print_json({"name": signed.name, "version": signed.version, "replicas": rows})
 
 
-def _prepare(
-    fleet: "Fleet", file: Path, compose: "ComposeOptions", note: str, *, is_yes: bool
-) -> "PreparedDeploy":
+def _prepare(fleet: "Fleet", file: Path, compose: "ComposeOptions", note: str) -> "PreparedDeploy":
     from edge.ctl.commands.shared import confirmation
     from edge.ctl.deploy.loading import deployed_reading, manifests
 
     parsed = manifests.load_manifest(file, deployed_reading.with_lookup(fleet, compose))
-    return confirmation.prepare_with_notices(fleet, parsed, compose, note=note, is_yes=is_yes)
+    return confirmation.prepare_with_notices(fleet, parsed, compose, note=note)
 
 
 @click.command()

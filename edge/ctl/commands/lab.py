@@ -34,6 +34,9 @@ NAME_OPTION_WITH_DEFAULT = click.option(
     shell_complete=make_shell_completer("labs"),
     help="Lab name (default: lab); several labs can run at once.",
 )
+NO_APPROVE_OPTION = click.option(
+    "--no-approve", is_flag=True, help="Leave new devices unapproved, as in a real fleet."
+)
 MACHINE_ARGUMENT = click.argument("machine", shell_complete=make_shell_completer("machines"))
 
 
@@ -73,6 +76,7 @@ def lab() -> None:
     help="Put this site behind an HTTP proxy (Squid), and block its other ways out.",
 )
 @click.option("--no-dashboard", is_flag=True, help="Do not start the dashboard.")
+@NO_APPROVE_OPTION
 @global_options
 def up(  # noqa: PLR0913 - one parameter for each option
     opts: GlobalOptions,
@@ -87,11 +91,12 @@ def up(  # noqa: PLR0913 - one parameter for each option
     profile: str | None,
     proxied_site: str | None,
     no_dashboard: bool,
+    no_approve: bool,
 ) -> None:
     """Start a lab (a test fleet on this machine) and switch to its context.
 
     Other commands then use this lab, unless --name selects another. If the lab already exists, its
-    stopped machines and programs are restarted and its layout is kept.
+    stopped machines and programs are restarted and its layout is kept. New devices are approved.
 
     Set EDGE_NODE_UPLINK to choose the devices' bandwidth profile; the lab remembers it.
     """
@@ -114,7 +119,7 @@ def up(  # noqa: PLR0913 - one parameter for each option
         planned = layout.put_behind_proxy(planned, proxied_site)
     check_context_name_free(planned)
     fleet = LabFleet(LabController(planned), _log)
-    fleet.up(has_dashboard=not no_dashboard)
+    fleet.up(has_dashboard=not no_dashboard, should_approve=not no_approve)
     if profile == layout.BOARD_PROFILE:
         _warn_if_host_is_busy(planned.nodes[0])
     _show(opts, fleet)
@@ -148,13 +153,15 @@ def status(opts: GlobalOptions, name: str | None) -> None:
     "--site", help="The machine's site; a device may start a new one (default: the only site)."
 )
 @click.option("--client", is_flag=True, help="Add a machine that is not part of the fleet.")
-def add(*, name: str | None, site: str | None, client: bool) -> None:
+@NO_APPROVE_OPTION
+def add(*, name: str | None, site: str | None, client: bool, no_approve: bool) -> None:
     """Add a device or a client to a lab, and print its name.
 
-    A device enrols before the command ends. A client (c1, c2, ...) is on the devices' LAN, like a
-    till or a sensor: use `lab exec` to run programs on it, and `lab partition` to separate sites.
+    A device enrols and is approved before the command ends. A client (c1, c2, ...) is on the
+    devices' LAN, like a till or a sensor: use `lab exec` to run programs on it, and `lab partition`
+    to separate sites.
     """
-    machine = _fleet(name).add(site, is_client=client)
+    machine = _fleet(name).add(site, is_client=client, should_approve=not no_approve)
     _log(f"{machine.name} is at site {machine.site}, with the address {machine.address}")
     click.echo(machine.name)
 
@@ -167,13 +174,15 @@ def add(*, name: str | None, site: str | None, client: bool) -> None:
     type=click.Path(path_type=Path, exists=True, dir_okay=False),
     help="Enrol with this file from `edgectl node replace`, and print the new device's ID.",
 )
-def wipe(machine: str, name: str | None, join: Path | None) -> None:
+@NO_APPROVE_OPTION
+def wipe(machine: str, name: str | None, join: Path | None, *, no_approve: bool) -> None:
     """Erase a lab device's disk, and enrol it again under its name.
 
     The device loses its keys, images and volumes, and its injected faults end. It joins like new
-    hardware, through `edgectl token create --replaces`, so the hub must be reachable.
+    hardware, through `edgectl token create --replaces`, so the hub must be reachable. It is
+    approved, except with --join, where `edgectl node replace` does that.
     """
-    device = _fleet(name).wipe(machine, join)
+    device = _fleet(name).wipe(machine, join, should_approve=not no_approve)
     _log(f"{machine} is wiped, and has enrolled again")
     if join:
         click.echo(device)

@@ -102,7 +102,7 @@ def replace_node(opts: GlobalOptions, /, **options: Any) -> None:  # noqa: ANN40
     the name, site, labels, cordon, secrets and vote of the old one.
 
     You can stop the command and run it again later, on any operator's machine. --yes never revokes
-    a replacement without --old-id, and approves only a device that joins while the command waits.
+    a replacement without --old-id, and never approves the new device: a script passes --new-id.
     """
     request = ReplaceRequest(**options)
     with open_fleet(opts.context) as fleet:
@@ -113,14 +113,13 @@ def replace_node(opts: GlobalOptions, /, **options: Any) -> None:  # noqa: ANN40
             former.append(device)
             device = None
         _require_predecessor(fleet, request.name, former)
-        token = ""
         if device is None:
-            token = _revoke_and_invite(fleet, request, former[-1])
+            _revoke_and_invite(fleet, request, former[-1])
             if request.no_wait:
                 terminal.print_message(f"when it has joined, run `{_command(request)}` again")
                 return
             device = _wait_for_enrolment(fleet, request, former)
-        _approve(fleet, request, device, former, token)
+        _approve(fleet, request, device, former)
         _finish(fleet, request, device, former)
 
 
@@ -185,19 +184,19 @@ def _is_outgoing(fleet: Fleet, request: ReplaceRequest, device: EnrolledDevice) 
     return terminal.confirm(f"{device.name} is offline. Replace it again?")
 
 
-def _revoke_and_invite(fleet: Fleet, request: ReplaceRequest, old: EnrolledDevice) -> str:
-    """Revoke the old device if necessary, issue a join token for the new one, and return its ID.
+def _revoke_and_invite(fleet: Fleet, request: ReplaceRequest, old: EnrolledDevice) -> None:
+    """Revoke the old device if necessary, and issue a join token for the new one.
 
     A token that an earlier run wrote to ``--file`` is reused. Earlier tokens stay valid, because a
     device may be on its way to the site with one.
     """
     if request.new_id:  # a device that has an ID has a token too
-        return ""
+        return
     is_revoked = old.name not in fleet.snapshot.devices()
     earlier = _token_in_file(fleet, request)
     if is_revoked and earlier in {e.id for e in replacements.unused_tokens(fleet, old.name)}:
         terminal.print_message(f"{request.file} is still valid; enrol the new device with it")
-        return earlier
+        return
     if not is_revoked:
         _confirm_revocation(fleet, request, old)
         revocation_advice.fetch_advice_input(fleet)
@@ -224,7 +223,6 @@ def _revoke_and_invite(fleet: Fleet, request: ReplaceRequest, old: EnrolledDevic
     else:
         terminal.print_message(f"run this command on the new device {until}:")
         join_file_output.print_join_file(text, token.id)
-    return token.id
 
 
 def _token_in_file(fleet: Fleet, request: ReplaceRequest) -> str:
@@ -292,7 +290,6 @@ def _approve(
     request: ReplaceRequest,
     device: EnrolledDevice,
     former: Sequence[EnrolledDevice],
-    own_token: str,
 ) -> None:
     rejection = f"if it is not yours, run `{_command(request)} --old-id {device.id}`"
     if request.new_id not in {None, device.id}:
@@ -304,7 +301,7 @@ def _approve(
         if was_cordoned:
             _restore_cordon(fleet, device)
         return
-    if not (request.new_id or _is_identity_confirmed(fleet, request, device, own_token)):
+    if not (request.new_id or _is_identity_confirmed(fleet, device)):
         advice = "add --new-id with the ID that `edge-node status` shows on the device"
         raise CommandExit(ExitCode.FAILURE, f"{device.name} is not approved: {advice}; {rejection}")
     if was_cordoned and fleet.was_never_approved(device):
@@ -331,21 +328,12 @@ def _restore_cordon(fleet: Fleet, device: EnrolledDevice) -> None:
     terminal.print_message(f"{device.name}: cordoned, like the old device")
 
 
-def _is_identity_confirmed(
-    fleet: Fleet, request: ReplaceRequest, device: EnrolledDevice, own_token: str
-) -> bool:
-    """Show the new device's ID, and return whether the user approves the device.
-
-    ``own_token`` is the ID of the join token that this command issued. ``--yes`` approves only a
-    device that joined with it, because a hub could admit an attacker's device with a used or
-    expired token.
-    """
+def _is_identity_confirmed(fleet: Fleet, device: EnrolledDevice) -> bool:
+    """Show the new device's ID, and return whether the user approves the device."""
     joined_at = next((row.joined_at for row in fleet.snapshot.nodes() if row.id == device.id), 0.0)
     terminal.print_message(f"new device {approval_prompt.describe_device(device, joined_at)}")
     if why := fleet.bulk_approval_blocker(device):
         terminal.print_message(f"warning: {why}")
-    elif request.yes and device.enrolled.member.voucher == own_token:
-        return True
     question = "Approve it? Compare the ID with `edge-node status` on the device first."
     return terminal.is_interactive() and terminal.confirm(question)
 

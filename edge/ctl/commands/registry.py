@@ -12,7 +12,7 @@ import click
 import msgspec
 
 from edge.ctl.actions import secrets as secret_actions
-from edge.ctl.commands.secret import approve_option, prepare_secret_encryption
+from edge.ctl.commands.secret import ignored_yes_option, prepare_secret_encryption
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.fleet.snapshot import ENROLMENT_PREFIXES
 from edge.ctl.home import contexts
@@ -21,7 +21,7 @@ from edge.ctl.output import terminal
 from edge.ctl.output.exits import not_found
 from edge.ctl.registry.auth_files import DOCKER_HUB_NAMES
 from edge.ctl.secrets import registry_logins
-from edge.ctl.secrets.distribution import SecretDistributor
+from edge.ctl.secrets.distribution import SecretDistributor, require_delivered
 from edge.ctl.secrets.registry_logins import LOGIN_DOCUMENT_PREFIX
 from edge.errors import ConfigError, StoreError, TrustError, Unreachable
 from edge.registry import mirrors
@@ -81,7 +81,7 @@ def registry() -> None:
     help="CA certificate for a registry with a private CA.",
 )
 @click.option("--plain-http", is_flag=True, help="Connect without TLS.")
-@approve_option
+@ignored_yes_option
 @global_options
 def login(  # noqa: PLR0913 - one parameter for each option
     opts: GlobalOptions,
@@ -91,7 +91,6 @@ def login(  # noqa: PLR0913 - one parameter for each option
     password_stdin: bool,
     ca_file: Path | None,
     plain_http: bool,
-    yes: bool,
 ) -> None:
     """Log the fleet's devices in to registry HOST.
 
@@ -114,10 +113,10 @@ def login(  # noqa: PLR0913 - one parameter for each option
         changes["username"] = username or _prompt_username(host)
         changes["password"] = _password(from_stdin=password_stdin)
     with open_fleet(opts.context) as fleet:
-        distributor = prepare_secret_encryption(fleet, prefix=f"{LOGIN_SECRET_PREFIX}/", yes=yes)
+        distributor = prepare_secret_encryption(fleet, prefix=f"{LOGIN_SECRET_PREFIX}/")
         access = msgspec.structs.replace(_current_access(fleet, host), **changes)
         _check(host, access, "add {}")
-        count = _distribute(fleet, distributor, access)
+        count = _distribute(fleet, distributor, access, is_login=True)
         holders = registry_logins.devices_with_login(fleet, host)
     if count and not holders:
         terminal.print_message(f"no deployment uses {host} yet; devices get the login on deploy")
@@ -127,11 +126,9 @@ def login(  # noqa: PLR0913 - one parameter for each option
 @click.argument("host", type=ParsedParam("registry", _parse_registry))
 @click.argument("place", metavar="[MIRROR]", type=REGISTRY_PATH_PARAM, required=False)
 @click.option("--remove", "is_removal", is_flag=True, help="Remove the mirror.")
-@approve_option
+@ignored_yes_option
 @global_options
-def mirror(
-    opts: GlobalOptions, *, host: str, place: str | None, is_removal: bool, yes: bool
-) -> None:
+def mirror(opts: GlobalOptions, *, host: str, place: str | None, is_removal: bool) -> None:
     """Pull images from MIRROR before trying registry HOST, here and on all devices.
 
     MIRROR is a registry that serves the same images, such as cache.example:5000, optionally with a
@@ -141,7 +138,7 @@ def mirror(
     if is_removal == bool(place):
         raise click.UsageError("name the mirror registry, or pass --remove")
     with open_fleet(opts.context) as fleet:
-        distributor = prepare_secret_encryption(fleet, prefix=f"{LOGIN_SECRET_PREFIX}/", yes=yes)
+        distributor = prepare_secret_encryption(fleet, prefix=f"{LOGIN_SECRET_PREFIX}/")
         before = registry_logins.decrypt_logins(fleet).get(host, RegistryAccess(registry=host))
         access = msgspec.structs.replace(before, mirror=None)
         if place:
@@ -185,15 +182,15 @@ def list_registries(opts: GlobalOptions) -> None:
 
 @registry.command()
 @click.argument("host", type=REGISTRY_PATH_PARAM)
-@approve_option
+@ignored_yes_option
 @global_options
-def logout(opts: GlobalOptions, *, host: str, yes: bool) -> None:
+def logout(opts: GlobalOptions, *, host: str) -> None:
     """Remove the login for HOST from all devices.
 
     Containers keep running.
     """
     with open_fleet(opts.context) as fleet:
-        distributor = prepare_secret_encryption(fleet, prefix=f"{LOGIN_SECRET_PREFIX}/", yes=yes)
+        distributor = prepare_secret_encryption(fleet, prefix=f"{LOGIN_SECRET_PREFIX}/")
         before = registry_logins.decrypt_logins(fleet).get(host, RegistryAccess(registry=host))
         access = RegistryAccess(registry=host, mirror=before.mirror)
         if access == before:
@@ -202,11 +199,13 @@ def logout(opts: GlobalOptions, *, host: str, yes: bool) -> None:
     terminal.print_message(f"logged out of {host}")
 
 
-def _distribute(fleet: Fleet, distributor: SecretDistributor, access: RegistryAccess) -> int:
+def _distribute(
+    fleet: Fleet, distributor: SecretDistributor, access: RegistryAccess, *, is_login: bool = False
+) -> int:
     """Encrypt a registry login for the devices that need it, and submit it to the hub.
 
     Registries that use this registry as their mirror are updated too. Returns the number of signed
-    documents submitted.
+    documents submitted. With ``is_login``, raises if an unapproved device needs the login.
     """
     known = registry_logins.decrypt_logins(fleet).values()
     mirrored = [new for e in known if (new := mirrors.access_with_mirror_login(e, access)) != e]
@@ -214,9 +213,12 @@ def _distribute(fleet: Fleet, distributor: SecretDistributor, access: RegistryAc
         _save_mirror(fleet, entry)
     deployments = fleet.permitted_deployments()
     count = 0
+    parts = []
     for entry in (access, *mirrored):
-        changes = registry_logins.replace_registry_login(distributor, entry, deployments)
-        count += secret_actions.submit_secrets(fleet, changes)
+        parts.append(registry_logins.replace_registry_login(distributor, entry, deployments))
+        count += secret_actions.submit_secrets(fleet, parts[-1])
+    if is_login:
+        require_delivered(*parts)
     return count
 
 

@@ -172,7 +172,7 @@ def roll_back(  # noqa: PLR0913 - one parameter for each option
             terminal.confirm_or_abort(f"Finish revision {revision.version} now?", is_yes=yes)
             rollouts.finish_undo(fleet, revision, timeout)
         else:
-            draft = rollouts.prepare_undo(fleet, name, to, is_yes=yes, is_now=is_now)
+            draft = rollouts.prepare_undo(fleet, name, to, is_now=is_now)
             confirmation.confirm_deploy(draft, is_yes=yes, is_shown=True, is_wide=opts.is_wide)
             rollouts.submit_undo(fleet, draft, timeout, is_now=is_now)
             revision = draft.deployment

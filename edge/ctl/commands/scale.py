@@ -366,7 +366,6 @@ def _prepare(
         is_forced=changed.version != newest.version,
         # A dry run seals no secrets. Stopping needs none, so it works without access to them.
         is_dry=request.is_stop,
-        is_yes=request.is_yes,
     )
     fleet.snapshot.require_unchanged(newest, f"cannot {request.verb} {request.target}")
     draft = pipeline.prepare_deploy(fleet, content)

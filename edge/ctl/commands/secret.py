@@ -22,6 +22,7 @@ from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.rollout import current_revision, emergencies, old_revisions
 from edge.ctl.secrets import (
     approval_prompt,
+    distribution,
     eligibility,
     export,
     job_warnings,
@@ -46,7 +47,8 @@ from edge.secrets import secret_values
 from edge.status import rotation_status
 from edge.util.text_utils import closest_match, join_truncated, pluralise
 
-approve_option = click.option("--yes", is_flag=True, help="Approve new devices without asking.")
+# Scripts written for release 0.6.0 pass it to commands whose only question is the approval.
+ignored_yes_option = click.option("--yes", is_flag=True, hidden=True, expose_value=False)
 site_option = click.option(
     "--site",
     "sites",
@@ -91,7 +93,7 @@ def secret() -> None:
 @click.option(
     "--yes",
     is_flag=True,
-    help="Approve new devices, and replace a backup password, without asking.",
+    help="Replace a backup password without asking.",
 )
 @global_options
 def set_secret(  # noqa: PLR0913 - one for each option
@@ -121,7 +123,7 @@ def set_secret(  # noqa: PLR0913 - one for each option
     files = value_sources.read_folder(folder, terminal.print_message) if folder else {}
     is_waiting = wait or timeout is not None
     with open_fleet(opts.context) as fleet:
-        distributor = prepare_secret_encryption(fleet, prefix=name, yes=yes)
+        distributor = prepare_secret_encryption(fleet, prefix=name)
         deployment = fleet.snapshot.deployment(owner)
         scope = deployment.scope if deployment else fleet.local_operator.scope.name
         if files:
@@ -198,7 +200,7 @@ def export_secret(
     with open_fleet(opts.context) as fleet:
         fleet.snapshot.trusted_keys()
         fleet.require_full_operator()
-        distributor = prepare_secret_encryption(fleet, prefix=name, yes=False)
+        distributor = prepare_secret_encryption(fleet, prefix=name)
         deployment = fleet.snapshot.deployment(owner)
         scope = deployment.scope if deployment else fleet.local_operator.scope.name
         values = [distributor.decrypt_value(e, scope) for e in _select_stored(fleet, selector)]
@@ -227,10 +229,10 @@ def _select_stored(fleet: Fleet, selector: ValueSelector) -> list[str]:
 @click.argument("name", metavar="DEPLOYMENT/NAME")
 @site_option
 @node_option
-@approve_option
+@ignored_yes_option
 @global_options
 def generate(
-    opts: GlobalOptions, *, name: str, sites: tuple[str, ...], nodes: tuple[str, ...], yes: bool
+    opts: GlobalOptions, *, name: str, sites: tuple[str, ...], nodes: tuple[str, ...]
 ) -> None:
     """Give a secret a random value wherever it has none.
 
@@ -240,7 +242,7 @@ def generate(
     owner, _ = sealed.split_secret_name(name)
     selector = targets.parse_selector(name, sites, nodes)
     with open_fleet(opts.context) as fleet:
-        distributor = prepare_secret_encryption(fleet, prefix=name, yes=yes)
+        distributor = prepare_secret_encryption(fleet, prefix=name)
         deployment = fleet.snapshot.deployment(owner)
         scope = deployment.scope if deployment else fleet.local_operator.scope.name
         names = _select_values(fleet, selector)
@@ -251,7 +253,7 @@ def generate(
         result = distributor.seal_stored_values(names, scope, deployment)
         secret_actions.submit_secrets(fleet, result)
         _report_if_unused(fleet, names[0])
-    _require_delivered(result)
+    distribution.require_delivered(result)
 
 
 def _current_per(fleet: Fleet, name: str) -> str:
@@ -341,7 +343,7 @@ def _report_rotation(  # noqa: PLR0913 - two are options of the command
             terminal.print_message(line)
     for line in job_warnings.stale_job_warnings(deployment, sent, replicas, _device_sites(fleet)):
         terminal.print_message(f"warning: {line}")
-    _require_delivered(result)
+    distribution.require_delivered(result)
     names = set(result.sealed)  # with unchanged values, so that a repeated command checks them too
     _check_older_users(fleet, deployment, result, is_waiting=is_waiting)
     if affected and not is_waiting:
@@ -439,10 +441,12 @@ def _warn_about_offline_recipients(
 
 @secret.command()
 @click.argument("deployment", default="", shell_complete=COMPLETE_DEPLOYMENTS)
-@approve_option
+@ignored_yes_option
 @global_options
-def sync(opts: GlobalOptions, deployment: str, *, yes: bool) -> None:
-    """Approve new devices, and send devices and operators the secrets that they lack.
+def sync(opts: GlobalOptions, deployment: str) -> None:
+    """Send devices and operators the secrets that they lack.
+
+    On a terminal, this offers to approve new devices. A script runs `edgectl node approve` first.
 
     Without DEPLOYMENT, this covers every deployment that you have permission for. Exits with 1 if a
     device did not get a secret that it needs, or if a secret in use can no longer be read.
@@ -451,7 +455,7 @@ def sync(opts: GlobalOptions, deployment: str, *, yes: bool) -> None:
         prefix = f"{deployment}/" if deployment else ""
         # First, or a value that is set meanwhile would seem to be lost.
         values = sharing.fetch_values(fleet, prefix=prefix)
-        distributor = prepare_secret_encryption(fleet, prefix=prefix, yes=yes)
+        distributor = prepare_secret_encryption(fleet, prefix=prefix)
         sharing.share_secrets(fleet, values=values)
         parts, unverified = secret_actions.sync_secrets(distributor, deployment)
         for name, why in distributor.holders.devices_ineligible_for_secrets().items():
@@ -459,7 +463,7 @@ def sync(opts: GlobalOptions, deployment: str, *, yes: bool) -> None:
         for line in targets.describe_moved_holders(fleet.ledger, distributor.holders.members):
             terminal.print_message(line)
         secret_actions.require_readable(fleet, values)
-    _require_delivered(*parts)
+    distribution.require_delivered(*parts)
     if not unverified and not any(part.documents or part.missing for part in parts):
         terminal.print_message("every device has the secrets that it needs")
 
@@ -532,28 +536,13 @@ def list_secrets(opts: GlobalOptions) -> None:
         terminal.print_message(f"warning: {problem}; {advice}")
 
 
-def prepare_secret_encryption(fleet: Fleet, *, prefix: str, yes: bool) -> SecretDistributor:
+def prepare_secret_encryption(fleet: Fleet, *, prefix: str) -> SecretDistributor:
     """Fetch the devices and secrets from the hub, and return an object that encrypts for them."""
     fleet.snapshot.secrets(prefix)
     fleet.snapshot.deployments()
     rows = fleet.snapshot.status()
-    ask = approval_prompt.make_approval_prompt(fleet.ui, rows.nodes, is_yes=yes)
+    ask = approval_prompt.make_approval_prompt(fleet.ui, rows.nodes)
     return SecretDistributor(holders=eligibility.load_eligibility(fleet, rows, ask))
-
-
-def _require_delivered(*parts: SecretChanges) -> None:
-    """Raise if a device did not get a secret that it needs, and so still has any old value."""
-    failures = {
-        f"{node} did not get {name}: {why}"
-        for part in parts
-        for name, nodes in part.denied.items()
-        for node, why in nodes.items()
-    }
-    if failures:
-        details = join_truncated(sorted(failures), separator="; ")
-        if any(part.has_device_awaiting_approval for part in parts):
-            details += f"; {approval_prompt.APPROVE_DEVICES_HINT}"
-        raise CommandExit(ExitCode.FAILURE, f"cannot deliver secrets to every device: {details}")
 
 
 def _rows(fleet: Fleet) -> list[dict[str, Any]]:

@@ -278,7 +278,7 @@ def _control(action: RolloutAction, fleet: Fleet, name: str) -> Proposal:
 
 
 def _undo(fleet: Fleet, name: str) -> Proposal:
-    draft = rollouts.prepare_undo(fleet, name, None, is_yes=False)
+    draft = rollouts.prepare_undo(fleet, name, None)
     lines = brief_text.format_update(draft.plan).splitlines()
     if warning := data_warnings.replaced_project_warning(draft.running, draft.deployment):
         lines.append(warning)

@@ -38,7 +38,6 @@ def prepare_from_manifest(  # noqa: PLR0913 - options of the commands
     options: ComposeOptions,
     *,
     is_dry: bool = False,
-    is_yes: bool = False,
     is_temporary: bool = False,
     note: str = "",
 ) -> PreparedDeploy:
@@ -48,7 +47,7 @@ def prepare_from_manifest(  # noqa: PLR0913 - options of the commands
     if options.node:
         rows = replace(rows, labels={options.node: {NODE_LABEL: options.node}})
     request = resolve_request(parsed, lookup, rows)
-    rows, approvals = label_devices(fleet, rows, [request], is_yes=is_yes or is_dry)
+    rows, approvals = label_devices(fleet, rows, [request], is_dry=is_dry)
     request = replace(
         request,
         labels=rows.labels,
@@ -57,7 +56,6 @@ def prepare_from_manifest(  # noqa: PLR0913 - options of the commands
         is_temporary=is_temporary,
         note=note,
         is_dry=is_dry,
-        is_yes=is_yes,
     )
     draft = fit_and_prepare(fleet, request)
     draft.secret_changes.documents[:0] = approvals
@@ -65,12 +63,12 @@ def prepare_from_manifest(  # noqa: PLR0913 - options of the commands
 
 
 def label_devices(
-    fleet: Fleet, rows: FleetStatus, requests: Sequence[DeployRequest], *, is_yes: bool
+    fleet: Fleet, rows: FleetStatus, requests: Sequence[DeployRequest], *, is_dry: bool
 ) -> tuple[FleetStatus, tuple[Node, ...]]:
     """Return the status with all labels that the requests need, and the documents that set them."""
-    can_approve = is_yes or fleet.ui.is_interactive()
+    can_approve = is_dry or fleet.ui.is_interactive()
     rows = host_labels.with_constraint_labels(fleet, rows, requests, can_approve=can_approve)
-    return rows, approval_prompt.device_label_updates(fleet, rows, is_yes=is_yes)
+    return rows, approval_prompt.device_label_updates(fleet, rows, is_dry=is_dry)
 
 
 def fit_and_prepare(fleet: Fleet, request: DeployRequest) -> PreparedDeploy:

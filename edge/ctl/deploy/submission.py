@@ -12,7 +12,7 @@ from edge.ctl.deploy.previews.prepared import PreparedDeploy
 from edge.ctl.deploy.revisions import held_sites, unchanged_waves
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode
-from edge.ctl.secrets import approval_prompt, targets
+from edge.ctl.secrets import approval_prompt, distribution, targets
 from edge.documents import Control, Deployment, Document, Node
 from edge.errors import ConfigError
 from edge.names import NodeName
@@ -28,9 +28,9 @@ def check_schedulable(draft: PreparedDeploy, *, allow_unplaced: bool) -> None:
         )
         names = ", ".join(draft.plan.hopeless)
         problem = f"{names} would run nowhere: {reasons}; nothing was signed"
-        if draft.secret_changes.has_device_awaiting_approval:
+        if unapproved := draft.secret_changes.unapproved_devices:
             cause = "devices are not approved to receive its secrets"
-            problem = f"{cause} ({approval_prompt.APPROVE_DEVICES_HINT}); {problem}"
+            problem = f"{cause} ({approval_prompt.format_approval_advice(unapproved)}); {problem}"
         raise CommandExit(ExitCode.ROLLOUT_FAILED, f"cannot deploy {draft.plan.name}: {problem}")
 
 
@@ -194,6 +194,9 @@ def wait_for_deploy(  # noqa: PLR0913 - three are options of the steps
         changed_site=changed_site,
     )
     status = watch.wait_for_revision(fleet, steps, timeout, is_verbose=fleet.is_verbose)
+    # A replica that keeps the old value of a changed secret is healthy too.
+    denied = {name: draft.secret_changes.denied.get(name, {}) for name in draft.changed_secrets}
+    distribution.require_delivered(replace(draft.secret_changes, denied=denied))
     secrets = draft.secret_changes.documents
     is_changed = draft.plan.is_new_version or secrets
     if is_changed and any(each.backup for each in draft.deployment.workloads):

@@ -120,8 +120,11 @@ class LabFleet:
             return None
         return proxyfile.render_url(squid.device_setting(self.lab))
 
-    def up(self, *, has_dashboard: bool = True) -> None:
-        """Start everything that is not running; raise `LabError` on failure."""
+    def up(self, *, has_dashboard: bool = True, should_approve: bool = True) -> None:
+        """Start everything that is not running; raise `LabError` on failure.
+
+        ``should_approve`` concerns only the devices that enrol now.
+        """
         self._log(f"machines: {', '.join(each.name for each in self.lab.machines)}")
         self._check_servers()
         uplink = _requested_uplink()
@@ -142,10 +145,13 @@ class LabFleet:
             self.start(each.name)
         if has_dashboard:
             lab_dashboard.start(self.lab)
+        new = [node.name for node in self.lab.nodes if not _is_enrolled(node)]
         for node in self.lab.nodes:
             self.start(node.name)
         self._log("waiting for the devices to enrol")
         self.wait_ready()
+        if new and should_approve:
+            self.approve(*new)
         if has_dashboard:
             lab_dashboard.wait_for_login_link(self.lab)
 
@@ -252,7 +258,7 @@ class LabFleet:
         self._write_scripts(self.substrate.boot(name))
         self.start(name)
 
-    def add(self, site: str | None, *, is_client: bool) -> LabMachine:
+    def add(self, site: str | None, *, is_client: bool, should_approve: bool = True) -> LabMachine:
         """Add a client, or add a device and wait until it has enrolled."""
         planned, name = layout.add_machine(self.lab, site, is_client=is_client)
         site = planned.machine(name).site
@@ -262,12 +268,20 @@ class LabFleet:
         self.boot(name)
         if not is_client:
             self.wait_ready(name)
+            if should_approve:
+                self.approve(name)
         return self.lab.machine(name)
 
-    def wipe(self, name: str, join: Path | None = None) -> str:
+    def approve(self, *names: str) -> None:
+        """Approve devices that have just enrolled, so that they can receive secrets and data."""
+        self._log(f"edgectl node approve {' '.join(names)}")
+        self._edgectl("node", "approve", *names)
+
+    def wipe(self, name: str, join: Path | None = None, *, should_approve: bool = True) -> str:
         """Erase a lab device's disk, enrol it again under the same name, and return its new ID.
 
         ``join`` is a join file to use. Without it, a token that replaces the device is created.
+        A device with a join file is never approved here, because `node replace` does that.
         """
         machine = self.lab.machine(name)
         if not machine.has_podman:
@@ -288,6 +302,8 @@ class LabFleet:
             raise LabError(
                 f"cannot enrol {name}: see {self.substrate.log_path(name, NODE_PROGRAM)}"
             )
+        if should_approve and join is None:
+            self.approve(name)
         return keys.device
 
     def command(self, name: str, argv: Sequence[str]) -> tuple[str, ...]:
@@ -460,14 +476,12 @@ class LabFleet:
     def _copy_join_file(self, machine: LabMachine) -> None:
         """Copy the site's join file to a device that has none and has not enrolled yet."""
         token = self._token(machine.site)
-        is_enrolled = (machine.state / CERTIFICATE_FILE).exists()
-        if token.exists() and not is_enrolled and not _join_file(machine).exists():
+        if token.exists() and not _is_enrolled(machine) and not _join_file(machine).exists():
             files.write(_join_file(machine), token.read_bytes())
 
     def _write_proxy_file(self, machine: LabMachine) -> None:
         """Write the proxy setting of a device behind the lab's proxy, unless it is enrolled."""
-        is_new = not (machine.state / CERTIFICATE_FILE).exists()
-        if is_new and machine.site == self.lab.proxied_site:
+        if not _is_enrolled(machine) and machine.site == self.lab.proxied_site:
             proxy_store.save(_proxy_file(machine), squid.device_setting(self.lab))
 
     @property
@@ -562,6 +576,10 @@ def _requested_uplink() -> str:
     if uplink and uplink not in choices:
         raise ConfigError(f"{UPLINK_ENV_VAR} is {uplink!r}; use one of {', '.join(choices)}")
     return uplink
+
+
+def _is_enrolled(machine: LabMachine) -> bool:
+    return (machine.state / CERTIFICATE_FILE).exists()
 
 
 def _run_folder(machine: LabMachine) -> Path:

@@ -14,7 +14,8 @@ from msgspec.structs import replace
 from edge.ctl.fleet import approval, rejections
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import Fleet
-from edge.ctl.secrets import recipients, sealed, sharing, targets
+from edge.ctl.output.exits import CommandExit, ExitCode
+from edge.ctl.secrets import approval_prompt, recipients, sealed, sharing, targets
 from edge.ctl.secrets.eligibility import REASON_UNAPPROVED, SecretEligibility, ValueRecipients
 from edge.ctl.secrets.sealed import PlainSecret
 from edge.documents import Deployment, Document, Node, Secret
@@ -63,9 +64,26 @@ class SecretChanges(Struct, kw_only=True):
         return self.to_approve | {each.name for each in nodes if each.approval_mark is None}
 
     @property
-    def has_device_awaiting_approval(self) -> bool:
-        """Whether a device lacks a secret only because it is not approved."""
-        return any(REASON_UNAPPROVED in nodes.values() for nodes in self.denied.values())
+    def unapproved_devices(self) -> set[str]:
+        """Return the devices that lack a secret only because they are not approved."""
+        denials = (each for nodes in self.denied.values() for each in nodes.items())
+        return {node for node, why in denials if why == REASON_UNAPPROVED}
+
+
+def require_delivered(*parts: SecretChanges) -> None:
+    """Raise if a device did not get a secret that it needs, and so still has any old value."""
+    failures = {
+        f"{node} did not get {name}: {why}"
+        for part in parts
+        for name, nodes in part.denied.items()
+        for node, why in nodes.items()
+    }
+    if failures:
+        details = join_truncated(sorted(failures), separator="; ")
+        if unapproved := {node for part in parts for node in part.unapproved_devices}:
+            advice = approval_prompt.format_approval_advice(unapproved)
+            details += f"; {advice}, and then `edgectl secret sync`"
+        raise CommandExit(ExitCode.FAILURE, f"cannot deliver secrets to every device: {details}")
 
 
 class SecretDistributor(Struct, kw_only=True):

@@ -5,7 +5,7 @@ broker forward it but cannot read it. Scheduling does not wait for a login: a de
 reports an error when it pulls.
 """
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 from functools import partial
 
@@ -17,6 +17,7 @@ from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.registry.resolver import BackgroundTask
 from edge.ctl.secrets import login_recipients, sealed, sharing
 from edge.ctl.secrets.distribution import SecretChanges, SecretDistributor
+from edge.ctl.secrets.eligibility import REASON_UNAPPROVED
 from edge.ctl.secrets.sealed import PlainSecret
 from edge.documents import Deployment
 from edge.errors import EdgeError, RequestError, TemporaryError, TrustError, WireError
@@ -121,8 +122,24 @@ def share_registry_login(
     data = sharing.decrypt_own_copy(fleet, box)
     scope = box.scope
     value = PlainSecret(fleet=box.fleet, name=name, version=box.version, content=data, scope=scope)
-    eligible = distributor.holders.devices_eligible_for_secrets(devices, box.scope)
-    return distributor.share_with_missing_recipients(value, eligible, _title(login))
+    return _share(distributor, login, value, devices)
+
+
+def _share(
+    distributor: SecretDistributor,
+    login: RegistryAccess,
+    value: PlainSecret,
+    devices: Collection[EnrolledDevice],
+) -> SecretChanges:
+    """Encrypt a login for the approved ones of these devices, and record the unapproved ones."""
+    holders = distributor.holders
+    eligible = holders.devices_eligible_for_secrets(devices, value.scope)
+    changes = distributor.share_with_missing_recipients(value, eligible, _title(login))
+    if login.has_login:  # without a mirror, a device still pulls from the registry itself
+        reasons = {each.name: holders.denial_reason(each, value.scope) for each in devices}
+        unapproved = (name for name, why in reasons.items() if why == REASON_UNAPPROVED)
+        changes.denied[_title(login)] = dict.fromkeys(unapproved, REASON_UNAPPROVED)
+    return changes
 
 
 def preview_login(
@@ -178,13 +195,12 @@ def replace_registry_login(
     if login.is_logged_out:
         wanted.clear()
     wanted.update(holding)
-    candidates = (each for each in distributor.holders.members.values() if each.id in wanted)
-    devices = distributor.holders.devices_eligible_for_secrets(candidates, scope)
+    devices = [each for each in distributor.holders.members.values() if each.id in wanted]
     version = fleet.store.next_secret_version(name)
     fleet_name = fleet.context.fleet
     data = sealed.check_secret_size(access.encode_registry_access(login))
     value = PlainSecret(fleet=fleet_name, name=name, version=version, content=data, scope=scope)
-    return distributor.share_with_missing_recipients(value, devices, _title(login))
+    return _share(distributor, login, value, devices)
 
 
 def devices_with_login(fleet: Fleet, registry: str) -> tuple[str, ...]:

@@ -80,9 +80,7 @@ def deploy_once(options: WatchOptions, send: Send, *, is_confirmed: bool) -> Non
         return
     with _open(options) as fleet:
         try:
-            draft = confirmation.prepare_with_notices(
-                fleet, parsed, compose, is_yes=options.is_yes, is_temporary=True
-            )
+            draft = confirmation.prepare_with_notices(fleet, parsed, compose, is_temporary=True)
             submission.check_schedulable(draft, allow_unplaced=options.allow_unplaced)
             if not options.compose.node:
                 check_device_count(draft.plan)

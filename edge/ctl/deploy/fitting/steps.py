@@ -121,7 +121,7 @@ def fall_back_to_plaintext(request: DeployRequest, fleet: Fleet) -> StepResult:
     before = fleet.snapshot.deployments().get(request.name)
     scope = scope_change.target_scope_name(fleet, request.name)
     # The plan of a first deploy assumes approval, as it does for all other secrets.
-    can_approve = request.is_yes or fleet.ui.is_interactive() or (request.is_dry and before is None)
+    can_approve = fleet.ui.is_interactive() or (request.is_dry and before is None)
     devices = eligibility.load_eligibility(fleet, rows, lambda _: False)
     approved = {
         name

@@ -96,8 +96,6 @@ class DeployRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Builds the error for a host port conflict between blue and green replicas."""
     is_dry: bool = False
     """Whether the deploy is only previewed, which never prompts or decrypts."""
-    is_yes: bool = False
-    """Whether new devices are approved without a question."""
     labels: Mapping[str, Mapping[str, str]] = {}
     """Device name → the labels that the same command adds."""
     voters: Mapping[str, tuple[str, ...]] = {}

@@ -42,7 +42,7 @@ def seal_secrets(fleet: Fleet, request: DeployRequest, deployment: Deployment) -
 
     _require_same_backup_passwords(fleet, request)
     rows = request.expected_status(fleet.snapshot)
-    ask = approval_prompt.make_approval_prompt(fleet.ui, rows.nodes, is_yes=request.is_yes)
+    ask = approval_prompt.make_approval_prompt(fleet.ui, rows.nodes)
     holders = eligibility.load_eligibility(fleet, rows, ask)
     distributor = SecretDistributor(holders=holders, given=request.given)
     if is_handover:

@@ -108,7 +108,8 @@ def shop(site):
     assert not site.hub.submit(builders.voters(*DEVICES.values()))
     site.deploy(db(failover="strict", secrets={"password": "/password"}))
     Path("value").write_text("hunter2")
-    assert site.run("secret set shop/password --from-file value --yes") == 0
+    assert site.run("node approve n3") == 0
+    assert site.run("secret set shop/password --from-file value") == 0
     made = Shop(site)
     made.cut_power("n1")
     return made
@@ -126,10 +127,12 @@ def test_nothing_is_revoked_without_confirmation_or_a_usable_token(shop, site):
     assert Path("value").read_text() == "hunter2"
 
 
-def test_one_run_replaces_a_voter_and_another_changes_nothing(shop, site):
+def test_the_new_id_replaces_a_voter_and_another_run_changes_nothing(shop, site):
     command = "node replace n1 --yes --file join.toml"
     site.steps.append(shop.enrol)
-    assert shop.run(command) == 0
+    assert shop.run(command) == ExitCode.FAILURE  # --yes approves no device
+    assert not site.ledger.may_run(shop.running["n1"].id)
+    assert shop.run(f"{command} --new-id {shop.running['n1'].id}") == 0
     assert shop.voters == shop.running_ids
     assert shop.running["n1"].id in site.ledger.secrets["shop/password"]
     assert shop.run(command) == shop.run(f"{command} --old-id {OLD}") == 0

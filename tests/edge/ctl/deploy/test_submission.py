@@ -185,7 +185,7 @@ def test_error_explains_how_to_approve_devices_for_secrets():
     why = {"web/token": {"n1": eligibility.REASON_UNAPPROVED}}
     waits = draft(hopeless=("web",), unplaced_summary=("not sealed to it (n1)",))
     waits = msgspec.structs.replace(waits, secret_changes=SecretChanges(denied=why))
-    with pytest.raises(CommandExit, match=r"`edgectl node approve`.*--yes"):
+    with pytest.raises(CommandExit, match="edgectl node approve n1"):
         submission.check_schedulable(waits, allow_unplaced=False)
 
 

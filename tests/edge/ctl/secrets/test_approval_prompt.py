@@ -22,13 +22,10 @@ def test_describes_a_device_with_its_id():
     assert text.endswith("with token v1")
 
 
-def test_without_a_terminal_only_yes_approves(capsys):
+def test_without_a_terminal_nothing_is_approved(capsys):
     row = NodeRow(name="n1", id=N1.id, site="home", labels={}, state="ready")
-    assert approval_prompt.make_approval_prompt(terminal, [row], is_yes=True)([device()])
+    assert not approval_prompt.make_approval_prompt(terminal, [row])([device()])
     text = capsys.readouterr().err
     assert N1.id in text
+    assert "edgectl node approve n1" in text
     assert "--yes" not in text
-    assert not approval_prompt.make_approval_prompt(terminal, [row], is_yes=False)([device()])
-    text = capsys.readouterr().err
-    assert N1.id in text
-    assert text.index("edgectl node approve") < text.index("--yes")
