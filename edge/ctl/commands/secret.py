@@ -502,7 +502,8 @@ def remove(
         replicas = fleet.snapshot.replicas(owner)
         running = current_revision.fetch_all_running(fleet, replicas)
         removal.require_unused(fleet, names, replicas, [e[owner] for e in running if owner in e])
-        terminal.confirm_or_abort(f"Permanently remove secret {title}?", is_yes=yes)
+        refusal = f"cannot remove secret {title}: confirm with --yes"
+        terminal.require_confirmation(f"Permanently remove secret {title}?", refusal, is_yes=yes)
         fleet.submit(*documents)
     terminal.print_message(f"{title}: removed{hint}")
     holders = [row for each in names for row in on_devices.get(each, ())]
