@@ -14,7 +14,7 @@ from edge.ctl.deploy.revisions.site_waves import RolloutDevice
 from edge.ctl.fleet import sites
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.exits import not_found
-from edge.ctl.rollout import all_at_once, current_revision, old_revisions
+from edge.ctl.rollout import current_revision, old_revisions
 from edge.ctl.rollout.current_revision import CurrentRevision
 from edge.ctl.waiting import loop
 from edge.ctl.waiting.moves import FleetRows
@@ -254,8 +254,4 @@ def _prepare(
         is_forced=True,
     )
     fleet.snapshot.require_unchanged(newest, f"cannot sign {newest.name}")
-    draft = pipeline.prepare_deploy(fleet, request)
-    jobs = join_truncated(sorted(all_at_once.awaited_jobs(workloads)))
-    where = "at the sites that have not passed" if fallback else "at every site"
-    repeated = [f"job {jobs} runs once for each revision, so it runs again {where}"] if jobs else []
-    return replace(draft, plan=replace(draft.plan, warnings=(*repeated, *draft.plan.warnings)))
+    return pipeline.prepare_deploy(fleet, request)

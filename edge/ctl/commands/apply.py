@@ -112,6 +112,7 @@ def apply(  # noqa: PLR0913 - one parameter for each option
             submission.check_can_wait_while_busy(draft)
             advice = "choose a device with `require` under x-edge in the Compose file"
             confirmation.confirm_data_location(draft, is_yes=yes, advice=advice)
+            confirmation.check_repeated_jobs(draft, is_yes=yes)
             if warning := data_warnings.replaced_project_warning(draft.running, draft.deployment):
                 terminal.print_message(warning)
             for warning in draft.plan.warnings:

@@ -18,12 +18,13 @@ from edge import control_labels, manifest
 from edge.api.deployments import Status
 from edge.ctl.actions import stops
 from edge.ctl.apply import export
+from edge.ctl.commands.shared import confirmation
 from edge.ctl.deploy import pipeline, submission
 from edge.ctl.deploy.loading.request import DeployRequest
 from edge.ctl.deploy.planning import site_exceptions
 from edge.ctl.deploy.previews import data_warnings
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
-from edge.ctl.deploy.revisions import overrides, undo, wave_resolution
+from edge.ctl.deploy.revisions import finished_jobs, overrides, undo, wave_resolution
 from edge.ctl.deploy.revisions.site_waves import RolloutDevice
 from edge.ctl.fleet import sites
 from edge.ctl.fleet.fleet import Fleet, open_fleet
@@ -39,7 +40,7 @@ from edge.ctl.options import (
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.remote import targets
-from edge.ctl.rollout import all_at_once, old_revisions, outcome
+from edge.ctl.rollout import old_revisions, outcome
 from edge.ctl.waiting import watch
 from edge.ctl.waiting.deploy import ScaleDown, deploy_steps
 from edge.ctl.waiting.operation import DEFAULT_TIMEOUT
@@ -178,9 +179,7 @@ def _run(opts: GlobalOptions, request: ScaleRequest) -> None:
             problem = f"cannot {request.verb} {request.target}: it is outside your permission scope"
             raise TrustError("out-of-scope", f"{problem}; ask an operator who may deploy it")
         base, is_rolling = _revision_to_change(fleet, newest, request)
-        draft = _prepare(
-            fleet, newest, _apply_change(base, request), request, is_rolling=is_rolling
-        )
+        draft = _prepare(fleet, newest, base, request, is_rolling=is_rolling)
         submission.check_schedulable(draft, allow_unplaced=request.allow_unplaced)
         _confirm(draft, base, request)
         if not request.is_stop:
@@ -345,7 +344,7 @@ def _manifest_problem(deployment: Deployment) -> str:
 def _prepare(
     fleet: Fleet,
     newest: Deployment,
-    changed: Deployment,
+    base: Deployment,
     request: ScaleRequest,
     *,
     is_rolling: bool,
@@ -354,8 +353,9 @@ def _prepare(
         new = replace(new, rollout=newest.rollout)
         return undo.recompute_rollout_waves(new, devices, newest.fallback) if is_rolling else new
 
+    changed = _apply_change(base, request)
     workloads = changed.workloads
-    if workloads != newest.workloads:
+    if finished_jobs.without_labels(workloads) != finished_jobs.without_labels(newest.workloads):
         workloads = tuple(map(control_labels.without_move_requests, workloads))
     content = DeployRequest(
         name=newest.name,
@@ -363,6 +363,7 @@ def _prepare(
         together=changed.together,
         origins=changed.origins,
         apply_rollout=apply_rollout,
+        based_on=base,
         is_forced=changed.version != newest.version,
         # A dry run seals no secrets. Stopping needs none, so it works without access to them.
         is_dry=request.is_stop,
@@ -376,6 +377,7 @@ def _confirm(draft: PreparedDeploy, base: Deployment, request: ScaleRequest) -> 
     """Print the changes and their side effects; on a terminal, ask if there are side effects."""
     if not draft.plan.is_new_version:
         return
+    confirmation.check_repeated_jobs(draft, is_yes=request.is_yes)
     for old, new in zip(base.workloads, draft.deployment.workloads, strict=True):
         before, after = map(overrides.describe_replicas, (old, new))
         if before != after:
@@ -401,10 +403,5 @@ def _side_effects(draft: PreparedDeploy, base: Deployment) -> Iterator[str]:
             f"the rollout of revision {base.version} continues without the stopped workload, which "
             f"returns to the settings of revision {base.fallback}; a rollback starts it again"
         )
-    where = " at the sites that have not passed" if draft.continues_rollout else ""
-    jobs = all_at_once.awaited_jobs(draft.deployment.workloads)
-    for each in filter(slot_kinds.is_active, draft.deployment.workloads):
-        if each.name in jobs:
-            yield f"job {each.name} runs once for each revision, so it runs again{where}"
     yield from draft.plan.unplaced
     yield from draft.plan.warnings

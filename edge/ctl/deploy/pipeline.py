@@ -19,7 +19,7 @@ from edge.ctl.deploy.previews import builder, manifest_warnings, seed_plan
 from edge.ctl.deploy.previews.layout_edits import remounts
 from edge.ctl.deploy.previews.plan import without_compose_defaults
 from edge.ctl.deploy.previews.prepared import PreparedDeploy
-from edge.ctl.deploy.revisions import leader_rules
+from edge.ctl.deploy.revisions import finished_jobs, leader_rules
 from edge.ctl.deploy.revisions.layout_edits import reused_names
 from edge.ctl.deploy.revisions.older_releases import outdated_sites
 from edge.ctl.fleet.fleet import Fleet
@@ -104,7 +104,8 @@ def _prepare_manifest(fleet: Fleet, request: DeployRequest) -> tuple[DeployReque
 
 
 def _has_workloads_of(fleet: Fleet, request: DeployRequest, deployed: Deployment) -> bool:
-    return site_exceptions.with_holds(fleet, request).workloads == deployed.workloads
+    workloads = site_exceptions.with_holds(fleet, request).workloads
+    return workloads == finished_jobs.without_labels(deployed.workloads)
 
 
 def prepare_deploy(

@@ -94,6 +94,7 @@ def submit_as_operator(
         note=note,
         apply_rollout=apply_rollout,
         is_forced=True,
+        repeats_jobs=bool(images),
     )
     fleet.snapshot.require_unchanged(newest, f"cannot sign {newest.name}")
     draft = pipeline.prepare_deploy(fleet, request)

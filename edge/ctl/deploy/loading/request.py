@@ -85,6 +85,10 @@ class DeployRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Whether `workloads` has the holds to sign; otherwise those in force replace its own."""
     is_forced: bool = False
     """Whether to sign a new revision even if the newest one is identical."""
+    based_on: Deployment | None = None
+    """The revision that a command modifies, if that may not be the one in effect."""
+    repeats_jobs: bool = False
+    """Whether finished run-once jobs run again even if no program changes."""
     is_now: bool = False
     """Whether waiting replicas are freed, so that they change even without a new revision."""
     can_retry: bool = False

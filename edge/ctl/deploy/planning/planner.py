@@ -11,7 +11,7 @@ import msgspec
 
 from edge import placement
 from edge.ctl.deploy.loading.request import DeployRequest
-from edge.ctl.deploy.planning import next_revision, permissions, secret_changes
+from edge.ctl.deploy.planning import job_runs, next_revision, permissions, secret_changes
 from edge.ctl.deploy.revisions import port_conflicts, wave_resolution
 from edge.ctl.deploy.revisions.layout_edits import renamed_groups
 from edge.ctl.deploy.revisions.port_conflicts import SitePortConflict
@@ -91,7 +91,7 @@ def _schedule(
     deployed = [*others, *older, running] if running else others
     placed = _predict_placement(deployment, deployed, views, rows)
     where = device_rows.devices_by_replica(rows.replicas, deployment.name)
-    draft = deployment
+    draft = job_runs.keep_finished_jobs(fleet, request, deployment, running, older)
 
     def resolve_waves(places: Mapping[Slot, NodeName]) -> tuple[Deployment, bool]:
         devices = wave_resolution.rollout_devices(views, places, where, rows.replicas)
