@@ -15,7 +15,7 @@ from edge.api.conditions import ConditionRow, HasConditionsFlag, condition_rows
 from edge.api.upgrades import UpgradeStatusRow
 from edge.model import Condition, DeviceProblem, Facts, Port, VolumeStatus
 from edge.model.handovers import Handover
-from edge.model.replication import CopyStatus, DataStatus, EpochStatus, TailStatus
+from edge.model.replication import CopyStatus, DataStatus, EpochStatus, TailStatus, TakeoverStatus
 from edge.names import Counter
 
 NODE_STATES = (
@@ -68,6 +68,10 @@ class TailStatusRow(TailStatus, frozen=True, forbid_unknown_fields=False):
     """A diverged volume with the last ``lag`` seconds of writes before a takeover."""
 
 
+class TakeoverStatusRow(TakeoverStatus, frozen=True, forbid_unknown_fields=False):
+    """A takeover from the former primary ``device``, which may have lost ``lag`` s of writes."""
+
+
 class HandoverRow(Handover, frozen=True, forbid_unknown_fields=False):
     """A device's record of a planned move of replicas and their data to another device.
 
@@ -81,10 +85,11 @@ class DataStatusRow(DataStatus, frozen=True, forbid_unknown_fields=False):
     slots: Annotated[tuple[str, ...], doc("the replicas that use the volumes")]
     copies: Annotated[tuple[CopyStatusRow, ...], Meta(max_length=8)] = ()
     lineage: tuple[EpochStatusRow, ...] = ()
+    takeover: TakeoverStatusRow | None = None
 
 
 class LostVolume(Struct, frozen=True, kw_only=True):
-    """A volume whose data was only on a device that has been revoked."""
+    """A volume whose data was only on a revoked device, or that lacks the last writes."""
 
     deployment: str
     volume: str
@@ -94,6 +99,9 @@ class LostVolume(Struct, frozen=True, kw_only=True):
     is_promotion: Annotated[
         bool, doc("whether `node` was instead promoted with an outdated copy of a leader's data")
     ] = False
+    takeover: Annotated[
+        TakeoverStatusRow | None, doc("set if that promotion was a standby's automatic takeover")
+    ] = None
 
 
 class LostVolumes(Struct, frozen=True, kw_only=True):

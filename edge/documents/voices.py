@@ -168,8 +168,9 @@ class Assignment(Document, frozen=True, tag="assignment"):
     former_deployments: Annotated[tuple[Name, ...], Meta(max_length=1024), Since(11)] = ()
     """If ``ahead``: unassigned deployments that an earlier bundle may have delivered.
 
-    Otherwise: the attempts of its jobs at other sites (`edge.runs.attempts.encode_names`). A new
-    field would make the stored assignment unreadable after the rollback of an upgrade.
+    Otherwise: the attempts of its jobs at other sites (`edge.runs.attempts.encode_names`), and the
+    primaries that ran on without it (`edge.placement.outlived`). A new field would make the stored
+    assignment unreadable after the rollback of an upgrade.
     """
     upgrade: Annotated[UpgradePermit | None, Since(11)] = None
     """Set only while the device's wave of an upgrade is open and the device has not finished."""

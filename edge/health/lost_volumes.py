@@ -1,7 +1,9 @@
-"""Checks for volumes that were lost together with a revoked device."""
+"""Checks for volumes that were lost together with a revoked device, and for lost writes."""
 
 from collections.abc import Iterator
 
+from edge.api.nodes import NodeRow
+from edge.health import volumes
 from edge.health.problems import Kind, Problem, deployment_subject
 from edge.health.rows import FleetRows
 from edge.model import VolumeStatus
@@ -10,7 +12,8 @@ from edge.placement import data_moves
 
 def check_losses(rows: FleetRows) -> Iterator[Problem]:
     for device in rows.devices.values():
-        losses = {f"{each.deployment}/{each.volume}": each for each in device.lost_volumes}
+        yield from _takeovers(rows, device)
+        losses = {f"{e.deployment}/{e.volume}": e for e in device.lost_volumes if not e.takeover}
         for volume, loss in losses.items():
             name = f"{volume}@{device.name}"
             accept = f"run `edgectl volumes accept-loss {name}`"
@@ -38,3 +41,24 @@ def check_losses(rows: FleetRows) -> Iterator[Problem]:
             has_volume = any(f"{e.deployment}/{e.volume}" == volume for e in device.volumes or ())
             advice = f"edgectl volumes restore FILE {name}{' --replace' if has_volume else ''}"
             yield Problem(Kind.VOLUME_LOST, subject, "error", summary, advice)
+
+
+def _takeovers(rows: FleetRows, device: NodeRow) -> Iterator[Problem]:
+    """Yield the tails that takeovers may have left on former primaries that are still away."""
+    for loss in device.lost_volumes:
+        if (takeover := loss.takeover) is None:
+            continue
+        member = rows.ledger.members.get(takeover.device)
+        former = member.member.name if member else "the former primary"
+        name = f"{loss.deployment}/{loss.volume}@{device.name}"
+        summary = (
+            f"a failover of {loss.deployment} from {former} to {loss.node} may have lost"
+            f" {volumes.describe_loss(takeover, rows.now)}; only {former} has them"
+        )
+        advice = (
+            f"bring {former} back to export them, or go on without them:"
+            f" edgectl volumes accept-loss {name}"
+        )
+        subject = deployment_subject(name, device.site)
+        code = f"takeover-{takeover.generation}-{takeover.since}"
+        yield Problem(Kind.VOLUME_TAIL, subject, "notice", summary, advice, code=code)

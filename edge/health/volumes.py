@@ -7,7 +7,7 @@ from edge.api.nodes import NodeRow
 from edge.health.problems import Kind, Problem, Severity, deployment_subject, device_subject
 from edge.health.rows import FleetRows
 from edge.model import VolumeStatus
-from edge.model.replication import TAILS_FEATURE, DataStatus, TailStatus
+from edge.model.replication import TAILS_FEATURE, DataStatus, TailStatus, TakeoverStatus
 from edge.names import deployment_of
 from edge.placement import data_moves, replicated, volumes
 from edge.status import replicated_data
@@ -117,7 +117,7 @@ def _tails(rows: FleetRows, device: NodeRow) -> Iterator[Problem]:
             continue
         name = f"{tail.deployment}/{tail.volume}@{device.name}"
         origin = data_moves.original_volume_name(tail.volume, deployment.workloads)
-        summary = f"a failover of {tail.deployment} lost {_describe_loss(tail, rows.now)}"
+        summary = f"a failover of {tail.deployment} lost {describe_loss(tail, rows.now)}"
         names = {e: f"{tail.deployment}/{e}@{device.name}" for e in (tail.volume, *tail.others)}
         listed = ", ".join(names.values())
         if tail.unnamed:
@@ -134,7 +134,7 @@ def _tails(rows: FleetRows, device: NodeRow) -> Iterator[Problem]:
         yield Problem(Kind.VOLUME_TAIL, subject, severity, summary, advice, code=tail.id)
 
 
-def _describe_loss(tail: TailStatus, now: float) -> str:
+def describe_loss(tail: TailStatus | TakeoverStatus, now: float) -> str:
     lag = format_duration(tail.lag)
     text = f"the writes of at most {lag} before contact was lost, and any later ones"
     if not 0 < tail.since <= now:

@@ -70,6 +70,17 @@ class TailStatus(Value, frozen=True):
     """Whether the device has removed it for lack of space."""
 
 
+class TakeoverStatus(Value, frozen=True):
+    """The automatic takeover by which a copy became the original, without the last writes."""
+
+    device: Short
+    """The ID of the former primary, which has those writes if there were any."""
+    generation: Counter
+    lag: Counter = 0
+    since: Counter = 0
+    """This field and `lag` are as in `TailStatus`."""
+
+
 class EpochStatus(Value, frozen=True):
     """One period (epoch) of a replicated volume's history, as a device reports it.
 
@@ -153,6 +164,10 @@ class DataStatus(Value, frozen=True):
     """With ``leader``: whether the site has a leader, and this copy is on its list."""
     loss: Short = ""
     """With ``leader``: identifies the promotion that gave up acknowledged writes, or ""."""
+    takeover: TakeoverStatus | None = None
+    """For the original: how it came to this device, unless by a move or an operator's promotion."""
+    next_sync: Short = ""
+    """For a replicated original: the rank of its next sync (`edge.placement.outlived`)."""
 
     @property
     def rank(self) -> tuple[int, int]:

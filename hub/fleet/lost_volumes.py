@@ -1,16 +1,17 @@
-"""Finds the volumes that were lost with a revoked device, from the devices' last reports.
+"""Finds the data that was lost with a revoked device or in a takeover, from the last reports.
 
 Each revocation is examined once, because later reports no longer show who had a copy at that time.
 A loss is remembered until an operator restores the volume, accepts the loss or stops using it.
+The loss of a takeover also ends when the former primary is back, and has set its writes aside.
 """
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping
 
-from msgspec import Struct, json
+from msgspec import Struct, convert, json
 from msgspec.structs import replace
 
 from edge import leaders
-from edge.api.nodes import LostVolume
+from edge.api.nodes import LostVolume, TakeoverStatusRow
 from edge.documents import Report
 from edge.model import VolumeStatus
 from edge.names import Slot, deployment_of, parts_of, workload_of
@@ -52,22 +53,29 @@ def load_log(meta: Mapping[str, str], ledger: Ledger) -> LossLog:
 
 
 def update_log(
-    log: LossLog, ledger: Ledger, reports: Mapping[str, ReceivedReport], backups: BackupsByDevice
+    log: LossLog,
+    ledger: Ledger,
+    reports: Mapping[str, ReceivedReport],
+    backups: BackupsByDevice,
+    online: Container[str] = (),
 ) -> LossLog | None:
     """Return the log of lost volumes updated from the devices' reports, or None if unchanged.
 
     It adds the volumes that existed only on a newly revoked device, and those that lost writes in a
-    forced promotion of a copy. A volume that has a backup is listed as ``unrestored`` instead of
-    lost. The losses of deleted deployments are dropped.
+    takeover or the forced promotion of a copy. A volume that has a backup is listed as
+    ``unrestored`` instead of lost. The losses of deleted deployments are dropped. ``online`` has
+    the IDs of the devices whose reports are current.
     """
     revoked = set(filter(ledger.is_revoked, reports)) - log.examined if ledger.revocation else set()
     missing = _without_restored(log.unrestored, ledger, reports)
     missing += (e for device in sorted(revoked) for e in _find_losses(device, ledger, reports))
     unrestored = _with_backup(missing, ledger, backups)
-    promotions = {k: v for k, v in _find_promotions(reports) if k not in log.examined}
+    reported = (*_find_promotions(reports), *_find_takeovers(reports))
+    promotions = {k: v for k, v in reported if k not in log.examined}
     lost = [*log.volumes, *(each for each in missing if each not in unrestored)]
     lost += (loss for losses in promotions.values() for loss in losses)
     current = [each for each in dict.fromkeys(lost) if each.deployment in ledger.deployments]
+    current = [each for each in current if not _has_primary_returned(each, reports, online)]
     updated = LossLog(
         examined=log.examined.union(revoked, promotions),
         volumes=tuple(current[-REMEMBERED_MAX:]),
@@ -176,6 +184,49 @@ def _find_promotions(
                 deployment=name, volume="", slot=slot, node=report.node, is_promotion=True
             )
             yield f"{name}/{status.loss}", [replace(loss, volume=e) for e in status.volumes]
+
+
+def _find_takeovers(
+    reports: Mapping[str, ReceivedReport],
+) -> Iterator[tuple[str, list[LostVolume]]]:
+    """Yield (loss ID, affected volumes) for each automatic takeover that devices have reported.
+
+    The volumes of a unit lose the same seconds, so the first stands for all, as with a tail.
+    """
+    for report in (each.report for each in reports.values()):
+        for status in report.data:
+            if (takeover := status.takeover) is None or not status.volumes:
+                continue
+            loss = LostVolume(
+                deployment=deployment_of(status.slots[0]),
+                volume=min(status.volumes),
+                slot=status.slots[0],
+                node=report.node,
+                is_promotion=True,
+                takeover=convert(takeover, TakeoverStatusRow, from_attributes=True),
+            )
+            key = f"{loss.deployment}/{report.device}/{takeover.generation}/{takeover.since}"
+            yield f"{key}/{loss.volume}", [loss]
+
+
+def _has_primary_returned(
+    loss: LostVolume, reports: Mapping[str, ReceivedReport], online: Container[str]
+) -> bool:
+    """Return whether a takeover's former primary is back, and no longer has its old original.
+
+    That data is then a copy, or a diverged volume with an alert of its own, or current again.
+    """
+    takeover = loss.takeover
+    if takeover is None or takeover.device not in online or takeover.device not in reports:
+        return False
+    report = reports[takeover.device].report
+    if statuses := [e for e in report.data if replicated.describes(e, loss.slot, [loss.volume])]:
+        return not any(
+            each.hold or (each.role == "primary" and each.generation < takeover.generation)
+            for each in statuses
+        )
+    stored = ((each.deployment, each.volume) for each in report.volumes or ())
+    return report.volumes is not None and (loss.deployment, loss.volume) not in stored
 
 
 def _find_losses(

@@ -293,8 +293,12 @@ def _snapshot(state: HubState, now: float, exported: frozenset[str]) -> _FleetSn
         rolling=frozenset(name for name in phases if phases[name] not in manager.FINAL_PHASES),
     )
     scaled = autoscaler.decide_replica_counts(inputs, state.scales, now)
+    online = {e.device for e in statuses.values() if e.is_reporting and not e.is_report_outdated}
+    losses = lost_volumes.update_log(
+        state.losses, state.ledger, state.reports, state.backups, online
+    )
     return _FleetSnapshot(
-        losses=lost_volumes.update_log(state.losses, state.ledger, state.reports, state.backups),
+        losses=losses,
         statuses=statuses,
         scales=scaled,
         sizes=replica_counts.count_replicas(each for each in holders if "@" not in each)

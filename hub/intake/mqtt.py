@@ -34,7 +34,7 @@ from hub.fleet.devices import DevicePresence, ReceivedReport
 from hub.fleet.rate_limits import RateLimiter
 from hub.intake import device_events
 from hub.keys import enrolment
-from hub.placement import offline_sites, site_plans, takeovers
+from hub.placement import offline_sites, outlived_standbys, site_plans, takeovers
 from hub.rollouts import manager, secret_rotation
 from hub.store import recovery, unknown_devices
 from hub.store.state import HubState
@@ -256,6 +256,7 @@ class MessageHandler(Struct, kw_only=True):
             or site_plans.awaits_report(plan, report.device)
             or state.is_handing_over
             or _data_roles(previous) != _data_roles(report)
+            or _affects_standbys(previous, report)
             or _affects_sickness(before, after)
             or any(
                 takeovers.reported_failovers(state.ledger, state.slot_owners, report, state.targets)
@@ -471,6 +472,15 @@ def _affects_upgrade(state: HubState, before: Report | None, report: Report) -> 
     # The hub may be waiting for the receipt of a withdrawn permit, or of a new gateway.
     awaits_receipt = bool(plan.rebooting or (permit and permit.granted_at))
     return old != new or (awaits_receipt and before.held != report.held)
+
+
+def _affects_standbys(before: Report | None, report: Report) -> bool:
+    """Return whether a report may change the outlived standbys, or the losses of takeovers."""
+    old, new = (
+        (outlived_standbys.absent_neighbours(e), [(s.generation, s.takeover) for s in e.data])
+        for e in (before or report, report)
+    )
+    return old != new
 
 
 def _affects_sickness(before: ReceivedReport | None, after: ReceivedReport) -> bool:

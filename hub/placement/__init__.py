@@ -15,6 +15,7 @@ there, given what the devices run and report. `hub.rollouts` chooses its revisio
 - `colocation`: how the members of a ``together`` group follow each other.
 - `restores`: which device may restore volumes from a backup, or create them empty.
 - `job_runs`: which finished run a job's next device must not repeat.
+- `outlived_standbys`: which standbys are notified that their primary ran on without them.
 - `offline_sites`: which assignments are signed ahead for an offline bundle.
 - `site_plans`: which devices and replicas a site's failover plan lists, and when it is signed.
 - `gateways`: which device links its site to other sites.

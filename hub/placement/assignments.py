@@ -26,7 +26,7 @@ from msgspec.structs import replace
 from edge.documents import Assignment
 from edge.model import ReplicaPlace
 from edge.names import NodeName, Slot
-from edge.placement import data_moves, replicated
+from edge.placement import data_moves, outlived, replicated
 from edge.placement.colocation import colocated_workloads
 from edge.placement.ports import any_conflict
 from edge.placement.replicated import Holder
@@ -39,6 +39,7 @@ from hub.placement import (
     missing_values,
     moves,
     offline_sites,
+    outlived_standbys,
 )
 from hub.placement.colocation import TakenOverReplicas
 from hub.placement.inputs import (
@@ -63,6 +64,7 @@ from hub.placement.older_releases import unreadable_entries
 from hub.placement.restores import RestorePlanner
 
 MAX_REPLICAS_PER_DEVICE = 1024  # the limit of `edge.documents.Assignment`
+MAX_NAMES = 1024  # the limit of `Assignment.former_deployments`
 
 NO_TAKEOVERS: TakenOverReplicas = MappingProxyType({})
 
@@ -458,6 +460,7 @@ def _changed_assignments(
         current.statuses.values(), lambda slot: owners[slot].node if slot in owners else ""
     )
     planner = RestorePlanner(desired, current)
+    outlived_notices = outlived_standbys.notices_by_device(current.reports)
     for name, status in current.statuses.items():
         last = current.last.get(status.device)
         readable = (
@@ -471,9 +474,13 @@ def _changed_assignments(
         is_due = is_due or permit != (last.upgrade if last else None)
         restores = tuple(planner.find_permits(status, replicas))
         is_due = is_due or restores != (last.restores if last else ())
+        notices = () if is_ahead else outlived_notices.get(status.device, ())[:MAX_NAMES]
+        sent = outlived.select_notices(last.former_deployments if last else ())
+        is_due = is_due or notices != sent
         if status.is_revoked or not (is_due or _differs(last, replicas, desired)):
             continue
         floor = current.seq_floors.get(status.device, 0)
+        attempts = moves.handed_attempts(status, replicas, released, last)
         new = Assignment(
             fleet=current.fleet,
             node=name,
@@ -482,7 +489,7 @@ def _changed_assignments(
             term=desired.term,
             seq=max(last.seq if last else 0, floor) + 1,
             replicas=replicas,
-            former_deployments=moves.handed_attempts(status, replicas, released, last),
+            former_deployments=(*notices, *attempts)[:MAX_NAMES],
             upgrade=permit,
             restores=restores,
         )

@@ -108,6 +108,9 @@ class DataRules(Protocol):
     def step(self, failover: FailoverInput, now: float) -> FailoverInput:
         """Return the failover input, limited so that replicas move only to where their data is."""
 
+    def record_shutdown(self) -> None:
+        """Store which primaries keep running, as the daemon stops and the device may follow."""
+
 
 @dataclass(slots=True, kw_only=True)
 class FailoverLoop:

@@ -175,7 +175,10 @@ class FailoverService:
 
     def close(self) -> None:
         """Stop the mesh thread; local replicas keep running and do not fail over."""
-        if not self.failover_loop.is_leaving:
+        loop = self.failover_loop
+        if loop.data and not loop.restart_grace:
+            loop.data.record_shutdown()
+        if not loop.is_leaving:
             self.mesh.restart()
         self.mesh.stop()
 

@@ -1,4 +1,4 @@
-"""`edgectl volumes accept-loss`: ends the alert about volumes that were lost with a device."""
+"""`edgectl volumes accept-loss`: ends the alert about data that was lost with a device."""
 
 import click
 
@@ -13,7 +13,7 @@ from edge.ctl.remote import volumes
 @click.argument("names", nargs=-1, required=True, metavar="DEPLOYMENT/VOLUME@NODE...")
 @global_options
 def accept_loss(opts: GlobalOptions, names: tuple[str, ...]) -> None:
-    """End the alert about volumes that were lost with a revoked device.
+    """End the alert about data that was lost with a revoked device, or in a failover.
 
     This changes no data. A restore ends the alert too.
     """

@@ -58,8 +58,9 @@ NODE_FIELDS = _fields(
     volumes=_fields("deployment volume slot from_image replaced seed created_term since_term"),
     data=_fields(
         """slots role is_behind move target request hand_to term is_damaged generation sync
-        volumes hold newer_on marked_revision marked_lag""",
+        volumes hold newer_on marked_revision marked_lag next_sync""",
         copies=_fields("node age"),
+        takeover=_fields("device generation lag since"),
         problem=FREE_TEXT,
     ),
     labels=PLAIN_MAPPING,

@@ -112,6 +112,9 @@ class SimMesh:
         """Announce that this daemon exits."""
         self._perform(lambda mesh, now: mesh.restart(now))
 
+    def stop(self) -> None:
+        self.is_ended = True
+
     def defer_membership_calls(self) -> None:
         """Queue all gossip operations until `run_deferred_membership_calls` is called."""
         self.deferred = self.deferred or []

@@ -324,6 +324,12 @@ class SimDevice:
             self.daemon.freeze(self.wakes_at)
         self.on_start(self)
 
+    def stop_daemon(self) -> None:
+        """Stop the daemon as systemd does at a shutdown, and for ``systemctl stop``."""
+        if self.daemon is not None:
+            self.daemon.failover.close()
+            self.kill_daemon()
+
     def kill_daemon(self) -> None:
         if self.daemon is not None:
             self.daemon.terminate()

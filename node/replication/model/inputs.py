@@ -222,6 +222,8 @@ class UnitInput(Struct, frozen=True, kw_only=True):
     """The neighbours that have been reachable long enough for their notices to be current."""
     heard: frozenset[str] = frozenset()
     """The neighbours that have been reachable so long that a missing notice is conclusive."""
+    silent: frozenset[str] = frozenset()
+    """The neighbours that have not answered for some seconds, and have announced no restart."""
     absent_on_purpose: frozenset[str] = frozenset()
     """The neighbours that have announced a reboot, and are within its deadline."""
     shut_down: frozenset[str] = frozenset()
@@ -255,6 +257,11 @@ class UnitInput(Struct, frozen=True, kw_only=True):
     None unless this device holds the lease and the voters have such a list.
     """
     has_hub: bool = False
+    hub_notices: tuple[str, ...] = ()
+    """The hub's notices of primaries that ran on without this device."""
+    boot_id: int = 0
+    seen_since_boot: frozenset[str] = frozenset()
+    """This field and `boot_id` are from `node.replication.rules.outlived.BootMemory`."""
     new_epoch: int = 0
     """A random number, for an epoch that may begin in this step."""
     next_tail: int = 1

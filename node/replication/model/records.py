@@ -5,6 +5,7 @@ from typing import Literal
 from msgspec import Struct
 from msgspec.structs import replace
 
+from edge.model.replication import TakeoverStatus
 from node.containers.set_aside import Tail
 from node.replication.model.lineage import Lineage, Position, Takeover
 from node.replication.model.models import Marks, Snapshot, Unit
@@ -80,6 +81,14 @@ class Replacement(Struct, frozen=True, kw_only=True):
     """The device's copy, if it has to be kept as diverged."""
 
 
+class Shutdown(Struct, frozen=True):
+    """Records that a standby's daemon stopped while the device ``primary`` had the original."""
+
+    primary: str
+    boot: int
+    """Identifies the boot in which it stopped."""
+
+
 class History(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The part of a record that release 0.3.0 does not know."""
 
@@ -120,6 +129,9 @@ class History(Struct, frozen=True, kw_only=True, omit_defaults=True):
     replacement: Replacement | None = None
     cause: Cause = Cause()
     divergence: Divergence = UNKNOWN_DIVERGENCE
+    shutdown: Shutdown | None = None
+    takeover: TakeoverStatus | None = None
+    """Release 0.6.0 drops this field and `shutdown`."""
 
     @property
     def classified_cause(self) -> Cause:

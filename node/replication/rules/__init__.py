@@ -14,6 +14,7 @@ After a failure:
 
 * `takeover`: which devices may take a unit over, and when.
 * `outdated`: whether newer data exists elsewhere, so that this device must not start.
+* `outlived`: whether the primary is known to have run on without this standby.
 * `copy_lists`: which copies the voters of a ``strict`` replica know to be current.
 * `sides`: whether an original had clients during a split.
 * `divergence`: what becomes of a replaced primary's data. `tails`: when that data is removed.

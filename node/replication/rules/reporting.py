@@ -5,6 +5,7 @@ from msgspec.structs import replace
 from edge import conditions
 from edge.model import Condition, ReplicaStatus
 from edge.model.replication import DataStatus, EpochStatus
+from edge.placement import outlived
 from node.leader import histories
 from node.replication.model import notices
 from node.replication.model.inputs import UnitInput
@@ -139,6 +140,7 @@ def build_status(machine: UnitMachine, inputs: UnitInput) -> DataStatus | None:
         request=failure.request if failure else inputs.request.number if inputs.request else 0,
         hand_to=inputs.name(decision.hand_to),
         term=inputs.local.term or (record.term if record else 0),
+        takeover=record.history.takeover if record else None,
     )
     if inputs.leader:
         history = record.history.marks.history if record else 0
@@ -159,6 +161,7 @@ def without_progress(status: DataStatus) -> DataStatus:
         status,
         copies=tuple(replace(each, age=each.age and 1.0) for each in status.copies),
         lineage=tuple(replace(each, sync=0) for each in status.lineage),
+        next_sync="",
     )
 
 
@@ -224,9 +227,12 @@ def _with_copies(
         local = state.schedule.local
         is_behind = local.failures > 1 and local.code != "no-volumes"
         problem = local_copy.describe_problem(local.problem) if is_behind else ""
+    lineage = record.lineage
+    next_sync = (lineage.generation, lineage.epoch, state.next_sync or record.sync)
     return replace(
         status,
-        generation=record.lineage.generation,
+        generation=lineage.generation,
+        next_sync=outlived.encode_rank(next_sync),
         copies=state.schedule.copies(inputs, standbys),
         problem=f"cannot check its volumes: {machine.problem}" if machine.problem else problem,
         is_behind=is_behind,

@@ -5,16 +5,18 @@ A copy is promoted to the original in three cases:
 * The primary has handed the data to this device in a planned move.
 * An operator promotes it.
 * The primary has been lost for ``failover_after``, and no intact, reachable copy is newer. The copy
-  must not be outdated, nor lack more than ``max_lag`` seconds of writes.
+  must not be outdated or `outlived`, nor lack more than ``max_lag`` seconds of writes.
 
 In the last case, ``strict`` replicas must also have their lease. Otherwise the returning primary's
 data could be set aside in favour of a copy on which nothing ever started.
 """
 
+from math import ceil
+
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge.model.replication import Replicate
+from edge.model.replication import Replicate, TakeoverStatus
 from node.replication.model import restore_points
 from node.replication.model.inputs import PeerData, RecordChange, UnitDecision, UnitInput
 from node.replication.model.lineage import Lineage
@@ -34,6 +36,7 @@ from node.replication.rules import (
     copy_verdicts,
     lost_target,
     outdated,
+    outlived,
     restoring,
     waiting,
 )
@@ -55,6 +58,7 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
     """When the copy's data was current, in seconds since boot; None if that is unknown."""
     is_inspected: bool = False
     is_deleted: bool = False
+    has_synced: bool = False
     _inspected_at: float = 0.0
     _is_rechecked: bool = False
     """Whether the copy has been inspected again since the original was lost."""
@@ -111,6 +115,7 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
             self.copy = None
             self.is_deleted = True
             return
+        self.has_synced |= isinstance(order, ReceiveOrder) and result.taken_at is not None
         new = result.snapshot
         is_same = new and self.copy and new.position == self.copy.position and not new.is_damaged
         times = (result.taken_at, self.taken_at if is_same else None)
@@ -181,6 +186,7 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
                 new = replace(new, lineage=replace(new.lineage, generation=generation))
             if not (original.holder or copy.marks.is_updating):  # both devices lost power
                 new = new.with_history(replace(new.history, finished=copy.marks.applied))
+            new = _with_takeover(new, original.holder or record.peer, copy, lag)
             return RecordChange(new, text, lag)
         return copy_verdicts.diverge_on_verdict(inputs, copy)
 
@@ -247,10 +253,14 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
         lag = self.lag(original, inputs)
         history = record.history
         decision = waiting.wait_for_data(inputs, original, self.copy, lag)
-        device = outdated.newer_device(inputs, history)
-        if not (device and self.copy and inputs.settings) or original.lost_at is None:
+        if not (self.copy and inputs.settings) or original.lost_at is None:
             return decision
-        held = waiting.wait_while_outdated(inputs, device, is_proven=bool(history.newer_on))
+        if device := outdated.newer_device(inputs, history):
+            held = waiting.wait_while_outdated(inputs, device, is_proven=bool(history.newer_on))
+        elif device := outlived.surviving_primary(inputs, record, self.copy):
+            held = waiting.wait_while_outlived(inputs, device, self.copy)
+        else:
+            return decision
         return replace(
             decision, wait=held.wait, recovery=held.recovery, hold="outdated", newer_on=device
         )
@@ -357,6 +367,17 @@ def promotion(
     )
 
 
+def _with_takeover(record: UnitRecord, former: str, copy: Snapshot, lag: float) -> UnitRecord:
+    """Return a promoted copy's record, with the facts for the alert about the lost writes."""
+    takeover = TakeoverStatus(
+        device=former,
+        generation=record.lineage.generation,
+        lag=ceil(lag),
+        since=max(0, int(copy.taken_at)),
+    )
+    return record.with_history(replace(record.history, takeover=takeover))
+
+
 def _may_take_over(inputs: UnitInput, record: UnitRecord, copy: Snapshot) -> bool:
     is_wanted = inputs.local.is_assigned or inputs.waiting_device
     if not is_wanted or inputs.failover == "none" or record.has_moved or inputs.is_isolated:
@@ -368,6 +389,8 @@ def _may_take_over(inputs: UnitInput, record: UnitRecord, copy: Snapshot) -> boo
         return False
     history = record.history
     if outdated.newer_device(inputs, history) or outdated.awaits_owner(inputs, history):
+        return False
+    if outlived.surviving_primary(inputs, record, copy):
         return False
     is_best = not any(_is_better(each, copy, inputs.me) for each in inputs.peers)
     return is_best and not copy.missing_volumes(inputs.unit)

@@ -200,6 +200,19 @@ def wait_while_outdated(inputs: UnitInput, device: str, *, is_proven: bool) -> U
     return wait_for_promotion(f"{inputs.name(device)} {fact}", remedy, inputs.promotion())
 
 
+def wait_while_outlived(inputs: UnitInput, device: str, copy: Snapshot) -> UnitDecision:
+    """Return a decision that keeps the replicas waiting for a primary that ran on alone."""
+    name = inputs.name(device)
+    summary = f"{name} kept running after {inputs.name(inputs.me)} went offline"
+    summary += ", so it may have newer data"
+    remedy = "to start from an older copy without those writes"
+    if device not in inputs.reachable:
+        remedy = f"switch {name} on, or {remedy}"
+    better = better_copy(inputs, copy)
+    option = "--allow-damaged" if copy.is_damaged and not better else ""
+    return wait_for_promotion(summary, remedy, inputs.promotion(better, option))
+
+
 def _wait_for_original(
     inputs: UnitInput, original: OriginalTracker, copy: Snapshot | None, lag: float
 ) -> UnitDecision:

@@ -35,6 +35,7 @@ from node.replication.rules import (
     constraints,
     handover_log,
     leaders,
+    outlived,
     promotion,
     reporting,
     sync_health,
@@ -43,6 +44,7 @@ from node.replication.rules import (
 from node.replication.rules.constraints import DecidedUnit
 from node.replication.rules.handover_log import HandoverLog
 from node.replication.rules.machine import CANNOT_SAVE, UnitMachine
+from node.replication.rules.outlived import BootMemory
 from node.replication.rules.primary import PrimaryRules
 from node.replication.rules.standby import StandbyRules
 from node.replication.rules.sync_health import SyncHealth
@@ -54,7 +56,7 @@ from node.replication.runtime.link import LinkTracker
 from node.replication.site import offers, site_units, units
 from node.replication.site.layout_edits import regrouping
 from node.replication.site.layout_edits.regrouping import Regroup
-from node.replication.site.observation import SiteObservation
+from node.replication.site.observation import SiteObservation, silent_neighbours
 from node.replication.site.site_units import SiteUnits
 from node.replication.site.units import UnitSpec
 
@@ -93,6 +95,7 @@ class DataCoordinator(Struct, kw_only=True):
     tail_log: TailLog = TailLog()
     handovers: HandoverLog = HandoverLog()
     _saved_handovers: HandoverLog = HandoverLog()
+    _boot: BootMemory = BootMemory()
     _handover_at: float = 0.0
     """When a unit was last moving, or else when the daemon started."""
     _syncs: SyncHealth = field(default_factory=SyncHealth)
@@ -118,6 +121,7 @@ class DataCoordinator(Struct, kw_only=True):
         self.handovers = self.loop.store.disk.load(record_files.HANDOVERS_FILE) or HandoverLog()
         self._saved_handovers = self.handovers
         self._handover_at = self.loop.clock()
+        self._boot = self.loop.store.run.load(record_files.BOOT_FILE) or BootMemory()
 
     @property
     def is_started(self) -> bool:
@@ -183,6 +187,12 @@ class DataCoordinator(Struct, kw_only=True):
         for note in result.notes:
             self._emit_event(unit, note)
         self.loop.wakeup.set()
+
+    def record_shutdown(self) -> None:
+        """Store which primaries keep running, as the daemon stops and the device may follow."""
+        silent = silent_neighbours(self.loop.mesh.view, self.loop.clock())
+        for inputs in tuple(self.inputs.values()):
+            self._track_shutdown(replace(inputs, silent=silent), is_stopping=True)
 
     def note_progress(self, unit: Unit) -> None:
         """Record that a unit's sync is still reading or writing files, and announce that."""
@@ -430,6 +440,8 @@ class DataCoordinator(Struct, kw_only=True):
             local_original=self._verified_original(unit) if spec.is_detached else None,
             new_epoch=self._new_epoch(),
             next_tail=self.tail_log.last_number + 1,
+            boot_id=self._boot.id,
+            seen_since_boot=self._boot.seen,
         )
         backup = self.backups.observe(inputs, is_reserved=unit.id in self.reserved)
         self.inputs[unit.id] = replace(inputs, backup=backup)
@@ -456,7 +468,7 @@ class DataCoordinator(Struct, kw_only=True):
         return self.rng.getrandbits(63)
 
     def _step_unit(self, site: SiteObservation, spec: UnitSpec) -> DecidedUnit:
-        inputs = self._refresh_input(site, spec)
+        inputs = self._track_shutdown(self._refresh_input(site, spec), is_stopping=site.is_leaving)
         name = spec.unit.id
         machine = self.machines[name]
         self._log_handover(inputs)
@@ -485,6 +497,30 @@ class DataCoordinator(Struct, kw_only=True):
         elif not machine.is_order_wanted(inputs):
             self.driver.cancel(spec.unit)
         return DecidedUnit(machine, inputs)
+
+    def _track_shutdown(self, inputs: UnitInput, *, is_stopping: bool) -> UnitInput:
+        """Update what `outlived` remembers, even during a sync, and return the unit's new input."""
+        downtime = self.loop.downtime
+        is_upgrading = downtime is not None and downtime.tracker.saved.purpose == "upgrade"
+        is_shutting_down = is_stopping and not is_upgrading
+        boot = self._boot.observe(inputs, is_shutting_down=is_shutting_down)
+        if boot != self._boot:
+            self._boot = boot
+            with suppress(StoreError):  # a daemon restart then counts as a boot
+                self.loop.store.run.save(record_files.BOOT_FILE, boot)
+        name = inputs.unit.id
+        inputs = replace(inputs, boot_id=boot.id, seen_since_boot=boot.seen)
+        record = self.records.get(name)
+        if record and record.role == "copy" and inputs.settings:
+            state = self.machines[name].state
+            has_synced = isinstance(state, StandbyRules) and state.has_synced
+            new = outlived.track_shutdown(
+                inputs, record, is_shutting_down=is_shutting_down, has_synced=has_synced
+            )
+            if new != record and self._write([name], [new]):
+                inputs = replace(inputs, record=new)
+        self.inputs[name] = inputs
+        return inputs
 
     def _log_handover(self, inputs: UnitInput) -> None:
         entries = handover_log.follow_role(self.handovers.entries, inputs)

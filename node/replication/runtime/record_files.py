@@ -20,6 +20,7 @@ from node.device.state_files import StateFile
 from node.failover.state_store import HISTORY_FILE_NAME, REPLICATION_FILE_NAME, FailoverStore
 from node.replication.model.records import NO_HISTORY, UNKNOWN_DIVERGENCE, Divergence, UnitRecord
 from node.replication.rules.handover_log import HandoverLog
+from node.replication.rules.outlived import BootMemory
 from node.replication.rules.tails import TailLog
 from node.replication.triggers import HANDOVERS_FILE_NAME
 
@@ -32,6 +33,10 @@ FORKS_FILE = StateFile(
 )
 TAILS_FILE = StateFile("replication-tails.json", TailLog, on_damage="ignore")
 HANDOVERS_FILE = StateFile(HANDOVERS_FILE_NAME, HandoverLog, on_damage="ignore")
+BOOT_FILE = StateFile(
+    "replication-boot.json", BootMemory, on_damage="ignore", order="deterministic"
+)
+"""It is on the tmpfs."""
 
 
 def read_records(store: FailoverStore) -> list[UnitRecord]:

@@ -11,10 +11,10 @@ from edge.model import ReplicaStatus
 from edge.model.backup_status import RestorePermit
 from edge.model.replication import MAX_SYNC_INTERVAL
 from edge.names import Slot, deployment_of
-from edge.placement import data_moves, volumes
+from edge.placement import data_moves, outlived, volumes
 from edge.placement.takeover_order import rendezvous_hash
 from edge.sickness import HUNG_CAUSES, Cause
-from netmesh.view import Peer
+from netmesh.view import MeshView, Peer
 from node.containers.stored_volumes import StoredVolume
 from node.desired.agent import Agent
 from node.desired.site_config import MovableReplica
@@ -71,7 +71,11 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
 
     def unit_input(self, spec: UnitSpec, record: UnitRecord | None) -> UnitInput:
         """Return the input for a unit's decision."""
-        inputs = self._common_input(spec, record)
+        inputs = replace(
+            self._common_input(spec, record),
+            silent=silent_neighbours(self.failover.view, self.now),
+            hub_notices=self._hub_notices(),
+        )
         return self._with_leader(inputs, spec) if spec.leader_slot else inputs
 
     def _common_input(self, spec: UnitSpec, record: UnitRecord | None) -> UnitInput:
@@ -160,6 +164,10 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         inputs = replace(inputs, leader=leader, backup=replace(inputs.backup, slot=lease))
         interval = MAX_SYNC_INTERVAL if leader_rules.keeps_points(inputs) else None
         return replace(inputs, local_interval=interval)
+
+    def _hub_notices(self) -> tuple[str, ...]:
+        assignment = self.agent.ledger.assignment
+        return outlived.select_notices(assignment.former_deployments if assignment else ())
 
     def _has_renamed_copy(self, unit: Unit) -> bool:
         key = unit.key
@@ -445,6 +453,12 @@ def _known_sick_for(verdict: Verdict, peer: Peer) -> float:
     # A read-only disk counts from its last good probe, after which it may have taken more writes.
     doubt = PROBE_INTERVAL if verdict.cause == Cause.READ_ONLY_DISK else 0.0
     return max(SICK_AFTER, peer.failure_timeout) - doubt
+
+
+def silent_neighbours(view: MeshView, now: float) -> frozenset[str]:
+    """Return the neighbours that may have shut down, although they are not declared dead yet."""
+    suspects = (e for e in view.peers.values() if e.state == "suspect" and not e.restart_grace)
+    return frozenset(each.device for each in suspects if now - each.since >= LEAVING_SILENCE)
 
 
 def _is_reachable(peer: Peer, now: float) -> bool:
