@@ -1,13 +1,15 @@
 """Builds the reconciler and its collaborators when the daemon starts."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from msgspec import Struct
 
 from edge.disk_space import FreeSpace
-from edge.names import Slot
+from edge.names import Slot, deployment_of, workload_of
+from edge.placement import slot_kinds
+from edge.util.text_utils import join_truncated, pluralise
 from node.containers.container_spec import HostSettings
 from node.containers.podman_runtime import PodmanRuntime
 from node.containers.probes import Prober
@@ -28,8 +30,10 @@ from node.reconcile.loop import PreStartHook, PreStopHook, Reconciler
 from node.reconcile.probe_tracker import ProbeTracker
 from node.reconcile.secret_rotator import SecretRotator
 from node.reconcile.storage_limits import StorageLimiter
-from node.runs.scheduler import JobScheduler
+from node.runs.scheduler import INBOX_FOLDER, JobScheduler
 from node.settings import Settings
+
+LEFT_MESSAGES_PROBLEM = "messages-left-behind"
 
 
 class ReconcilerDependencies(Struct, frozen=True, kw_only=True):
@@ -149,8 +153,9 @@ def _image_collector(deps: ReconcilerDependencies, puller: ImagePuller) -> Image
 def _job_scheduler(deps: ReconcilerDependencies) -> JobScheduler:
     agent = deps.agent
     device = deps.agent.device
+    folder = deps.settings.state / "runs"
     runs = JobScheduler(
-        folder=deps.settings.state / "runs",
+        folder=folder,
         node=device.name,
         outputs_folder=deps.host.outputs_folder,
         wall=device.clock,
@@ -159,9 +164,32 @@ def _job_scheduler(deps: ReconcilerDependencies) -> JobScheduler:
         emit_event=agent.emit_event,
         wake_reconciler=deps.wakeup.request_replan,
         record_note=deps.record_job_note,
+        report_left_messages=lambda counts: _report_left_messages(agent, folder, counts),
     )
     runs.prune(agent.active_deployments())
     return runs
+
+
+def _report_left_messages(agent: Agent, folder: Path, counts: Mapping[Slot, int]) -> None:
+    """Report the queues that functions have left on this device, unless they are only stopped."""
+    slots = [slot for slot in sorted(counts) if not _is_stopped(agent, slot)]
+    if not slots:
+        agent.problems.resolve(LEFT_MESSAGES_PROBLEM)
+        return
+    queues = join_truncated(f"{pluralise(counts[slot], 'message')} of {slot}" for slot in slots)
+    summary = f"{queues} cannot run, because the function has left this device"
+    queue = folder / INBOX_FOLDER / slots[0].replace("/", "+")
+    advice = (
+        f"to run them: edgectl move {slots[0]} --to {agent.device.name};"
+        f" to discard them, delete {queue} on the device"
+    )
+    agent.problems.report(LEFT_MESSAGES_PROBLEM, summary, advice)
+
+
+def _is_stopped(agent: Agent, slot: Slot) -> bool:
+    deployment = agent.ledger.deployments.get(deployment_of(slot))
+    workload = deployment.workloads_by_name.get(workload_of(slot)) if deployment else None
+    return deployment is None or (workload is not None and not slot_kinds.is_active(workload))
 
 
 def _open_vault(agent: Agent, settings: Settings) -> Vault:

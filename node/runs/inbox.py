@@ -49,6 +49,11 @@ class QueuedMessage(Struct, frozen=True, kw_only=True):
         return len(self.payload) > MESSAGE_MAX
 
 
+def queued_numbers(folder: Path) -> set[int]:
+    """Return the sequence numbers of the messages in a queue's folder."""
+    return {int(each.name) for each in folder.glob("[0-9]*") if each.name.isdecimal()}
+
+
 class FunctionInbox:
     """The queue of messages that trigger one job (a function), oldest first."""
 

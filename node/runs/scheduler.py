@@ -25,7 +25,7 @@ from node.containers.replica import Container, Replica, TriggerMessage
 from node.device.state_files import StateFile, StateFolder
 from node.runs import clock, earlier_revisions, state_machine, voter_notes
 from node.runs.earlier_revisions import EarlierResult
-from node.runs.inbox import FunctionInbox
+from node.runs.inbox import FunctionInbox, queued_numbers
 from node.runs.job_state import JobState, derive_job_state
 from node.runs.outputs import JobOutputs
 from node.runs.record import MAX_JOB_RECORD_BYTES, JobRecord, JobRun
@@ -82,6 +82,8 @@ class JobScheduler(Struct, kw_only=True):
     wake_reconciler: Callable[[], None]
     record_note: Callable[[Slot, str], None]
     """Asks the site's lease quorum to record the progress of an at-most-once job."""
+    report_left_messages: Callable[[Mapping[Slot, int]], None] = lambda _: None
+    """Receives the number of queued messages of each function that has left this device."""
     troubles: dict[Slot, str] = field(default_factory=dict)
     """Replica ID of a function → why it cannot receive messages."""
     awaited_runs: set[str] = field(default_factory=set)
@@ -103,6 +105,8 @@ class JobScheduler(Struct, kw_only=True):
     _records: dict[Slot, JobRecord] = field(default_factory=dict)
     _inherited: dict[Slot, tuple[RunAttempts, ...]] = field(default_factory=dict)
     _inboxes: dict[Slot, FunctionInbox] = field(default_factory=dict)
+    _left_messages: dict[Slot, int] | None = None
+    """The last argument of `report_left_messages`; None until the queues have been listed."""
     _refused: set[Slot] = field(default_factory=set)
     """The jobs whose run history could not be written to disk."""
     _gone: dict[str, float] = field(default_factory=dict)
@@ -129,6 +133,7 @@ class JobScheduler(Struct, kw_only=True):
         self._cancelled = busy & {*self._cancelled, *(self._jobs.keys() - jobs.keys())}
         existing = list(containers)
         self._unassign_jobs(jobs.keys(), existing, busy)
+        self._check_left_messages(jobs.keys())
         if not jobs and not self._jobs:
             return desired
         self._jobs = {
@@ -186,6 +191,23 @@ class JobScheduler(Struct, kw_only=True):
                 self.emit_event("run", slot, event.text, **event.parts)
             del self._stopping[slot]
             self.unassigned.add(slot)
+
+    def _check_left_messages(self, assigned: AbstractSet[Slot]) -> None:
+        """Report the accepted messages that cannot run, because their function is elsewhere."""
+        if self._left_messages == {} and not self.unassigned:  # called on every pass
+            return
+        counts = {}
+        for folder in self.folder.glob(f"{INBOX_FOLDER}/*+*"):
+            slot = Slot(folder.name.replace("+", "/"))
+            if slot in assigned or slot in self._stopping:
+                continue
+            finished = {e.letter for e in self.history(slot).runs if not e.is_running_or_due}
+            if queued := queued_numbers(folder) - finished:
+                counts[slot] = len(queued)
+        for slot in (self._left_messages or {}).keys() - counts.keys() - assigned:
+            self._inboxes.pop(slot, None)  # an operator has deleted its folder
+        self._left_messages = counts
+        self.report_left_messages(counts)
 
     def mark_started(self, slot: Slot, version: int) -> None:
         """Save that a job's process is starting.

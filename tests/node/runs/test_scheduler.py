@@ -100,6 +100,16 @@ def test_trigger_passes_a_message_to_a_function(runs):
         runs.triggering_message_of_run(SLOT, "web/web@m2")
 
 
+def test_queue_of_a_function_that_has_left_is_reported_until_it_returns(runs):
+    for payload in (b"first", b"second"):
+        runs.inbox(SLOT).put("", payload)
+    reports = []
+    runs.report_left_messages = reports.append
+    runs.advance([], (), frozenset(), {})
+    advance(runs, Run(http=8095))
+    assert reports == [{SLOT: 2}, {}]
+
+
 def test_function_is_not_healthy_before_it_has_subscribed(runs):
     advance(runs, Run(topic="mqtt://broker/press"))
     assert not runs.states[SLOT].is_healthy
