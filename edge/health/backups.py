@@ -31,7 +31,7 @@ def _check_stopped(deployment: Deployment, rows: FleetRows) -> Iterator[Problem]
             continue
         run = Run(at=backup.at, zone=backup.zone)
         due_at = schedule.next_scheduled_time(run, deployment.issued_at)
-        names = volumes.all_named_volumes(data_moves.replicated_workloads(deployment, workload))
+        names = volumes.all_data_volumes(data_moves.replicated_workloads(deployment, workload))
         stored = (each for device in rows.devices.values() for each in device.volumes or ())
         has_data = any(e.deployment == deployment.name and e.volume in names for e in stored)
         if has_data and due_at is not None and due_at < rows.now:

@@ -81,7 +81,7 @@ class Recovery(Struct, frozen=True, kw_only=True):
 
 def replicated_volumes(deployment: Request, slot: str) -> frozenset[str]:
     """Return the named volumes of a replica's unit; none if the unit is not replicated."""
-    return volumes.all_named_volumes(_unit(deployment, slot))
+    return volumes.all_data_volumes(_unit(deployment, slot))
 
 
 def _unit(deployment: Request, slot: str) -> Sequence[Workload]:

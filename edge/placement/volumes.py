@@ -65,6 +65,11 @@ def writable_mount_sources(workload: Workload) -> tuple[str, ...]:
     return tuple(sorted({v.source for v in workload.volumes if not v.read_only}))
 
 
+def written_data_sources(workload: Workload) -> frozenset[str]:
+    """Return the named volumes and host paths that a workload may write to, except caches."""
+    return frozenset(writable_mount_sources(workload)) - cache_volumes([workload])
+
+
 def workloads_owning_volume(workloads: Iterable[Workload], volume: str) -> tuple[Workload, ...]:
     """Return the services that mount a named volume, or its jobs if no service does."""
     users = tuple(each for each in workloads if volume in named_volumes(each))

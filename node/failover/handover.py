@@ -20,9 +20,10 @@ from node.failover.owners import OwnershipTable
 
 
 def has_data(replica: MovableReplica, image_volumes: Collection[int] = ()) -> bool:
-    """Return whether a replica, or one that must run beside it, writes to its device's disk."""
-    return bool(replica.follows) or any(
-        volumes.writable_mount_sources(ask.workload) or replica_hash(slot) in image_volumes
+    """Return whether a replica, or one that must run beside it, keeps data on its device's disk."""
+    follows_data = replica.follows and volumes.data_volumes(replica.workload)
+    return bool(follows_data) or any(
+        volumes.written_data_sources(ask.workload) or replica_hash(slot) in image_volumes
         for slot, ask in colocation.colocated_replicas(replica.placement_request, replica.slot)
     )
 

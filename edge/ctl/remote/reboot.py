@@ -41,7 +41,7 @@ def describe_downtime(fleet: Fleet, node: NodeRow, rows: Collection[NodeRow]) ->
         if workload.leader:
             step = "hands over, and " if conditions.is_leader(row) else ""
             yield f"{node.name}: {row.slot} {step}stops once enough other copies are in sync"
-        elif volumes.writable_mount_sources(workload) or row.slot in image_volumes:
+        elif volumes.written_data_sources(workload) or row.slot in image_volumes:
             yield f"{node.name}: {row.slot} has data here, and is down until the device is back"
             if old and workload.failover != "none":
                 yield f"warning: {old[0]} runs an older Tutti, and may start it without its data"

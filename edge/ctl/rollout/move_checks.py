@@ -161,7 +161,7 @@ def has_data(fleet: PlacementSnapshot, unit: Sequence[Slot]) -> bool:
     """Return whether replicas have data on their device, even if it has not reported it yet."""
     source = fleet.device_of(unit[0])
     return any(
-        volumes.writable_mount_sources(workload) or volumes.data_on_node(source, slot, workload)
+        volumes.written_data_sources(workload) or volumes.data_on_node(source, slot, workload)
         for slot, workload in zip(unit, fleet.workloads(unit), strict=True)
     )
 

@@ -46,7 +46,7 @@ class NewVolumes:
         spec = target_spec(self._desired, slot) if changing or had_permit or is_returning else None
         if spec is None or not data_moves.replication_settings(*spec):
             return False
-        names = volumes.named_volumes(spec[1])
+        names = volumes.data_volumes(spec[1])
         is_new = had_permit
         if changing:
             former = self._current.statuses.get(changing.node)

@@ -149,7 +149,7 @@ def _replicated_volumes(revision: ReplicaRevision) -> frozenset[str]:
         return frozenset()
     if data_moves.replication_settings(revision.deployment, revision.workload) is None:
         return frozenset()
-    return volumes.named_volumes(revision.workload)
+    return volumes.data_volumes(revision.workload)
 
 
 def _missed_update(

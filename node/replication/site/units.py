@@ -276,5 +276,5 @@ def _unit(deployment: Deployment, group: Mapping[str, Workload]) -> Unit:
         if deployment.together
         else first
     )
-    mounted = {volume for each in group.values() for volume in volumes.named_volumes(each)}
-    return Unit(id=name, slots=slots, volumes=tuple(sorted(mounted)))
+    with_data = volumes.all_data_volumes(group.values())
+    return Unit(id=name, slots=slots, volumes=tuple(sorted(with_data)))
